@@ -199,7 +199,7 @@ impl Producer {
         let waiting = {
             let output = traced(output);
             if let Ok(record) = self.view(&output, mode)
-                && let Ok(receipt) = self.sender.try_enqueue(&record)
+                && let Ok(receipt) = self.sender.enqueue_if_next(&record)
             {
                 return Ok(Receipt(receipt));
             }

@@ -162,3 +162,26 @@ fn a_sender_that_needs_a_stalled_brokers_memory_blocks_no_smaller_record() {
         assert_eq!(failure(large).0, SendErrorKind::Full);
     });
 }
+
+#[test]
+fn a_sender_that_is_not_polled_delays_the_others_once_and_is_admitted_later() {
+    run(async {
+        let broker = broker(1);
+        let producer = start(&broker, &[("buffer.memory", "1048576")]);
+        producer.send(numbered(0)).await.unwrap();
+        drop(enqueue(&producer, sized(1, 400_000)));
+        let mut unpolled = std::pin::pin!(producer.send(sized(100, 400_000)));
+        assert!(futures_util::poll!(&mut unpolled).is_pending());
+        let began = Instant::now();
+        for number in 2..99 {
+            producer.send(numbered(number)).await.unwrap();
+        }
+        assert!(began.elapsed() < SECOND / 5, "{:?}", began.elapsed());
+        enqueue(&producer, numbered(99));
+
+        sleep(70 * SECOND).await;
+        assert_eq!(producer.health().await.to_string(), "healthy");
+        unpolled.await.unwrap();
+        assert_eq!(numbers(&broker), Vec::from_iter(0..=100));
+    });
+}

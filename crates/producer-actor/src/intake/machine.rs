@@ -11,6 +11,7 @@ use std::time::Instant;
 use actor_kit::earlier;
 use kafka_types::Address;
 
+pub(crate) use self::waiters::Applicant;
 pub(super) use self::waiters::Ticket;
 use self::waiters::Waiters;
 use super::results::{Promise, Unreported};
@@ -72,11 +73,11 @@ impl Intake {
         }
     }
 
-    /// Admits a record, if it has room after the senders that began to wait before `ticket`.
+    /// Admits a record, if it has room after the senders that have waited for longer.
     pub(crate) fn admit(
         &mut self,
         record: &View<'_>,
-        ticket: Option<Ticket>,
+        applicant: Applicant,
     ) -> Result<Receipt, Cause> {
         match (self.is_closed, self.machine.takes_records()) {
             (true, _) => return Err(Cause::Closed),
@@ -84,7 +85,7 @@ impl Intake {
             (false, true) => {}
         }
         let writer = &mut self.machine.writer;
-        let precedence = self.waiters.precedence(writer, record, ticket);
+        let precedence = self.waiters.precedence(writer, record, applicant);
         let promise = |set| Promise::new(set, record.topic, &self.unreported);
         let admitted = writer.admit(record, precedence, promise);
         if matches!(admitted, Err(Cause::Full)) {

@@ -8,7 +8,7 @@ use actix::{Actor, Addr};
 use metadata_actor::admin::{NewTopic, RequestError};
 use tokio::sync::oneshot;
 
-use super::machine::{Intake, Ticket};
+use super::machine::{Applicant, Intake, Ticket};
 use super::results::Unreported;
 use super::{Receipt, Shared, Status, Tally, lock};
 use crate::actor::commands::Command;
@@ -114,7 +114,14 @@ impl Sender {
     }
 
     pub fn try_enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
-        self.core.with(|intake| intake.admit(record, None))
+        self.core
+            .with(|intake| intake.admit(record, Applicant::Impatient))
+    }
+
+    /// The first attempt of a caller that [waits](Self::enqueue) if it fails.
+    pub fn enqueue_if_next(&self, record: &View<'_>) -> Result<Receipt, Cause> {
+        self.core
+            .with(|intake| intake.admit(record, Applicant::New))
     }
 
     /// The record is admitted only in the poll that returns `Ok`.

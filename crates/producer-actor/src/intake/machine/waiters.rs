@@ -5,7 +5,9 @@
 //! only its own line.
 //!
 //! A future need not be polled when it is woken, as when its task awaits another send in the meantime. Its record cannot be admitted
-//! for it, because dropping the future must still withdraw the record. So a grant lapses, and later senders may then pass.
+//! for it, because dropping the future must still withdraw the record. So a grant lapses, and the line's senders are *absent*
+//! until they are polled again. A later sender passes them only with a grant. It is then woken after them, so a task that polls its
+//! futures in the order of their wake-ups keeps the order of its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,8 +21,7 @@ use crate::intake::Receipt;
 use crate::machine::{Cluster, Destination, Precedence, Reserved, Room, Writer};
 use crate::{Cause, Placement, View};
 
-/// For how long a sender that has been woken keeps its grant, and how long a later one waits before it passes such a sender. The
-/// second wait lets one task poll its futures in their order.
+/// For how long a sender that has been woken keeps its grant.
 const PATIENCE: Duration = Duration::from_millis(100);
 
 /// How often the producer checks that the memory for which all senders wait is still being released.
@@ -28,6 +29,16 @@ const RECHECK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ticket(u64);
+
+/// Who brings a record.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Applicant {
+    /// It cannot wait for a grant, so it passes absent senders without one.
+    Impatient,
+    /// It waits if its first attempt fails.
+    New,
+    Waiting(Ticket),
+}
 
 struct Waiter {
     line: Destination,
@@ -41,8 +52,7 @@ struct Waiter {
 
 #[derive(Default)]
 struct Line {
-    /// With the time at which each has joined or returned.
-    present: BTreeMap<Ticket, Instant>,
+    present: BTreeSet<Ticket>,
     /// Those that have not been polled since a grant lapsed.
     absent: BTreeSet<Ticket>,
     grant: Option<Grant>,
@@ -55,13 +65,9 @@ struct Grant {
 }
 
 impl Line {
-    /// The sender that is admitted next, and from when on.
-    fn next(&self) -> Option<(Ticket, Instant)> {
-        let (&ticket, &joined) = self.present.first_key_value()?;
-        match self.absent.first().is_some_and(|absent| *absent < ticket) {
-            true => Some((ticket, joined + PATIENCE)),
-            false => Some((ticket, joined)),
-        }
+    /// The sender that is admitted next.
+    fn next(&self) -> Option<Ticket> {
+        self.present.first().copied()
     }
 
     fn is_granted_to(&self, ticket: Ticket) -> bool {
@@ -79,12 +85,14 @@ impl Line {
 #[derive(Default)]
 pub(super) struct Waiters {
     all: BTreeMap<Ticket, Waiter>,
+    /// Those of all lines. An absent sender delays no other, so its time is checked only when it returns.
+    present: BTreeSet<Ticket>,
     lines: BTreeMap<Destination, Line>,
     /// The sum of the grants.
     reserved: Reserved,
     /// The oldest sender that [awaits released memory](Room::Coming). No later one is admitted, or a large record could wait forever.
     foremost: Option<Ticket>,
-    /// When a grant lapses or a sender may pass, at the earliest.
+    /// When a grant lapses or the memory must be checked again, at the earliest.
     alarm: Option<Instant>,
     last: Ticket,
 }
@@ -96,41 +104,44 @@ fn line(cluster: &Cluster, topic: &Arc<str>, how: Placement, key: Option<&[u8]>)
 }
 
 impl Waiters {
-    /// What the waiting senders leave for a record. `own` is its sender's ticket, if that waits too.
+    /// What the waiting senders leave for a record.
     pub(super) fn precedence(
         &self,
         writer: &Writer,
         record: &View<'_>,
-        own: Option<Ticket>,
+        applicant: Applicant,
     ) -> Precedence {
         if self.lines.is_empty() {
             return Precedence::After(Reserved::default());
         }
         let key = line(&writer.cluster, record.topic, record.placement, record.key);
-        let is_next = |line: &Line, own| {
-            (line.next()).is_some_and(|(next, from)| next == own && from <= writer.now)
-        };
-        match (self.lines.get(&key), own) {
-            (Some(_), None) => Precedence::Behind,
-            (Some(line), Some(own)) if !is_next(line, own) => Precedence::Behind,
-            (Some(line), Some(own)) if line.is_granted_to(own) => {
+        let passes = |line: &Line, own| line.absent.first().is_some_and(|absent| *absent < own);
+        match (self.lines.get(&key), applicant) {
+            (Some(line), Applicant::Impatient) if line.next().is_some() => Precedence::Behind,
+            (Some(_), Applicant::New) => Precedence::Behind,
+            (Some(line), Applicant::Waiting(own)) if line.next() != Some(own) => Precedence::Behind,
+            (Some(line), Applicant::Waiting(own)) if line.is_granted_to(own) => {
                 Precedence::After(Reserved::default())
             }
-            _ if self.is_behind_foremost(own) => Precedence::Behind,
+            (Some(line), Applicant::Waiting(own)) if passes(line, own) => Precedence::Behind,
+            _ if self.is_behind_foremost(applicant) => Precedence::Behind,
             _ => Precedence::After(self.reserved),
         }
     }
 
-    fn is_behind_foremost(&self, own: Option<Ticket>) -> bool {
-        (self.foremost).is_some_and(|foremost| own.is_none_or(|own| foremost < own))
+    fn is_behind_foremost(&self, applicant: Applicant) -> bool {
+        self.foremost.is_some_and(|foremost| match applicant {
+            Applicant::Impatient | Applicant::New => true,
+            Applicant::Waiting(own) => foremost < own,
+        })
     }
 
     pub(super) fn oldest(&self) -> Option<Instant> {
-        Some(self.all.values().next()?.since)
+        Some(self.all[self.present.first()?].since)
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        earlier(self.all.values().next()?.until, self.alarm)
+        earlier(self.all[self.present.first()?].until, self.alarm)
     }
 
     pub(super) fn wake_all(&self, woken: &mut Vec<Waker>) {
@@ -139,8 +150,8 @@ impl Waiters {
 
     /// Ends the waits and the grants whose time is over. A sender that has waited for `max.block.ms` finds its ticket gone.
     pub(super) fn expire(&mut self, now: Instant, woken: &mut Vec<Waker>) {
-        while let Some((&ticket, first)) = self.all.first_key_value()
-            && first.until.is_some_and(|until| until <= now)
+        while let Some(&ticket) = self.present.first()
+            && self.all[&ticket].until.is_some_and(|until| until <= now)
         {
             woken.extend(self.remove(ticket).map(|waiter| waiter.waker));
         }
@@ -155,7 +166,8 @@ impl Waiters {
             }
             // The same task may own most of the line, and a grant for each in turn would take too long to find the others.
             line.end_grant(&mut self.reserved);
-            for ticket in std::mem::take(&mut line.present).into_keys() {
+            for ticket in std::mem::take(&mut line.present) {
+                self.present.remove(&ticket);
                 line.absent.insert(ticket);
                 woken.push(self.all[&ticket].waker.clone());
             }
@@ -165,7 +177,7 @@ impl Waiters {
     /// Grants the free memory. Returns whether a line has got none.
     pub(super) fn serve(&mut self, writer: &mut Writer, woken: &mut Vec<Waker>) -> bool {
         self.foremost = None;
-        let firsts = self.lines.values().filter_map(|line| Some(line.next()?.0));
+        let firsts = self.lines.values().filter_map(Line::next);
         for ticket in BTreeSet::from_iter(firsts) {
             self.offer(&self.all[&ticket].line.clone(), writer, woken);
         }
@@ -176,13 +188,10 @@ impl Waiters {
     /// Gives the line's next sender a grant, if there is room for it.
     fn offer(&mut self, to: &Destination, writer: &mut Writer, woken: &mut Vec<Waker>) {
         let without_grant = self.lines.get(to).filter(|line| line.grant.is_none());
-        let Some((ticket, from)) = without_grant.and_then(Line::next) else {
+        let Some(ticket) = without_grant.and_then(Line::next) else {
             return;
         };
-        if writer.now < from {
-            return self.alarm = earlier(self.alarm, Some(from));
-        }
-        if self.is_behind_foremost(Some(ticket)) {
+        if self.is_behind_foremost(Applicant::Waiting(ticket)) {
             return;
         }
         let waiter = &self.all[&ticket];
@@ -217,8 +226,8 @@ impl Waiters {
         let former = Vec::from_iter(former.filter_map(|to| self.lines.remove(&to)));
         for mut old in former {
             old.end_grant(&mut self.reserved);
-            for (ticket, joined) in old.present {
-                self.place(cluster, ticket).present.insert(ticket, joined);
+            for ticket in old.present {
+                self.place(cluster, ticket).present.insert(ticket);
             }
             for ticket in old.absent {
                 self.place(cluster, ticket).absent.insert(ticket);
@@ -247,12 +256,13 @@ impl Waiters {
         };
         let ticket = self.last;
         self.all.insert(ticket, waiter);
-        (self.place(&writer.cluster, ticket).present).insert(ticket, writer.now);
+        (self.place(&writer.cluster, ticket).present).insert(ticket);
+        self.present.insert(ticket);
         ticket
     }
 
     /// Notes that a sender is being polled. Returns `false` if its time is over.
-    fn polled(&mut self, now: Instant, ticket: Ticket, waker: &Waker) -> bool {
+    fn polled(&mut self, ticket: Ticket, waker: &Waker) -> bool {
         let Some(waiter) = self.all.get_mut(&ticket) else {
             return false;
         };
@@ -260,7 +270,8 @@ impl Waiters {
         if let Some(line) = self.lines.get_mut(&waiter.line)
             && line.absent.remove(&ticket)
         {
-            line.present.insert(ticket, now);
+            line.present.insert(ticket);
+            self.present.insert(ticket);
         }
         true
     }
@@ -275,10 +286,7 @@ impl Waiters {
         {
             line.end_grant(&mut self.reserved);
             // The grant was an estimate that did not suffice, so another one would not either.
-            if line
-                .next()
-                .is_some_and(|(next, from)| next == ticket && from <= writer.now)
-            {
+            if line.next() == Some(ticket) {
                 return;
             }
         }
@@ -287,6 +295,7 @@ impl Waiters {
 
     fn remove(&mut self, ticket: Ticket) -> Option<Waiter> {
         let waiter = self.all.remove(&ticket)?;
+        self.present.remove(&ticket);
         self.foremost.take_if(|foremost| *foremost == ticket);
         let line = self.lines.get_mut(&waiter.line)?;
         if line.is_granted_to(ticket) {
@@ -309,11 +318,11 @@ impl Intake {
         ticket: &mut Option<Ticket>,
         waker: &Waker,
     ) -> Poll<Result<Receipt, Cause>> {
-        let now = self.machine.writer.now;
-        if ticket.is_some_and(|own| !self.waiters.polled(now, own, waker)) {
+        if ticket.is_some_and(|own| !self.waiters.polled(own, waker)) {
             return Poll::Ready(Err(Cause::Full));
         }
-        let (result, writer) = (self.admit(record, *ticket), &mut self.machine.writer);
+        let applicant = ticket.map_or(Applicant::New, Applicant::Waiting);
+        let (result, writer) = (self.admit(record, applicant), &mut self.machine.writer);
         if !matches!(result, Err(Cause::Full)) || writer.config.intake.max_block.is_zero() {
             ticket.take().into_iter().for_each(|own| self.pass_on(own));
             return Poll::Ready(result);

@@ -211,7 +211,10 @@ impl<'a> Client<'a> {
         let message = codec::message(self.scenario, record);
         match self.scenario.caller {
             Caller::Processor => self.intake.write(ticket(record), &[message]),
-            Caller::Application => match self.intake.admit(&message.view(), None) {
+            Caller::Application => match self.intake.admit(
+                &message.view(),
+                crate::intake::machine::Applicant::Impatient,
+            ) {
                 Ok(receipt) => {
                     self.receipts.push((record, receipt));
                     self.shell.deadlines.push((record, self.now + DEADLINE));
