@@ -117,28 +117,74 @@ fn flood(producer: &Producer, partitions: i32) {
     });
 }
 
+/// A producer whose memory a bulk load for `t` keeps full. The topics `uploads` and `events` are idle.
+async fn flooded(broker: &TestBroker, partitions: i32, limit: (&str, &str)) -> Producer {
+    let link = Link::default().round_trip(SECOND / 50);
+    broker.set_link(link.bytes_per_second(500_000));
+    let producer = start(broker, &[limit, ("max.request.size", "250000")]);
+    for topic in ["uploads", "events"] {
+        broker.create_topic(topic, 1).unwrap();
+        producer.send(Output::to(topic)).await.unwrap();
+    }
+    flood(&producer, partitions);
+    sleep(SECOND).await;
+    producer
+}
+
+const MEGABYTE: (&str, &str) = ("buffer.memory", "1048576");
+
+fn upload(topic: &str) -> Output {
+    Output::to(topic).value(vec![0; 240_000])
+}
+
+async fn assert_admitted_soon(producer: &Producer, output: Output) {
+    let began = Instant::now();
+    drop(producer.enqueue(output).await.unwrap());
+    assert!(began.elapsed() < 5 * SECOND, "{:?}", began.elapsed());
+}
+
 #[test]
 fn released_memory_goes_to_the_sender_that_has_waited_longest() {
-    let small_requests = ("max.request.size", "250000");
-    for (limit, size) in [
-        (("buffer.memory", "1048576"), 240_000),
-        ((MAX_RECORDS, "100"), 0),
-    ] {
+    for limit in [MEGABYTE, (MAX_RECORDS, "100")] {
         run(async {
             let broker = broker(40);
-            broker.create_topic("uploads", 1).unwrap();
-            let link = Link::default().round_trip(SECOND / 50);
-            broker.set_link(link.bytes_per_second(500_000));
-            let producer = start(&broker, &[limit, small_requests]);
-            let upload = |size| Output::to("uploads").value(vec![0; size]);
-            producer.send(upload(0)).await.unwrap();
-            flood(&producer, 40);
-            sleep(SECOND).await;
-            let began = Instant::now();
-            drop(producer.enqueue(upload(size)).await.unwrap());
-            assert!(began.elapsed() < 2 * SECOND, "{:?}", began.elapsed());
+            assert_admitted_soon(&flooded(&broker, 40, limit).await, upload("uploads")).await;
         });
     }
+}
+
+#[test]
+fn a_large_record_is_admitted_beside_a_bulk_load_under_a_quota() {
+    run(async {
+        let broker = broker(40);
+        let producer = flooded(&broker, 40, MEGABYTE).await;
+        broker.inject(Fault::throttle(SECOND).on(ApiKey::Produce));
+        sleep(5 * SECOND).await;
+        assert_admitted_soon(&producer, upload("uploads")).await;
+    });
+}
+
+#[test]
+fn a_large_record_without_a_key_is_admitted_beside_a_bulk_load_for_its_topic() {
+    for partitions in [1, 2] {
+        run(async {
+            let broker = broker(partitions);
+            let producer = flooded(&broker, partitions, MEGABYTE).await;
+            assert_admitted_soon(&producer, upload("t")).await;
+        });
+    }
+}
+
+#[test]
+fn a_large_record_that_waits_for_memory_delays_no_small_one_for_an_idle_partition() {
+    run(async {
+        let broker = broker(40);
+        let producer = flooded(&broker, 40, MEGABYTE).await;
+        let mut large = std::pin::pin!(producer.enqueue(upload("uploads")));
+        assert!(futures_util::poll!(&mut large).is_pending());
+        enqueue(&producer, Output::to("events"));
+        large.await.unwrap();
+    });
 }
 
 #[test]

@@ -253,6 +253,10 @@ impl Queues {
         self.topics.values().flat_map(|it| it.ids.values().copied())
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.all.len()
+    }
+
     pub(super) fn of_topic(&self, topic: &str) -> impl Iterator<Item = QueueId> {
         let topic = self.topics.get(topic).into_iter();
         topic.flat_map(|it| it.ids.values().copied())

@@ -24,7 +24,7 @@ use crate::{Cause, Placement, View};
 /// For how long a sender that has been woken keeps its grant.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// How often the producer checks that the memory for which all senders wait is still being released.
+/// How often the producer checks that the memory for which the foremost sender waits is still being released.
 const RECHECK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -90,8 +90,9 @@ pub(super) struct Waiters {
     lines: BTreeMap<Destination, Line>,
     /// The sum of the grants.
     reserved: Reserved,
-    /// The oldest sender that [awaits released memory](Room::Coming). No later one is admitted, or a large record could wait forever.
-    foremost: Option<Ticket>,
+    /// The oldest sender that [awaits released memory](Room::Coming), and the share to which it limits the later ones. Otherwise
+    /// small records could take each release, and a large one would never fit.
+    foremost: Option<(Ticket, usize)>,
     /// When a grant lapses or the memory must be checked again, at the earliest.
     alarm: Option<Instant>,
     last: Ticket,
@@ -124,16 +125,18 @@ impl Waiters {
                 Precedence::After(Reserved::default())
             }
             (Some(line), Applicant::Waiting(own)) if passes(line, own) => Precedence::Behind,
-            _ if self.is_behind_foremost(applicant) => Precedence::Behind,
-            _ => Precedence::After(self.reserved),
+            (_, Applicant::Waiting(own)) => Precedence::After(self.reserved_before(Some(own))),
+            _ => Precedence::After(self.reserved_before(None)),
         }
     }
 
-    fn is_behind_foremost(&self, applicant: Applicant) -> bool {
-        self.foremost.is_some_and(|foremost| match applicant {
-            Applicant::Impatient | Applicant::New => true,
-            Applicant::Waiting(own) => foremost < own,
-        })
+    /// What a sender must leave to the others.
+    fn reserved_before(&self, own: Option<Ticket>) -> Reserved {
+        let earlier = (self.foremost).filter(|(foremost, _)| own.is_none_or(|own| *foremost < own));
+        Reserved {
+            share: earlier.map(|(_, share)| share),
+            ..self.reserved
+        }
     }
 
     pub(super) fn oldest(&self) -> Option<Instant> {
@@ -191,11 +194,9 @@ impl Waiters {
         let Some(ticket) = without_grant.and_then(Line::next) else {
             return;
         };
-        if self.is_behind_foremost(Applicant::Waiting(ticket)) {
-            return;
-        }
+        let reserved = self.reserved_before(Some(ticket));
         let waiter = &self.all[&ticket];
-        match writer.room(to, waiter.size, self.reserved) {
+        match writer.room(to, waiter.size, reserved) {
             Room::Free(bytes) => {
                 let lapses = writer.now + PATIENCE;
                 self.reserved.bytes += bytes;
@@ -210,11 +211,11 @@ impl Waiters {
                     });
                 }
             }
-            Room::Coming => {
-                self.foremost = Some(ticket);
+            Room::Coming { share } if reserved.share.is_none() => {
+                self.foremost = Some((ticket, share));
                 self.alarm = earlier(self.alarm, Some(writer.now + RECHECK));
             }
-            Room::Withheld => {}
+            Room::Coming { .. } | Room::Withheld => {}
         }
     }
 
@@ -296,7 +297,7 @@ impl Waiters {
     fn remove(&mut self, ticket: Ticket) -> Option<Waiter> {
         let waiter = self.all.remove(&ticket)?;
         self.present.remove(&ticket);
-        self.foremost.take_if(|foremost| *foremost == ticket);
+        self.foremost.take_if(|(foremost, _)| *foremost == ticket);
         let line = self.lines.get_mut(&waiter.line)?;
         if line.is_granted_to(ticket) {
             line.end_grant(&mut self.reserved);
@@ -342,7 +343,7 @@ impl Intake {
 
     /// Removes a sender, and offers the memory to the next one of its line.
     fn pass_on(&mut self, ticket: Ticket) {
-        let was_foremost = self.waiters.foremost == Some(ticket);
+        let was_foremost = (self.waiters.foremost).is_some_and(|(foremost, _)| foremost == ticket);
         let Some(waiter) = self.waiters.remove(ticket) else {
             return;
         };

@@ -12,17 +12,19 @@ use crate::machine::queue::{Destination, Queue};
 /// After this time without a response, no sender waits for the memory of the broker's batches at the cost of other senders.
 const SILENCE: Duration = Duration::from_secs(5);
 
-/// What has been granted to waiting senders.
+/// What is kept for waiting senders.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Reserved {
     pub(crate) bytes: usize,
     pub(crate) records: usize,
+    /// The most that a partition may hold, while an earlier sender [awaits memory](Room::Coming).
+    pub(crate) share: Option<usize>,
 }
 
 /// A record's place among the waiting senders.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Precedence {
-    /// It may take whatever these grants leave.
+    /// It may take whatever these reservations leave.
     After(Reserved),
     /// Another sender must be admitted first.
     Behind,
@@ -32,8 +34,8 @@ pub(crate) enum Precedence {
 pub(crate) enum Room {
     /// The record takes at most this much.
     Free(usize),
-    /// Responses will release enough, unless other records take it.
-    Coming,
+    /// Responses will release enough, if later records keep their partitions within this share.
+    Coming { share: usize },
     /// Its partition must release memory first, or a stalled one must.
     Withheld,
 }
@@ -41,28 +43,47 @@ pub(crate) enum Room {
 impl Writer {
     /// Whether a record that costs this much fits into a queue that holds `own` bytes.
     pub(super) fn fits(&self, own: usize, cost: usize, reserved: Reserved) -> bool {
-        self.has_memory(own + cost, reserved)
-            && self.results.pending + reserved.records < self.config.intake.max_records
+        let limits = &self.config.intake;
+        self.held + reserved.bytes + own + cost <= limits.memory
+            && self.results.pending + reserved.records < limits.max_records
+            && reserved.share.is_none_or(|share| own + cost <= share)
     }
 
-    const fn has_memory(&self, needed: usize, reserved: Reserved) -> bool {
-        self.held + reserved.bytes + needed <= self.config.intake.memory
-    }
-
-    /// The room for a waiting sender's record of `size` bytes. One without a key is assumed to find an empty partition.
+    /// The room for a waiting sender's record of `size` bytes.
     pub(crate) fn room(&mut self, to: &Destination, size: usize, reserved: Reserved) -> Room {
-        let queue = self.queues.get(to);
-        let limit = self.batch_limit(to);
-        let cost = Batch::cost(queue.and_then(|it| it.open_for(size, limit)), size, true);
-        let own = queue.map_or(0, Queue::memory);
+        let is_spread = to.partition.is_none() && self.cluster.count(&to.topic).is_some();
+        let queue = match is_spread {
+            true => self.emptiest_queue(&to.topic),
+            false => self.queues.get(to),
+        };
+        let batch = queue.and_then(|it| it.open_for(size, self.batch_limit(&it.destination)));
+        let (own, cost) = (
+            queue.map_or(0, Queue::memory),
+            Batch::cost(batch, size, true),
+        );
         if self.fits(own, cost, reserved) {
             return Room::Free(cost);
         }
-        let lacks_only_records = self.has_memory(own + cost, reserved);
-        if lacks_only_records || (own == 0 && self.stalled() + cost <= self.config.intake.memory) {
-            return Room::Coming;
+        // A partition drains while its line waits. A record without a key is in no such line.
+        if queue.is_some_and(|queue| self.is_stalled(queue) || (own > 0 && !is_spread)) {
+            return Room::Withheld;
         }
-        Room::Withheld
+        let attainable = self.config.intake.memory.saturating_sub(self.stalled());
+        match attainable.checked_sub(cost) {
+            // Half of an equal share lets the backlogs shrink, and still admits the small records of prompt partitions.
+            Some(rest) => Room::Coming {
+                share: rest / (2 * self.queues.len().max(1)),
+            },
+            None => Room::Withheld,
+        }
+    }
+
+    /// The best queue for a record without a key; `None` if one of the topic's partitions has none.
+    fn emptiest_queue(&self, topic: &str) -> Option<&Queue> {
+        let queues = || self.queues.of_topic(topic).map(|id| &self.queues[id]);
+        let has_all = queues().count() >= self.cluster.count(topic)? as usize;
+        let emptiest = || queues().min_by_key(|it| (self.is_stalled(it), it.memory()));
+        has_all.then(emptiest)?
     }
 
     /// Notes that a sender waits for room, which ends the linger of all records so far. Returns whether there were any.
@@ -71,25 +92,21 @@ impl Writer {
         !self.close_sets().is_empty()
     }
 
-    /// The memory of the queues that are not being written.
+    /// Whether a queue has records that are not being written.
+    fn is_stalled(&self, queue: &Queue) -> bool {
+        let Some(leader) = self.leader(queue).filter(|_| queue.failing.is_none()) else {
+            return !queue.is_empty();
+        };
+        self.brokers.get(&leader).is_some_and(|broker| {
+            (broker.throttle(self.now)).is_some_and(|(_, time)| time >= SILENCE)
+                || (broker.silent_since()).is_some_and(|since| self.now - since >= SILENCE)
+        })
+    }
+
+    /// The memory of the stalled queues.
     fn stalled(&mut self) -> usize {
-        let is_stalled = |queue: &&Queue| {
-            let Some(leader) = self.leader(queue).filter(|_| queue.failing.is_none()) else {
-                return true;
-            };
-            self.brokers.get(&leader).is_some_and(|broker| {
-                broker.throttle(self.now).is_some()
-                    || (broker.silent_since()).is_some_and(|since| self.now - since >= SILENCE)
-            })
-        };
-        let count = || {
-            self.queues
-                .iter()
-                .filter(is_stalled)
-                .map(Queue::memory)
-                .sum()
-        };
-        let stalled = self.stalled.unwrap_or_else(count);
+        let queues = self.queues.iter().filter(|queue| self.is_stalled(queue));
+        let stalled = (self.stalled).unwrap_or_else(|| queues.map(Queue::memory).sum());
         *self.stalled.insert(stalled)
     }
 }
