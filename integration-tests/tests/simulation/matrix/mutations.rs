@@ -103,23 +103,23 @@ const MUTATIONS: [Mutation; 17] = [
     // All runs of a batch get its first offset.
     Mutation {
         breaks: Guarantee(2),
-        file: "crates/producer-actor/src/machine/writer/results.rs",
+        file: "crates/producer-actor/src/intake/machine.rs",
         original: "first.advanced(run.position)",
         replacement: "first.advanced(if MUTATED { 0 } else { run.position })",
     },
     // No batch is ever in doubt.
     Mutation {
         breaks: Guarantee(3),
-        file: "crates/producer-actor/src/machine/writer/responses.rs",
-        original: "if rejection.error.precedes_append() =>",
-        replacement: "if rejection.error.precedes_append() || MUTATED =>",
+        file: "crates/producer-actor/src/machine/pipeline.rs",
+        original: "if !rejection.error.precedes_append() {",
+        replacement: "if !rejection.error.precedes_append() && !MUTATED {",
     },
     // The parts of a rebuilt batch change places.
     Mutation {
         breaks: Guarantee(4),
         file: "crates/producer-actor/src/machine/queue.rs",
-        original: "self.batches.insert(index, new);",
-        replacement: "self.batches.insert(index - usize::from(MUTATED && index > self.sent().count()), new);",
+        original: "self.unsent.insert(index, new);",
+        replacement: "self.unsent.insert(if MUTATED { 0 } else { index }, new);",
     },
     // A flush learns of no failure.
     Mutation {
@@ -132,15 +132,15 @@ const MUTATIONS: [Mutation; 17] = [
     Mutation {
         breaks: Guarantee(6),
         file: "crates/producer-actor/src/machine/writer/requests.rs",
-        original: "self.held = 0;",
-        replacement: "self.held = usize::from(MUTATED);",
+        original: "(self.held, self.stalled) = (0, None);",
+        replacement: "(self.held, self.stalled) = (usize::from(MUTATED), None);",
     },
     // An oversized record fails its whole batch.
     Mutation {
         breaks: Guarantee(7),
-        file: "crates/producer-actor/src/machine/writer/responses.rs",
-        original: "_ if records > 1 &&",
-        replacement: "_ if records > 1 && !MUTATED &&",
+        file: "crates/producer-actor/src/machine/writer/recovery.rs",
+        original: "1 => Remedy::FailRecord,",
+        replacement: "records if records == 1 || MUTATED => Remedy::FailRecord,",
     },
     // An abort does not rewind the consumer.
     Mutation {
