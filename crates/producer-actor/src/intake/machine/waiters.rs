@@ -5,7 +5,7 @@
 //! only its own line.
 //!
 //! A future need not be polled when it is woken, as when its task awaits another send in the meantime. Its record cannot be admitted
-//! for it, because dropping the future must still withdraw the record. So a grant lapses, and the line's senders are *absent*
+//! for it, because dropping the future must still withdraw the record. So a grant lapses, and the line's first senders are *absent*
 //! until they are polled again. A later sender passes them only with a grant. It is then woken after them, so a task that polls its
 //! futures in the order of their wake-ups keeps the order of its records.
 
@@ -23,6 +23,10 @@ use crate::{Cause, Placement, View};
 
 /// For how long a sender that has been woken keeps its grant.
 const PATIENCE: Duration = Duration::from_millis(100);
+
+/// How many senders of a line must show at once that they are polled. Waking more would delay an executor that is only busy, and so
+/// cause the next lapse.
+const WOKEN_AT_LAPSE: usize = 1_000;
 
 /// How often the producer checks that the memory for which the foremost sender waits is still being released.
 const RECHECK: Duration = Duration::from_secs(1);
@@ -169,7 +173,7 @@ impl Waiters {
             }
             // The same task may own most of the line, and a grant for each in turn would take too long to find the others.
             line.end_grant(&mut self.reserved);
-            for ticket in std::mem::take(&mut line.present) {
+            for ticket in std::iter::from_fn(|| line.present.pop_first()).take(WOKEN_AT_LAPSE) {
                 self.present.remove(&ticket);
                 line.absent.insert(ticket);
                 woken.push(self.all[&ticket].waker.clone());
