@@ -99,7 +99,7 @@ impl Writer {
         self.queues[id].requeue(Pipeline::release_all);
     }
 
-    /// Fails the records that a transaction cannot number any more, which aborts it.
+    /// Fails the records that a transaction can no longer number, which aborts it.
     pub(super) fn fail_spent_epochs(&mut self) {
         if self.identity.epochs() == Epochs::Producer {
             return;
