@@ -216,7 +216,7 @@ fn a_sender_that_is_not_polled_delays_the_others_once_and_is_admitted_later() {
         let producer = start(&broker, &[("buffer.memory", "1048576")]);
         producer.send(numbered(0)).await.unwrap();
         drop(enqueue(&producer, sized(1, 400_000)));
-        let mut unpolled = std::pin::pin!(producer.send(sized(100, 400_000)));
+        let mut unpolled = std::pin::pin!(producer.send(sized(101, 400_000)));
         assert!(futures_util::poll!(&mut unpolled).is_pending());
         let began = Instant::now();
         for number in 2..99 {
@@ -224,10 +224,15 @@ fn a_sender_that_is_not_polled_delays_the_others_once_and_is_admitted_later() {
         }
         assert!(began.elapsed() < SECOND / 5, "{:?}", began.elapsed());
         enqueue(&producer, numbered(99));
+        // Each grant of this sender lapses before it is polled again.
+        let mut slow = std::pin::pin!(producer.enqueue(numbered(100)));
+        assert!(futures_util::poll!(&mut slow).is_pending());
+        sleep(SECOND).await;
+        assert!(futures_util::poll!(&mut slow).is_ready());
 
         sleep(70 * SECOND).await;
         assert_eq!(producer.health().await.to_string(), "healthy");
         unpolled.await.unwrap();
-        assert_eq!(numbers(&broker), Vec::from_iter(0..=100));
+        assert_eq!(numbers(&broker), Vec::from_iter(0..=101));
     });
 }

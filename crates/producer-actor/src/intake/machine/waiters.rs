@@ -6,7 +6,7 @@
 //!
 //! A future need not be polled when it is woken, as when its task awaits another send in the meantime. Its record cannot be admitted
 //! for it, because dropping the future must still withdraw the record. So a grant lapses, and the line's first senders are *absent*
-//! until they are polled again. A later sender passes them only with a grant. It is then woken after them, so a task that polls its
+//! until they are polled again. A later sender passes them only after a grant. It is then woken after them, so a task that polls its
 //! futures in the order of their wake-ups keeps the order of its records.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,6 +59,8 @@ struct Line {
     present: BTreeSet<Ticket>,
     /// Those that have not been polled since a grant lapsed.
     absent: BTreeSet<Ticket>,
+    /// Those that a grant has woken after all earlier senders. They may pass the absent ones, also once that grant has lapsed.
+    passing: BTreeSet<Ticket>,
     grant: Option<Grant>,
 }
 
@@ -72,6 +74,12 @@ impl Line {
     /// The sender that is admitted next.
     fn next(&self) -> Option<Ticket> {
         self.present.first().copied()
+    }
+
+    /// Whether an earlier, absent sender may be polled right after this one.
+    fn must_yield(&self, ticket: Ticket) -> bool {
+        self.absent.first().is_some_and(|absent| *absent < ticket)
+            && !self.passing.contains(&ticket)
     }
 
     fn is_granted_to(&self, ticket: Ticket) -> bool {
@@ -120,7 +128,6 @@ impl Waiters {
             return Precedence::After(Reserved::default());
         }
         let key = line(&writer.cluster, record.topic, record.placement, record.key);
-        let passes = |line: &Line, own| line.absent.first().is_some_and(|absent| *absent < own);
         match (self.lines.get(&key), applicant) {
             (Some(line), Applicant::Impatient) if line.next().is_some() => Precedence::Behind,
             (Some(_), Applicant::New) => Precedence::Behind,
@@ -128,7 +135,7 @@ impl Waiters {
             (Some(line), Applicant::Waiting(own)) if line.is_granted_to(own) => {
                 Precedence::After(Reserved::default())
             }
-            (Some(line), Applicant::Waiting(own)) if passes(line, own) => Precedence::Behind,
+            (Some(line), Applicant::Waiting(own)) if line.must_yield(own) => Precedence::Behind,
             (_, Applicant::Waiting(own)) => Precedence::After(self.reserved_before(Some(own))),
             _ => Precedence::After(self.reserved_before(None)),
         }
@@ -208,6 +215,7 @@ impl Waiters {
                 self.alarm = earlier(self.alarm, Some(lapses));
                 woken.push(waiter.waker.clone());
                 if let Some(line) = self.lines.get_mut(to) {
+                    line.passing.insert(ticket);
                     line.grant = Some(Grant {
                         ticket,
                         bytes,
@@ -275,6 +283,7 @@ impl Waiters {
         if let Some(line) = self.lines.get_mut(&waiter.line)
             && line.absent.remove(&ticket)
         {
+            line.passing.retain(|passing| *passing <= ticket);
             line.present.insert(ticket);
             self.present.insert(ticket);
         }
@@ -308,6 +317,7 @@ impl Waiters {
         }
         line.present.remove(&ticket);
         line.absent.remove(&ticket);
+        line.passing.remove(&ticket);
         if line.present.is_empty() && line.absent.is_empty() {
             self.lines.remove(&waiter.line);
         }
