@@ -155,3 +155,24 @@ fn a_quiet_partition_does_not_wait_for_its_brokers_backlog() {
         });
     }
 }
+
+#[test]
+fn compressed_retries_do_not_keep_a_healthy_partition_waiting() {
+    run(async {
+        let broker = broker(21);
+        broker.set_link(Link::default().round_trip(3 * SECOND / 2));
+        let producer = start(&broker, &[("compression.type", "lz4")]);
+        producer.send(numbered(0)).await.unwrap();
+        for partition in 1..21 {
+            let fault = Fault::error(ResponseError::NotEnoughReplicas).on(ApiKey::Produce);
+            broker.inject(fault.partition("t", partition));
+            drop(enqueue(&producer, numbered(0).partition(partition)));
+            sleep(SECOND * 7 / 10).await;
+        }
+        for number in 1..6 {
+            let began = Instant::now();
+            producer.send(numbered(number)).await.unwrap();
+            assert!(began.elapsed() < 5 * SECOND, "{:?}", began.elapsed());
+        }
+    });
+}

@@ -66,6 +66,8 @@ pub(super) struct Broker {
     pub(super) refilled_from: Option<Instant>,
     /// The latest partition for which a request had no room. The next request begins there.
     pub(super) next_turn: Option<Destination>,
+    /// Whether batches have been compressed for its next request.
+    pub(super) has_compressed: bool,
     largest_accepted: usize,
     limit: Option<usize>,
     cautious_until: Option<Instant>,

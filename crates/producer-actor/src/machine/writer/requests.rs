@@ -157,40 +157,44 @@ impl Writer {
         false
     }
 
-    /// The queues whose next batches form a request, and its size. If none is ready, the batches are compressed first.
+    /// The queues whose next batches form a request, and its size. It is empty if their batches must be compressed first.
     /// As in Java, the partitions take turns, so that none waits for the others' backlog (KAFKA-13834).
     fn choose(&mut self, node: NodeId, ids: &[QueueId], limit: usize) -> (Vec<QueueId>, usize) {
         let turn = self.brokers.get(&node).and_then(|it| it.next_turn.as_ref());
         let first = ids.partition_point(|id| Some(&self.queues[*id].destination) < turn);
         let (mut chosen, mut bytes, codec) = (Vec::new(), 0, self.config.compression);
-        let mut omitted = None;
+        let (mut omitted, mut uncompressed) = (None, Vec::new());
         for id in ids[first..].iter().chain(&ids[..first]).copied() {
-            let batch = self.prepare(id, limit);
-            let Some(batch) = batch.filter(|it| codec == Compression::None || it.is_compressed())
-            else {
+            let Some(batch) = self.prepare(id, limit) else {
                 continue;
             };
-            if chosen.is_empty() || bytes + batch.size() <= limit {
+            if codec != Compression::None && !batch.is_compressed() {
+                uncompressed.push((id, batch.id()));
+            } else if chosen.is_empty() || bytes + batch.size() <= limit {
                 bytes += batch.size();
                 chosen.push(id);
             } else {
                 omitted.get_or_insert(id);
             }
         }
+        let broker = self.brokers.entry(node).or_default();
+        // One compression precedes each request. Otherwise retries, which are compressed already, could fill every request.
+        if !uncompressed.is_empty() && (chosen.is_empty() || !broker.has_compressed) {
+            broker.has_compressed = true;
+            (uncompressed.into_iter()).for_each(|(id, batch)| self.compress(id, batch));
+            return (Vec::new(), 0);
+        }
+        broker.has_compressed = false;
         if let Some(id) = omitted {
-            let broker = self.brokers.entry(node).or_default();
             broker.next_turn = Some(self.queues[id].destination.clone());
         }
-        for id in ids.iter().filter(|_| chosen.is_empty()) {
-            let queue = &mut self.queues[*id];
-            if let Some(batch) = queue.next().map(Batch::id)
-                && let Some((_, records)) = queue.change(batch, Batch::share)
-            {
-                let job = CompressionJob { queue: *id, batch };
-                self.effects.push(Effect::Compress(job, records));
-            }
-        }
         (chosen, bytes)
+    }
+
+    fn compress(&mut self, queue: QueueId, batch: BatchId) {
+        if let Some((_, records)) = self.queues[queue].change(batch, Batch::share) {
+            (self.effects).push(Effect::Compress(CompressionJob { queue, batch }, records));
+        }
     }
 
     /// Returns the partition's next batch. An unsent one is rebuilt first, if it has records with a result or exceeds a limit. So is
