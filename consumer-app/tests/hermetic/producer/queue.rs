@@ -236,3 +236,29 @@ fn a_sender_that_is_not_polled_delays_the_others_once_and_is_admitted_later() {
         assert_eq!(numbers(&broker), Vec::from_iter(0..=101));
     });
 }
+
+#[test]
+fn senders_that_keep_rejoining_a_line_neither_fill_it_nor_shrink_the_batches() {
+    run(async {
+        let broker = broker(100);
+        broker.set_link(Link::default().round_trip(SECOND / 50));
+        let producer = start(&broker, &[MEGABYTE]);
+        producer.send(numbered(0)).await.unwrap();
+        let output = || Output::to("t").value(vec![0; 1_000]);
+        let rejected = join_all((0..4).map(async |_| {
+            let mut rejected = 0;
+            for _ in 0..1_000 {
+                drop(producer.enqueue(output()).await.unwrap());
+                rejected += usize::from(producer.try_enqueue(output()).is_err());
+            }
+            rejected
+        }));
+        let rejected: usize = rejected.await.into_iter().sum();
+        producer.flush().await.unwrap();
+        let batch_size = producer.metrics().await.unwrap().batch_size_avg;
+        assert!(
+            rejected < 400 && batch_size > 20_000,
+            "{rejected}, {batch_size}"
+        );
+    });
+}

@@ -16,7 +16,7 @@ pub(super) use self::waiters::Ticket;
 use self::waiters::Waiters;
 use super::results::{Promise, Unreported};
 use super::{Counts, Receipt, Status, Tally, lock};
-use crate::machine::{CallId, Effect, Ending, ProducerMachine, Run, Settled};
+use crate::machine::{CallId, Effect, Ending, Precedence, ProducerMachine, Run, Settled};
 use crate::streak::Streak;
 use crate::{Cause, FailedRecord, Failure, Outcome, OutputResults, RetriedError, View};
 
@@ -88,7 +88,7 @@ impl Intake {
         let precedence = self.waiters.precedence(writer, record, applicant);
         let promise = |set| Promise::new(set, record.topic, &self.unreported);
         let admitted = writer.admit(record, precedence, promise);
-        if matches!(admitted, Err(Cause::Full)) {
+        if let (Err(Cause::Full), Precedence::After(_)) = (&admitted, precedence) {
             self.hurry();
         }
         let (receipt, due) = admitted?;

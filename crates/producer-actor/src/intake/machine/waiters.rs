@@ -37,7 +37,7 @@ pub(crate) struct Ticket(u64);
 /// Who brings a record.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Applicant {
-    /// It cannot wait for a grant, so it passes absent senders without one.
+    /// It cannot wait for a grant, so it passes the line if there is room for both.
     Impatient,
     /// It waits if its first attempt fails.
     New,
@@ -61,6 +61,8 @@ struct Line {
     absent: BTreeSet<Ticket>,
     /// Those that a grant has woken after all earlier senders. They may pass the absent ones, also once that grant has lapsed.
     passing: BTreeSet<Ticket>,
+    /// The size of all their records.
+    bytes: usize,
     grant: Option<Grant>,
 }
 
@@ -129,7 +131,14 @@ impl Waiters {
         }
         let key = line(&writer.cluster, record.topic, record.placement, record.key);
         match (self.lines.get(&key), applicant) {
-            (Some(line), Applicant::Impatient) if line.next().is_some() => Precedence::Behind,
+            // Busy senders can keep a line in existence long after the shortage, by rejoining it.
+            (Some(line), Applicant::Impatient) if line.next().is_some() => {
+                let mut reserved = self.reserved_before(None);
+                // The line's records will count against both the memory and their partition's share of it.
+                reserved.bytes += 2 * line.bytes;
+                reserved.records += line.present.len();
+                Precedence::After(reserved)
+            }
             (Some(_), Applicant::New) => Precedence::Behind,
             (Some(line), Applicant::Waiting(own)) if line.next() != Some(own) => Precedence::Behind,
             (Some(line), Applicant::Waiting(own)) if line.is_granted_to(own) => {
@@ -248,12 +257,14 @@ impl Waiters {
         }
     }
 
-    /// Returns the line to which a waiter belongs now.
+    /// Counts a waiter in the line to which it belongs now, and returns that line.
     fn place(&mut self, cluster: &Cluster, ticket: Ticket) -> &mut Line {
         let waiter = self.all.get_mut(&ticket).expect("a line has only waiters");
         let (topic, key) = (&waiter.line.topic, waiter.key.as_deref());
         waiter.line = line(cluster, topic, waiter.placement, key);
-        self.lines.entry(waiter.line.clone()).or_default()
+        let line = self.lines.entry(waiter.line.clone()).or_default();
+        line.bytes += waiter.size;
+        line
     }
 
     fn join(&mut self, writer: &Writer, record: &View<'_>, waker: &Waker) -> Ticket {
@@ -293,18 +304,20 @@ impl Waiters {
     /// Lets a sender continue to wait, after an attempt that has found no room.
     fn stay(&mut self, ticket: Ticket, writer: &mut Writer, woken: &mut Vec<Waker>) {
         let to = self.all[&ticket].line.clone();
-        if let Some(line) = self
-            .lines
-            .get_mut(&to)
-            .filter(|it| it.is_granted_to(ticket))
-        {
+        let Some(line) = self.lines.get_mut(&to) else {
+            return;
+        };
+        let (is_next, had_grant) = (line.next() == Some(ticket), line.is_granted_to(ticket));
+        if had_grant {
             line.end_grant(&mut self.reserved);
-            // The grant was an estimate that did not suffice, so another one would not either.
-            if line.next() == Some(ticket) {
-                return;
-            }
         }
-        self.offer(&to, writer, woken);
+        match (is_next, had_grant) {
+            // It has come to the front, or an earlier sender has returned and can have its grant.
+            (true, false) | (false, true) => self.offer(&to, writer, woken),
+            // The grant was an estimate that did not suffice, so another one would not either.
+            (true, true) => {}
+            (false, false) => {}
+        }
     }
 
     fn remove(&mut self, ticket: Ticket) -> Option<Waiter> {
@@ -315,6 +328,7 @@ impl Waiters {
         if line.is_granted_to(ticket) {
             line.end_grant(&mut self.reserved);
         }
+        line.bytes -= waiter.size;
         line.present.remove(&ticket);
         line.absent.remove(&ticket);
         line.passing.remove(&ticket);

@@ -53,6 +53,9 @@ impl Writer {
             "buffer.memory",
         )?;
 
+        let Precedence::After(reserved) = precedence else {
+            return Err(Cause::Full);
+        };
         let mut entry = Entry::new(*record, self.open_sets.end, 0, (self.now, self.wall));
         let (id, limit) = self.place(record, size);
         let (queue, run) = (&self.queues[id], &mut entry.run);
@@ -61,8 +64,7 @@ impl Writer {
             .and_then(|batch| batch.runs().back())
             .filter(|last| last.ends_set && self.open_sets.contains(&last.set) && last.takes(run));
         let cost = Batch::cost(batch, size, continued.is_none());
-        if !matches!(precedence, Precedence::After(reserved) if self.fits(queue.memory(), cost, reserved))
-        {
+        if !self.fits(queue.memory(), cost, reserved) {
             self.is_full = true;
             if let Some(topic) = self.cluster.topics.get_mut(record.topic)
                 && (topic.count())

@@ -53,7 +53,7 @@ impl Writer {
     pub(crate) fn room(&mut self, to: &Destination, size: usize, reserved: Reserved) -> Room {
         let is_spread = to.partition.is_none() && self.cluster.count(&to.topic).is_some();
         let queue = match is_spread {
-            true => self.emptiest_queue(&to.topic),
+            true => self.queue_for_spread(&to.topic, size, reserved),
             false => self.queues.get(to),
         };
         let batch = queue.and_then(|it| it.open_for(size, self.batch_limit(&it.destination)));
@@ -79,11 +79,15 @@ impl Writer {
     }
 
     /// The best queue for a record without a key; `None` if one of the topic's partitions has none.
-    fn emptiest_queue(&self, topic: &str) -> Option<&Queue> {
+    fn queue_for_spread(&self, topic: &str, size: usize, reserved: Reserved) -> Option<&Queue> {
+        if self.queues.count_of(topic) < self.cluster.count(topic)? as usize {
+            return None;
+        }
         let queues = || self.queues.of_topic(topic).map(|id| &self.queues[id]);
-        let has_all = queues().count() >= self.cluster.count(topic)? as usize;
+        let has_room =
+            |it: &&Queue| self.fits(it.memory(), Batch::cost(None, size, true), reserved);
         let emptiest = || queues().min_by_key(|it| (self.is_stalled(it), it.memory()));
-        has_all.then(emptiest)?
+        queues().find(has_room).or_else(emptiest)
     }
 
     /// Notes that a sender waits for room, which ends the linger of all records so far. Returns whether there were any.
