@@ -59,7 +59,7 @@ pub use self::refusals::Refusal;
 use self::transactions::Transactions;
 pub(crate) use self::transactions::{Call, Ending, Job, Request, Response};
 use self::writer::Event;
-pub(crate) use self::writer::{Precedence, Reserved, Room, Settled, Writer};
+pub(crate) use self::writer::{Limit, Precedence, Reserved, Room, Settled, Writer};
 use crate::intake::Status;
 use crate::{
     Cause, FatalError, Message, ProduceError, ProducerConfig, RetriedError, SendFailure,

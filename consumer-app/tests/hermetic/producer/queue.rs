@@ -262,3 +262,20 @@ fn senders_that_keep_rejoining_a_line_neither_fill_it_nor_shrink_the_batches() {
         );
     });
 }
+
+#[test]
+fn a_keyless_record_that_waits_for_its_topics_backlog_limits_no_other_topic() {
+    run(async {
+        let broker = broker(1);
+        broker.create_topic("other", 9).unwrap();
+        let producer = start(&broker, &[MEGABYTE]);
+        for topic in ["t", "other"] {
+            producer.send(Output::to(topic)).await.unwrap();
+        }
+        (1..9).for_each(|it| drop(enqueue(&producer, Output::to("other").partition(it))));
+        while producer.try_enqueue(upload("t")).is_ok() {}
+        let mut waiting = std::pin::pin!(producer.enqueue(upload("t")));
+        assert!(futures_util::poll!(&mut waiting).is_pending());
+        enqueue(&producer, upload("other").partition(0));
+    });
+}

@@ -22,7 +22,7 @@ use kafka_types::{NodeId, TopicPartition};
 
 use self::idempotence::IdRequests;
 use self::lookups::Lookups;
-pub(crate) use self::memory::{Precedence, Reserved, Room};
+pub(crate) use self::memory::{Limit, Precedence, Reserved, Room};
 use self::results::Results;
 pub(crate) use self::results::{Event, Settled};
 use super::brokers::Broker;

@@ -18,7 +18,7 @@ use actor_kit::earlier;
 
 use super::Intake;
 use crate::intake::Receipt;
-use crate::machine::{Cluster, Destination, Precedence, Reserved, Room, Writer};
+use crate::machine::{Cluster, Destination, Limit, Precedence, Reserved, Room, Writer};
 use crate::{Cause, Placement, View};
 
 /// For how long a sender that has been woken keeps its grant.
@@ -104,9 +104,9 @@ pub(super) struct Waiters {
     lines: BTreeMap<Destination, Line>,
     /// The sum of the grants.
     reserved: Reserved,
-    /// The oldest sender that [awaits released memory](Room::Coming), and the share to which it limits the later ones. Otherwise
+    /// The oldest sender that [awaits released memory](Room::Coming), and its limit for the later ones. Otherwise
     /// small records could take each release, and a large one would never fit.
-    foremost: Option<(Ticket, usize)>,
+    foremost: Option<(Ticket, Limit)>,
     /// When a grant lapses or the memory must be checked again, at the earliest.
     alarm: Option<Instant>,
     last: Ticket,
@@ -133,7 +133,7 @@ impl Waiters {
         match (self.lines.get(&key), applicant) {
             // Busy senders can keep a line in existence long after the shortage, by rejoining it.
             (Some(line), Applicant::Impatient) if line.next().is_some() => {
-                let mut reserved = self.reserved_before(None);
+                let mut reserved = self.reserved_before(None, record.topic);
                 // The line's records will count against both the memory and their partition's share of it.
                 reserved.bytes += 2 * line.bytes;
                 reserved.records += line.present.len();
@@ -145,16 +145,19 @@ impl Waiters {
                 Precedence::After(Reserved::default())
             }
             (Some(line), Applicant::Waiting(own)) if line.must_yield(own) => Precedence::Behind,
-            (_, Applicant::Waiting(own)) => Precedence::After(self.reserved_before(Some(own))),
-            _ => Precedence::After(self.reserved_before(None)),
+            (_, Applicant::Waiting(own)) => {
+                Precedence::After(self.reserved_before(Some(own), record.topic))
+            }
+            _ => Precedence::After(self.reserved_before(None, record.topic)),
         }
     }
 
     /// What a sender must leave to the others.
-    fn reserved_before(&self, own: Option<Ticket>) -> Reserved {
-        let earlier = (self.foremost).filter(|(foremost, _)| own.is_none_or(|own| *foremost < own));
+    fn reserved_before(&self, own: Option<Ticket>, topic: &str) -> Reserved {
+        let earlier =
+            (self.foremost.as_ref()).filter(|(foremost, _)| own.is_none_or(|own| *foremost < own));
         Reserved {
-            share: earlier.map(|(_, share)| share),
+            share: earlier.and_then(|(_, limit)| limit.share_for(topic)),
             ..self.reserved
         }
     }
@@ -214,7 +217,7 @@ impl Waiters {
         let Some(ticket) = without_grant.and_then(Line::next) else {
             return;
         };
-        let reserved = self.reserved_before(Some(ticket));
+        let reserved = self.reserved_before(Some(ticket), &to.topic);
         let waiter = &self.all[&ticket];
         match writer.room(to, waiter.size, reserved) {
             Room::Free(bytes) => {
@@ -232,11 +235,11 @@ impl Waiters {
                     });
                 }
             }
-            Room::Coming { share } if reserved.share.is_none() => {
-                self.foremost = Some((ticket, share));
+            Room::Coming(limit) if (self.foremost.as_ref()).is_none_or(|(it, _)| ticket <= *it) => {
+                self.foremost = Some((ticket, limit));
                 self.alarm = earlier(self.alarm, Some(writer.now + RECHECK));
             }
-            Room::Coming { .. } | Room::Withheld => {}
+            Room::Coming(_) | Room::Withheld => {}
         }
     }
 
@@ -371,7 +374,7 @@ impl Intake {
 
     /// Removes a sender, and offers the memory to the next one of its line.
     fn pass_on(&mut self, ticket: Ticket) {
-        let was_foremost = (self.waiters.foremost).is_some_and(|(foremost, _)| foremost == ticket);
+        let was_foremost = (self.waiters.foremost.as_ref()).is_some_and(|(it, _)| *it == ticket);
         let Some(waiter) = self.waiters.remove(ticket) else {
             return;
         };

@@ -3,6 +3,7 @@
 //! A partition admits a record if it then holds no more than was free before, so a stalled one takes about half of the memory. A
 //! topic's records whose partitions are not known yet count as one partition.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Writer;
@@ -30,12 +31,28 @@ pub(crate) enum Precedence {
     Behind,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What a sender that awaits released memory imposes on the later ones.
+#[derive(Debug)]
+pub(crate) struct Limit {
+    /// The most that a partition may hold.
+    share: usize,
+    /// The only topic that it concerns, if only that topic's backlog keeps the record out.
+    topic: Option<Arc<str>>,
+}
+
+impl Limit {
+    pub(crate) fn share_for(&self, topic: &str) -> Option<usize> {
+        let applies = self.topic.as_deref().is_none_or(|own| own == topic);
+        applies.then_some(self.share)
+    }
+}
+
+#[derive(Debug)]
 pub(crate) enum Room {
     /// The record takes at most this much.
     Free(usize),
-    /// Responses will release enough, if later records keep their partitions within this share.
-    Coming { share: usize },
+    /// Responses will release enough, if later records observe this limit.
+    Coming(Limit),
     /// Its partition must release memory first, or a stalled one must.
     Withheld,
 }
@@ -71,9 +88,10 @@ impl Writer {
         let attainable = self.config.intake.memory.saturating_sub(self.stalled());
         match attainable.checked_sub(cost) {
             // Half of an equal share lets the backlogs shrink, and still admits the small records of prompt partitions.
-            Some(rest) => Room::Coming {
+            Some(rest) => Room::Coming(Limit {
                 share: rest / (2 * self.queues.len().max(1)),
-            },
+                topic: self.fits(0, cost, reserved).then(|| Arc::clone(&to.topic)),
+            }),
             None => Room::Withheld,
         }
     }
