@@ -195,12 +195,13 @@ fn a_sender_that_needs_a_stalled_brokers_memory_blocks_no_smaller_record() {
         producer.send(numbered(0)).await.unwrap();
         broker.kill_node(3).await.unwrap();
         while producer.try_enqueue(sized(0, 10_000).partition(2)).is_ok() {}
-        let large = producer.enqueue(sized(0, 800_000).partition(1));
+        let large = producer.enqueue(Output::to("t").value(vec![0; 800_000]));
         let small = async {
             for number in 1..20 {
                 sleep(SECOND).await;
                 let began = Instant::now();
                 producer.send(numbered(number)).await.unwrap();
+                producer.send(Output::to("t")).await.unwrap();
                 assert_eq!(began.elapsed(), Duration::ZERO);
             }
         };

@@ -63,6 +63,8 @@ struct Line {
     passing: BTreeSet<Ticket>,
     /// The size of all their records.
     bytes: usize,
+    /// Whether the latest offer has found its next sender's memory [withheld](Room::Withheld).
+    is_withheld: bool,
     grant: Option<Grant>,
 }
 
@@ -130,7 +132,13 @@ impl Waiters {
             return Precedence::After(Reserved::default());
         }
         let key = line(&writer.cluster, record.topic, record.placement, record.key);
+        let has_order = key.partition.is_some() || writer.cluster.count(&key.topic) <= Some(1);
         match (self.lines.get(&key), applicant) {
+            (Some(line), Applicant::Impatient | Applicant::New)
+                if line.is_withheld && !has_order =>
+            {
+                Precedence::After(self.reserved_before(None, record.topic))
+            }
             // Busy senders can keep a line in existence long after the shortage, by rejoining it.
             (Some(line), Applicant::Impatient) if line.next().is_some() => {
                 let mut reserved = self.reserved_before(None, record.topic);
@@ -219,21 +227,24 @@ impl Waiters {
         };
         let reserved = self.reserved_before(Some(ticket), &to.topic);
         let waiter = &self.all[&ticket];
-        match writer.room(to, waiter.size, reserved) {
+        let room = writer.room(to, waiter.size, reserved);
+        let Some(line) = self.lines.get_mut(to) else {
+            return;
+        };
+        line.is_withheld = matches!(room, Room::Withheld);
+        match room {
             Room::Free(bytes) => {
                 let lapses = writer.now + PATIENCE;
                 self.reserved.bytes += bytes;
                 self.reserved.records += 1;
                 self.alarm = earlier(self.alarm, Some(lapses));
                 woken.push(waiter.waker.clone());
-                if let Some(line) = self.lines.get_mut(to) {
-                    line.passing.insert(ticket);
-                    line.grant = Some(Grant {
-                        ticket,
-                        bytes,
-                        lapses,
-                    });
-                }
+                line.passing.insert(ticket);
+                line.grant = Some(Grant {
+                    ticket,
+                    bytes,
+                    lapses,
+                });
             }
             Room::Coming(limit) if (self.foremost.as_ref()).is_none_or(|(it, _)| ticket <= *it) => {
                 self.foremost = Some((ticket, limit));
