@@ -280,3 +280,43 @@ fn a_keyless_record_that_waits_for_its_topics_backlog_limits_no_other_topic() {
         enqueue(&producer, upload("other").partition(0));
     });
 }
+
+/// A producer whose records for partitions 1 and 2 of `t` wait for frozen brokers, and leave about a quarter of its memory.
+async fn with_stalled_partitions(broker: &TestBroker) -> Producer {
+    broker.set_link(Link::default().round_trip(SECOND / 500));
+    broker.create_topic("healthy", 1).unwrap();
+    broker.move_leader("healthy", 0, 1).unwrap();
+    let producer = start(broker, &[MEGABYTE]);
+    for output in [numbered(0), Output::to("healthy")] {
+        producer.send(output).await.unwrap();
+    }
+    for partition in [1, 2] {
+        broker.freeze_node(partition + 1).unwrap();
+        while (producer.try_enqueue(sized(0, 10_000).partition(partition))).is_ok() {}
+    }
+    producer
+}
+
+/// Sends from a task of its own, which is polled only when it is woken.
+fn spawn_send(producer: &Producer, output: Output) -> tokio::task::JoinHandle<bool> {
+    let producer = producer.clone();
+    tokio::task::spawn_local(async move { producer.send(output).await.is_ok() })
+}
+
+async fn assert_sent_soon(producer: &Producer, output: Output, count: usize) {
+    let began = Instant::now();
+    let sends = (0..count).map(|_| spawn_send(producer, output.clone()));
+    assert!(join_all(sends).await.into_iter().all(Result::unwrap));
+    assert!(began.elapsed() < 10 * SECOND, "{:?}", began.elapsed());
+}
+
+#[test]
+fn small_keyless_records_that_wait_are_not_held_back_by_a_large_one() {
+    run(async {
+        let broker = three_brokers();
+        let producer = with_stalled_partitions(&broker).await;
+        spawn_send(&producer, Output::to("t").value(vec![0; 800_000]));
+        sleep(6 * SECOND).await;
+        assert_sent_soon(&producer, Output::to("t").value(vec![0; 10_000]), 100).await;
+    });
+}

@@ -45,7 +45,7 @@ pub(crate) enum Applicant {
 }
 
 struct Waiter {
-    line: Destination,
+    line: LineId,
     placement: Placement,
     key: Option<Box<[u8]>>,
     size: usize,
@@ -63,8 +63,6 @@ struct Line {
     passing: BTreeSet<Ticket>,
     /// The size of all their records.
     bytes: usize,
-    /// Whether the latest offer has found its next sender's memory [withheld](Room::Withheld).
-    is_withheld: bool,
     grant: Option<Grant>,
 }
 
@@ -103,7 +101,7 @@ pub(super) struct Waiters {
     all: BTreeMap<Ticket, Waiter>,
     /// Those of all lines. An absent sender delays no other, so its time is checked only when it returns.
     present: BTreeSet<Ticket>,
-    lines: BTreeMap<Destination, Line>,
+    lines: BTreeMap<LineId, Line>,
     /// The sum of the grants.
     reserved: Reserved,
     /// The oldest sender that [awaits released memory](Room::Coming), and its limit for the later ones. Otherwise
@@ -114,10 +112,38 @@ pub(super) struct Waiters {
     last: Ticket,
 }
 
-/// Records without a key wait in the line of no partition, so that they can take any that has room.
-fn line(cluster: &Cluster, topic: &Arc<str>, how: Placement, key: Option<&[u8]>) -> Destination {
-    let count = cluster.count(topic);
-    Destination::new(topic, count.and_then(|count| how.partition(key, count)))
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct LineId {
+    /// Records without a key wait for no partition, so that they can take any that has room.
+    to: Destination,
+    /// Among several partitions they also have no order to keep. They then wait only behind records of a similar size.
+    size_class: u32,
+}
+
+impl LineId {
+    fn of(
+        cluster: &Cluster,
+        topic: &Arc<str>,
+        how: Placement,
+        key: Option<&[u8]>,
+        size: usize,
+    ) -> Self {
+        let count = cluster.count(topic);
+        let to = Destination::new(topic, count.and_then(|count| how.partition(key, count)));
+        let size_class = match (to.partition, count) {
+            (None, Some(2..)) => size.ilog(4),
+            _ => 0,
+        };
+        Self { to, size_class }
+    }
+
+    /// It precedes the topic's other lines.
+    fn first(topic: &Arc<str>) -> Self {
+        Self {
+            to: Destination::new(topic, None),
+            size_class: 0,
+        }
+    }
 }
 
 impl Waiters {
@@ -131,14 +157,9 @@ impl Waiters {
         if self.lines.is_empty() {
             return Precedence::After(Reserved::default());
         }
-        let key = line(&writer.cluster, record.topic, record.placement, record.key);
-        let has_order = key.partition.is_some() || writer.cluster.count(&key.topic) <= Some(1);
-        match (self.lines.get(&key), applicant) {
-            (Some(line), Applicant::Impatient | Applicant::New)
-                if line.is_withheld && !has_order =>
-            {
-                Precedence::After(self.reserved_before(None, record.topic))
-            }
+        let (topic, size) = (record.topic, record.size());
+        let id = LineId::of(&writer.cluster, topic, record.placement, record.key, size);
+        match (self.lines.get(&id), applicant) {
             // Busy senders can keep a line in existence long after the shortage, by rejoining it.
             (Some(line), Applicant::Impatient) if line.next().is_some() => {
                 let mut reserved = self.reserved_before(None, record.topic);
@@ -220,18 +241,17 @@ impl Waiters {
     }
 
     /// Gives the line's next sender a grant, if there is room for it.
-    fn offer(&mut self, to: &Destination, writer: &mut Writer, woken: &mut Vec<Waker>) {
-        let without_grant = self.lines.get(to).filter(|line| line.grant.is_none());
+    fn offer(&mut self, id: &LineId, writer: &mut Writer, woken: &mut Vec<Waker>) {
+        let without_grant = self.lines.get(id).filter(|line| line.grant.is_none());
         let Some(ticket) = without_grant.and_then(Line::next) else {
             return;
         };
-        let reserved = self.reserved_before(Some(ticket), &to.topic);
+        let reserved = self.reserved_before(Some(ticket), &id.to.topic);
         let waiter = &self.all[&ticket];
-        let room = writer.room(to, waiter.size, reserved);
-        let Some(line) = self.lines.get_mut(to) else {
+        let room = writer.room(&id.to, waiter.size, reserved);
+        let Some(line) = self.lines.get_mut(id) else {
             return;
         };
-        line.is_withheld = matches!(room, Room::Withheld);
         match room {
             Room::Free(bytes) => {
                 let lapses = writer.now + PATIENCE;
@@ -256,10 +276,12 @@ impl Waiters {
 
     /// Moves a topic's waiters to their partitions, after its partition count has changed.
     pub(super) fn regroup(&mut self, cluster: &Cluster, topic: &Arc<str>) {
-        let lines = self.lines.range(Destination::new(topic, None)..);
-        let own = lines.map(|(to, _)| to).take_while(|to| to.topic == *topic);
+        let lines = self.lines.range(LineId::first(topic)..);
+        let own = lines
+            .map(|(id, _)| id)
+            .take_while(|id| id.to.topic == *topic);
         let former = Vec::from_iter(own.cloned()).into_iter();
-        let former = Vec::from_iter(former.filter_map(|to| self.lines.remove(&to)));
+        let former = Vec::from_iter(former.filter_map(|id| self.lines.remove(&id)));
         for mut old in former {
             old.end_grant(&mut self.reserved);
             for ticket in old.present {
@@ -274,8 +296,8 @@ impl Waiters {
     /// Counts a waiter in the line to which it belongs now, and returns that line.
     fn place(&mut self, cluster: &Cluster, ticket: Ticket) -> &mut Line {
         let waiter = self.all.get_mut(&ticket).expect("a line has only waiters");
-        let (topic, key) = (&waiter.line.topic, waiter.key.as_deref());
-        waiter.line = line(cluster, topic, waiter.placement, key);
+        let (topic, key) = (&waiter.line.to.topic, waiter.key.as_deref());
+        waiter.line = LineId::of(cluster, topic, waiter.placement, key, waiter.size);
         let line = self.lines.entry(waiter.line.clone()).or_default();
         line.bytes += waiter.size;
         line
@@ -284,7 +306,7 @@ impl Waiters {
     fn join(&mut self, writer: &Writer, record: &View<'_>, waker: &Waker) -> Ticket {
         self.last.0 += 1;
         let waiter = Waiter {
-            line: Destination::new(record.topic, None),
+            line: LineId::first(record.topic),
             placement: record.placement,
             key: record.key.map(Box::from),
             size: record.size(),
@@ -317,8 +339,8 @@ impl Waiters {
 
     /// Lets a sender continue to wait, after an attempt that has found no room.
     fn stay(&mut self, ticket: Ticket, writer: &mut Writer, woken: &mut Vec<Waker>) {
-        let to = self.all[&ticket].line.clone();
-        let Some(line) = self.lines.get_mut(&to) else {
+        let id = self.all[&ticket].line.clone();
+        let Some(line) = self.lines.get_mut(&id) else {
             return;
         };
         let (is_next, had_grant) = (line.next() == Some(ticket), line.is_granted_to(ticket));
@@ -327,7 +349,7 @@ impl Waiters {
         }
         match (is_next, had_grant) {
             // It has come to the front, or an earlier sender has returned and can have its grant.
-            (true, false) | (false, true) => self.offer(&to, writer, woken),
+            (true, false) | (false, true) => self.offer(&id, writer, woken),
             // The grant was an estimate that did not suffice, so another one would not either.
             (true, true) => {}
             (false, false) => {}
