@@ -287,7 +287,7 @@ async fn with_stalled_partitions(broker: &TestBroker) -> Producer {
     broker.create_topic("healthy", 1).unwrap();
     broker.move_leader("healthy", 0, 1).unwrap();
     let producer = start(broker, &[MEGABYTE]);
-    for output in [numbered(0), Output::to("healthy")] {
+    for output in [numbered(0).partition(1), Output::to("healthy")] {
         producer.send(output).await.unwrap();
     }
     for partition in [1, 2] {
@@ -318,5 +318,18 @@ fn small_keyless_records_that_wait_are_not_held_back_by_a_large_one() {
         spawn_send(&producer, Output::to("t").value(vec![0; 800_000]));
         sleep(6 * SECOND).await;
         assert_sent_soon(&producer, Output::to("t").value(vec![0; 10_000]), 100).await;
+    });
+}
+
+#[test]
+fn a_keyless_record_that_fits_no_available_partition_starves_no_other_topic() {
+    run(async {
+        let broker = three_brokers();
+        broker.remove_leader("t", 0).unwrap();
+        let producer = with_stalled_partitions(&broker).await;
+        sleep(6 * SECOND).await;
+        let large = |topic| Output::to(topic).value(vec![0; 180_000]);
+        spawn_send(&producer, large("t"));
+        assert_sent_soon(&producer, large("healthy"), 3).await;
     });
 }

@@ -129,6 +129,11 @@ impl Cluster {
         self.topics.get(topic)?.count()
     }
 
+    /// The partition that was chosen for the topic's latest record without a key.
+    pub(crate) fn spread_partition(&self, topic: &str) -> Option<i32> {
+        self.topics.get(topic)?.spread.latest()
+    }
+
     /// Whether the partition is known to exist.
     pub(super) fn has(&self, to: &Destination) -> bool {
         self.slot(to).is_some()

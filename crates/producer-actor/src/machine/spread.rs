@@ -125,6 +125,11 @@ impl Spread {
         self.current as i32
     }
 
+    /// The partition of the latest record.
+    pub(super) fn latest(&self) -> Option<i32> {
+        (self.current < self.leads.len()).then_some(self.current as i32)
+    }
+
     /// Makes the next record check the standing of its partition.
     pub(super) const fn doubt_turn(&mut self) {
         self.turn = match self.turn {

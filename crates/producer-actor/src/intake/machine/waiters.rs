@@ -28,7 +28,7 @@ const PATIENCE: Duration = Duration::from_millis(100);
 /// cause the next lapse.
 const WOKEN_AT_LAPSE: usize = 1_000;
 
-/// How often the producer checks that the memory for which the foremost sender waits is still being released.
+/// How often the producer checks again whether a sender's memory is being released, or another partition would take its record.
 const RECHECK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,6 +49,8 @@ struct Waiter {
     placement: Placement,
     key: Option<Box<[u8]>>,
     size: usize,
+    /// The partition in which its record without a key has found no room despite a grant, and until when it expects the same.
+    full_partition: Option<(i32, Instant)>,
     since: Instant,
     until: Option<Instant>,
     waker: Waker,
@@ -248,7 +250,14 @@ impl Waiters {
         };
         let reserved = self.reserved_before(Some(ticket), &id.to.topic);
         let waiter = &self.all[&ticket];
-        let room = writer.room(&id.to, waiter.size, reserved);
+        let full = (waiter.full_partition).filter(|(_, until)| writer.now < *until);
+        self.alarm = earlier(self.alarm, full.map(|(_, until)| until));
+        let room = writer.room(
+            &id.to,
+            full.map(|(partition, _)| partition),
+            waiter.size,
+            reserved,
+        );
         let Some(line) = self.lines.get_mut(id) else {
             return;
         };
@@ -310,6 +319,7 @@ impl Waiters {
             placement: record.placement,
             key: record.key.map(Box::from),
             size: record.size(),
+            full_partition: None,
             since: writer.now,
             until: writer.now.checked_add(writer.config.intake.max_block),
             waker: waker.clone(),
@@ -350,8 +360,14 @@ impl Waiters {
         match (is_next, had_grant) {
             // It has come to the front, or an earlier sender has returned and can have its grant.
             (true, false) | (false, true) => self.offer(&id, writer, woken),
-            // The grant was an estimate that did not suffice, so another one would not either.
-            (true, true) => {}
+            // The grant has not sufficed. Repeating that estimate at each release would keep the memory from the other lines.
+            (true, true) => {
+                let chosen = writer.cluster.spread_partition(&id.to.topic);
+                if let Some(waiter) = self.all.get_mut(&ticket) {
+                    waiter.full_partition = chosen.zip(Some(writer.now + RECHECK));
+                }
+                self.serve(writer, woken);
+            }
             (false, false) => {}
         }
     }

@@ -66,12 +66,19 @@ impl Writer {
             && reserved.share.is_none_or(|share| own + cost <= share)
     }
 
-    /// The room for a waiting sender's record of `size` bytes.
-    pub(crate) fn room(&mut self, to: &Destination, size: usize, reserved: Reserved) -> Room {
+    /// The room for a waiting sender's record of `size` bytes. One without a key goes to the `likely` partition, or else to the best.
+    pub(crate) fn room(
+        &mut self,
+        to: &Destination,
+        likely: Option<i32>,
+        size: usize,
+        reserved: Reserved,
+    ) -> Room {
         let is_spread = to.partition.is_none() && self.cluster.count(&to.topic).is_some();
-        let queue = match is_spread {
-            true => self.queue_for_spread(&to.topic, size, reserved),
-            false => self.queues.get(to),
+        let queue = match (is_spread, likely) {
+            (true, Some(_)) => self.queues.get(&Destination::new(&to.topic, likely)),
+            (true, None) => self.queue_for_spread(&to.topic, size, reserved),
+            (false, _) => self.queues.get(to),
         };
         let batch = queue.and_then(|it| it.open_for(size, self.batch_limit(&it.destination)));
         let (own, cost) = (
