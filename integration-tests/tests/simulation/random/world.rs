@@ -4,7 +4,7 @@
 //! - The broker never receives other records under a sequence number that it has acknowledged.
 //! - No transaction stays open.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Display;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex};
@@ -138,6 +138,8 @@ pub(super) struct World {
     start: Instant,
     partitions: Mutex<Vec<(String, i32)>>,
     latest_progress: Mutex<Instant>,
+    /// For the report of a hang, which a seed may not repeat on threads.
+    latest_events: Mutex<VecDeque<String>>,
     reached: Mutex<BTreeSet<RareState>>,
     trace: Mutex<DefaultHasher>,
     breach: SetOnce<String>,
@@ -158,6 +160,7 @@ impl World {
             start: Instant::now(),
             partitions: Mutex::default(),
             latest_progress: Mutex::new(Instant::now()),
+            latest_events: Mutex::default(),
             reached: Mutex::default(),
             trace: Mutex::default(),
             breach: SetOnce::new(),
@@ -174,6 +177,16 @@ impl World {
 
     pub(super) fn note(&self, line: impl Display) {
         tracing::info!(at = ?self.now(), "{line}");
+        self.remember(line);
+    }
+
+    fn remember(&self, event: impl Display) {
+        const KEPT: usize = 40;
+        let mut events = self.latest_events.lock().unwrap();
+        if events.len() == KEPT {
+            events.pop_front();
+        }
+        events.push_back(format!("{:?}: {event}", self.now()));
     }
 
     pub(super) fn reach(&self, state: RareState) {
@@ -201,6 +214,7 @@ impl World {
 
     pub(super) fn on_request(&self, node: i32, api: ApiKey, bytes: usize) {
         tracing::debug!(at = ?self.now(), node, ?api, bytes, "request");
+        self.remember(format_args!("{api:?} to broker {node}"));
         (self.now(), node, api as i16).hash(&mut *self.trace.lock().unwrap());
         self.faults.on_request(self, node, api);
     }
@@ -276,9 +290,10 @@ impl World {
             breach = self.breach.wait() => return Err(anyhow!("{breach}")),
             result = Box::pin(work) => result?,
             () = self.stalled() => return Err(anyhow!(
-                "the run hangs: no fault and no progress for {:?}; the group has {:?}",
+                "the run hangs: no fault and no progress for {:?}; the group has {:?}; the latest events are {:#?}",
                 self.clock.patience(),
                 self.broker.committed_offsets(GROUP),
+                self.latest_events.lock().unwrap(),
             )),
         }
         let reused = self.broker.counters().reused_sequences;
