@@ -300,12 +300,14 @@ impl Shared {
                 self.count(state, &job.record, work.route(), how);
             }
             state.scheduler.settle(work, how.outcome(), now);
-        } else if let Some(ticket) = state.scheduler.write(work, outputs, how, now) {
-            // The key may be free already, so only the lock keeps its next outputs behind these.
-            let producer = self.started_producer().expect("the caller has started it");
-            producer.write(ticket, outputs, now);
-            return Some(ticket);
         } else {
+            let send = |ticket| {
+                let producer = self.started_producer().expect("the caller has started it");
+                producer.write(ticket, outputs, now)
+            };
+            if let Some(ticket) = state.scheduler.write(work, outputs, how, now, send) {
+                return Some(ticket);
+            }
             self.count_written(state);
         }
         None

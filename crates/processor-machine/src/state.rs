@@ -29,8 +29,6 @@ pub(crate) enum State {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Write {
-    /// A hash of the outputs' topics.
-    pub(crate) topics: u32,
     pub(crate) unacknowledged: u32,
     /// What the write adds to the record's memory.
     pub(crate) bytes: u32,

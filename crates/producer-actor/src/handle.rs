@@ -12,8 +12,8 @@ use crate::actor::commands::{Command, Concluded};
 use crate::intake::Shared;
 use crate::machine::{CallId, Job};
 use crate::{
-    FatalError, Message, OutputResults, ProduceError, ProducerActor, RetriedError, SendFailure,
-    Ticket, Transaction, TransactionError, Unavailable, WriteReport,
+    FatalError, Message, OutputResults, ProduceError, ProducerActor, Prospect, RetriedError,
+    SendFailure, Ticket, Transaction, TransactionError, Unavailable, WriteReport,
 };
 
 /// A handle to a [`ProducerActor`]. Cheap to clone.
@@ -82,8 +82,8 @@ impl Producer {
     /// Encodes the outputs of one input record into their batches, on the caller's thread. A transient error is retried without a
     /// deadline. The producer must not be transactional.
     #[doc(hidden)]
-    pub fn write(&self, ticket: Ticket, outputs: &[Message], now: std::time::Instant) {
-        (self.shared).with_actor(&self.actor, now, |intake| intake.write(ticket, outputs));
+    pub fn write(&self, ticket: Ticket, outputs: &[Message], now: std::time::Instant) -> Prospect {
+        (self.shared).with_actor(&self.actor, now, |intake| intake.write(ticket, outputs))
     }
 
     /// Drops the outputs of these tickets. A batch that was already sent may still write them.

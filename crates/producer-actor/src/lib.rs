@@ -49,7 +49,7 @@ pub use partitioner::Partitioner;
 pub use record_batch::Compression;
 pub use released::Packer;
 pub use report::{Unavailable, Verdict, WriteReport};
-pub use ticket::{OutputResults, Ticket};
+pub use ticket::{OutputResults, Prospect, Ticket};
 pub use transaction::{
     AbortCause, FatalError, InputOffset, Member, Resource, Transaction, TransactionError,
     TransientCause,

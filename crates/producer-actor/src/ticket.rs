@@ -27,3 +27,12 @@ impl OutputResults {
         self.written.is_empty() && self.failed.is_empty()
     }
 }
+
+/// Whether a processor can expect an acknowledgement for the outputs that it has just passed to the producer.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Prospect {
+    /// One of their topics has acknowledged no batch yet or has rejected its latest, or one of their partitions is being retried.
+    Doubtful,
+    Good,
+}

@@ -1,6 +1,6 @@
 //! A record frees its slot and its key before Kafka has acknowledged its outputs.
 
-use consumer_app::processor::{Output, Permanent};
+use consumer_app::processor::{Output, Permanent, UnwritableTopic};
 use test_broker::Link;
 
 use super::*;
@@ -64,6 +64,76 @@ fn the_outputs_of_one_key_share_requests_and_keep_their_order() {
         copy(processor(&broker), None).await.unwrap();
         assert_eq!(outputs(&broker), Vec::from_iter(0..1_000));
         assert!(writes(&broker) <= 10, "{}", writes(&broker));
+    });
+}
+
+#[test]
+fn outputs_to_varying_topics_do_not_make_their_key_wait() {
+    run(async {
+        const TOPICS: i64 = 8;
+        let (broker, began) = (distant(1_000), Instant::now());
+        (0..TOPICS).for_each(|index| broker.create_topic(&format!("out{index}"), 1).unwrap());
+        // The bits of the offset select the topics, so a combination recurs only after 256 records.
+        let handler = boxed(async |record: Delivery| {
+            let topics = (0..TOPICS).filter(|index| (record.offset() >> index) & 1 == 1);
+            let outputs = topics.map(|index| Output::to(format!("out{index}")));
+            Ok(Vec::from_iter(outputs))
+        });
+        let job = processor(&broker).until_end();
+        job.run_transform(handler).await.unwrap();
+        assert_eq!(committed(&broker, 0), 1_000);
+        // The start and the close take about 20, and each topic needs a lookup and a first write.
+        let round_trips = began.elapsed().as_millis() / 100;
+        assert!(round_trips <= 60, "{round_trips}");
+    });
+}
+
+#[test]
+fn a_key_waits_for_an_output_to_a_topic_that_has_begun_to_fail() {
+    use test_broker::ResponseError::{NotEnoughReplicas, TopicAuthorizationFailed};
+    for error in [TopicAuthorizationFailed, NotEnoughReplicas] {
+        run(async {
+            let (broker, calls) = (distant(1), Journal::default());
+            let journal = calls.clone();
+            let handler = boxed(move |record: Delivery| {
+                journal.add(&record);
+                let output = Output::to("out").key(record.offset().to_string());
+                std::future::ready(Ok(vec![output]))
+            });
+            let processor = processor(&broker).on_unwritable_topic(UnwritableTopic::Wait);
+            let _service = spawn_local(processor.run_transform(handler));
+            until(|| committed(&broker, 0) == 1).await;
+            broker.inject(test_broker::Fault::error(error).on(test_broker::ApiKey::Produce));
+            append(&broker, 0, [0], 1);
+            sleep(SECOND).await;
+            append(&broker, 0, [1; 10], 1);
+            sleep(SECOND * 10).await;
+            assert_eq!(calls.offsets(0), [0, 1, 2]);
+            broker.clear_faults();
+            until(|| committed(&broker, 0) == 12).await;
+            assert_eq!(outputs(&broker), Vec::from_iter(0..12));
+        });
+    }
+}
+
+#[test]
+fn no_call_follows_a_rare_dead_letter_whose_topic_was_denied_since_the_previous_one() {
+    run(async {
+        let broker = distant(1);
+        let service = Service::start(
+            processor(&broker).dead_letter_topic("dead"),
+            async |record| match record.offset() {
+                0 | 1 => Err(Permanent::new("invalid").into()),
+                _ => Ok(()),
+            },
+        );
+        until(|| committed(&broker, 0) == 1).await;
+        sleep(SECOND * 3).await;
+        broker.deny_topic("dead");
+        append(&broker, 0, [0; 10], 1);
+        let journal = service.journal.clone();
+        service.error().await;
+        assert_eq!((journal.len(), committed(&broker, 0)), (0, 1));
     });
 }
 

@@ -14,7 +14,7 @@ mod chains;
 mod gates;
 #[cfg(test)]
 mod invariants;
-mod recent_topics;
+mod letters;
 mod selection;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +28,7 @@ use self::acknowledgements::ticket;
 use self::chains::Chains;
 pub(super) use self::gates::Backpressure;
 use self::gates::ExcessMemory;
-use self::recent_topics::RecentTopics;
+use self::letters::AcceptedLetters;
 pub use self::selection::{Selection, Taken};
 use super::changes::SWEPT;
 use super::work::CallEnd;
@@ -90,7 +90,7 @@ pub(super) struct Staging {
     has_transactions: bool,
     /// The records that wait for acknowledgements.
     pub(super) awaited: usize,
-    topics: RecentTopics,
+    letters: AcceptedLetters,
     withdrawn: BTreeSet<Ticket>,
 }
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, Jitter};
 use kafka_types::TopicPartition;
-use producer_actor::Message;
+use producer_actor::{Message, Prospect};
 
 use crate::{Arrival, Finish, Limits, Oversized, RouteId, RouteLimits, Scheduler, Tracker};
 
@@ -83,7 +83,9 @@ impl Pipeline {
         );
         self.now += CALL;
         self.scheduler
-            .write(work, &[output], Finish::Succeeded, self.now);
+            .write(work, &[output], Finish::Succeeded, self.now, |_| {
+                Prospect::Good
+            });
         Some(partition)
     }
 
@@ -162,7 +164,9 @@ fn a_stuck_dead_letter_does_not_stop_the_records_that_fill_the_memory() {
         Vec::new(),
     );
     let failed = scheduler.start(RouteId::ONLY, now).unwrap();
-    scheduler.write(failed, &[letter], Finish::DeadLettered, now);
+    scheduler.write(failed, &[letter], Finish::DeadLettered, now, |_| {
+        Prospect::Good
+    });
     let mut finished = 0;
     while let Some(work) = scheduler.start(RouteId::ONLY, now) {
         scheduler.settle(work, Finish::Succeeded.outcome(), now);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use actor_kit::{Backoff, Jitter};
 use buffer_actor::JumpCause;
 use kafka_types::TopicPartition;
-use producer_actor::Message;
+use producer_actor::{Message, Prospect};
 use record_batch::Record;
 
 use crate::scheduler::invariants::check_invariants;
@@ -122,12 +122,8 @@ fn a_written_record_counts_its_entry_and_its_output() {
             std::slice::from_ref(&output),
             Finish::Succeeded,
             backlog.now,
+            |_| Prospect::Good,
         );
-        // The keys run ahead from the first acknowledgement on.
-        if written == 0 {
-            let tickets = backlog.scheduler.tickets();
-            backlog.scheduler.acknowledged(&tickets, backlog.now);
-        }
         written += 1;
     }
     assert_eq!(written, 500);

@@ -30,6 +30,8 @@ pub(super) struct Topic {
     /// The most bytes in a batch of several records. It shrinks when a broker rejects a batch as too large.
     pub(super) batch_size: usize,
     pub(super) spread: Spread,
+    /// Its latest batch was acknowledged. Metadata cannot show that, because a principal may have Describe without Write.
+    is_accepting: bool,
 }
 
 impl Topic {
@@ -92,6 +94,7 @@ impl Cluster {
         {
             leaders.extend(known.leaders.iter().skip(leaders.len()));
         }
+        let is_accepting = (known.as_ref()).is_some_and(|it| it.is_accepting && it.id == id);
         let (used, batch_size, mut spread) = match known {
             Some(known) => (known.used, known.batch_size, known.spread),
             None => (now, batch_size, Spread::new(now, random as usize)),
@@ -107,6 +110,7 @@ impl Cluster {
                 updated: now,
                 batch_size,
                 spread,
+                is_accepting,
             },
         );
     }
@@ -121,6 +125,16 @@ impl Cluster {
     pub(super) fn limit(&mut self, topic: &str, size: usize) {
         if let Some(topic) = self.topics.get_mut(topic) {
             topic.batch_size = topic.batch_size.min(size);
+        }
+    }
+
+    pub(super) fn is_accepting(&self, topic: &str) -> bool {
+        self.topics.get(topic).is_some_and(|it| it.is_accepting)
+    }
+
+    pub(super) fn set_accepting(&mut self, topic: &str, is_accepting: bool) {
+        if let Some(topic) = self.topics.get_mut(topic) {
+            topic.is_accepting = is_accepting;
         }
     }
 

@@ -2,15 +2,17 @@
 //!
 //! The caller passes a record's outputs to the producer as soon as it is staged, so they are in the order of the calls. The record
 //! normally releases its key then, so that a key does not wait for a round trip per record.
+//!
+//! It keeps the key if the producer has [doubts](Prospect) about the write. While an output waits for a missing or denied topic, those
+//! of the key's later records would otherwise appear in other topics. A [dead letter](super::letters) has a further condition.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
-use producer_actor::{Message, Ticket};
+use producer_actor::{Message, Prospect, Ticket};
 
 use super::chains::follows;
-use super::recent_topics::{PROMPT, topics_of};
 use crate::queue::{Dispatch, OrderKey};
 use crate::scheduler::changes::List;
 use crate::scheduler::work::Purpose;
@@ -19,6 +21,10 @@ use crate::state::{Finish, State, Write};
 
 /// The memory of a key's entry among the [chains](super::chains).
 const CHAIN_BYTES: usize = 48;
+
+/// A key stops running ahead when none of its records has finished for this long. The producer cannot foresee a silent broker or a
+/// topic's first failure, and the next owner would repeat all that the key has written meanwhile.
+const STUCK_AFTER: Duration = Duration::from_secs(2);
 
 /// An output exists only in its batch, with a ticket.
 fn write_bytes(outputs: &[Message]) -> u32 {
@@ -51,14 +57,15 @@ impl<T> Scheduler<T> {
         (self.partitions[work.owner.partition].stage.chains).contains(work.first.key)
     }
 
-    /// Like [`stage`](Self::stage), without a transaction. Returns the ticket with which the caller must pass the outputs to the
-    /// producer before it starts another call. There is none if the record has no outputs, or is abandoned like an earlier one.
+    /// Like [`stage`](Self::stage), without a transaction. `send` must pass the outputs to the producer with the ticket, which is
+    /// also returned. There is none if the record has no outputs, or is abandoned like an earlier one.
     pub fn write(
         &mut self,
         work: Work<T>,
         outputs: &[Message],
         how: Finish,
         now: Instant,
+        send: impl FnOnce(Ticket) -> Prospect,
     ) -> Option<Ticket> {
         let (id, number) = (work.owner.partition, work.first.receipt.number);
         let recalled = self.recalled(&work);
@@ -80,7 +87,6 @@ impl<T> Scheduler<T> {
             .filter(|_| route.dispatch == Dispatch::Single);
         let link = key.map(|key| stage.chains.link(key, place, now));
         let mut write = Write {
-            topics: topics_of(outputs),
             unacknowledged: u32::try_from(outputs.len()).unwrap_or(u32::MAX),
             bytes: write_bytes(outputs),
             place: link.map_or(0, |(place, _)| place),
@@ -89,13 +95,16 @@ impl<T> Scheduler<T> {
             is_dismissed: work.call.purpose == Purpose::Dismissal,
             holds_key: work.first.holds_key,
         };
-        write.holds_key &= link.is_none_or(|(_, waited)| waited >= PROMPT)
-            || !(outputs.is_empty() || self.staging.topics.will_accept(write, now));
+        let sent = (!outputs.is_empty()).then(|| ticket(id, number, write));
+        let is_doubtful = sent.map(send) == Some(Prospect::Doubtful)
+            || (how == Finish::DeadLettered
+                && !(self.staging.letters).will_accept(work.call.route, write.bytes, now));
+        write.holds_key &= is_doubtful || link.is_none_or(|(_, waited)| waited >= STUCK_AFTER);
         self.end_last_call(work, State::Writing(write), now);
         if outputs.is_empty() && self.finish_written(id, key, (number, write), now) {
             self.writes_finished(id, now);
         }
-        (!outputs.is_empty()).then(|| ticket(id, number, write))
+        sent
     }
 
     /// Kafka has acknowledged one output for each of these tickets. Records finish fastest if the tickets ascend.
@@ -109,7 +118,10 @@ impl<T> Scheduler<T> {
                 write.unacknowledged -= 1;
                 if write.unacknowledged == 0 {
                     let write = *write;
-                    self.staging.topics.acknowledged(write, now);
+                    if write.how == Finish::DeadLettered {
+                        let route = self.partitions[id].route;
+                        self.staging.letters.accepted(route, write.bytes, now);
+                    }
                     has_finished |= self.finish_written(id, key, (ticket.sequence, write), now);
                 }
             }

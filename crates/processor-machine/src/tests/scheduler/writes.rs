@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use producer_actor::Message;
+use producer_actor::{Message, Prospect};
 
 use super::{Item, Model, name};
 use crate::{Finish, Work};
@@ -22,7 +22,11 @@ impl Model {
             self.rng.usize(..3)
         };
         let outputs = vec![Message::keyed("out".into(), None, None, Vec::new()); count];
-        let ticket = self.scheduler.write(work, &outputs, how, self.now);
+        let prospect = match self.rng.u8(..4) {
+            0 => Prospect::Doubtful,
+            _ => Prospect::Good,
+        };
+        let ticket = (self.scheduler).write(work, &outputs, how, self.now, |_| prospect);
         assert_eq!(ticket.is_some(), count > 0, "seed {}", self.seed);
         self.check_written();
     }

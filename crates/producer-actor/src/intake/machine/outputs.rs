@@ -5,17 +5,21 @@ use std::task::{Poll, Waker};
 
 use super::Intake;
 use crate::machine::Settled;
-use crate::{Cause, Message, OutputResults, ProduceError, Ticket};
+use crate::{Cause, Message, OutputResults, ProduceError, Prospect, Ticket};
 
 impl Intake {
-    pub(crate) fn write(&mut self, ticket: Ticket, outputs: &[Message]) {
+    pub(crate) fn write(&mut self, ticket: Ticket, outputs: &[Message]) -> Prospect {
         if self.is_closed {
-            return self.fail_outputs(vec![ticket; outputs.len()], &ProduceError::Closed);
+            self.fail_outputs(vec![ticket; outputs.len()], &ProduceError::Closed);
+            return Prospect::Doubtful;
         }
+        let mut worst = Prospect::Good;
         for output in outputs {
-            let due = self.machine.writer.admit_output(ticket, output.view());
-            self.needs_actor(due);
+            let admitted = self.machine.writer.admit_output(ticket, output.view());
+            self.needs_actor(admitted.due);
+            worst = worst.min(admitted.prospect);
         }
+        worst
     }
 
     pub(crate) fn withdraw(&mut self, tickets: &BTreeSet<Ticket>) {

@@ -16,7 +16,7 @@ use crate::machine::batch::{Batch, Entry, Indices, Run};
 use crate::machine::brokers::Broker;
 use crate::machine::queue::{Destination, Queue, QueueId};
 use crate::machine::spread::Standing;
-use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Ticket, View};
+use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Prospect, Ticket, View};
 
 /// The batches of a topic without a partition count are never sent, and are decoded one at a time.
 const UNPLACED_BATCH_BYTES: usize = 1 << 20;
@@ -30,6 +30,13 @@ const LATENCY_NOISE: Duration = Duration::from_millis(5);
 
 /// The timestamp of a record that has none.
 const NO_TIMESTAMP: i64 = -1;
+
+/// What follows from the admission of a processor's output.
+pub(crate) struct AdmittedOutput {
+    /// When the machine must advance for the record's sake, unless it knows that already.
+    pub(crate) due: Option<Instant>,
+    pub(crate) prospect: Prospect,
+}
 
 impl Writer {
     /// Admits an application's record, if there is room. Also returns when
@@ -97,10 +104,17 @@ impl Writer {
     }
 
     /// Like [`admit`](Self::admit), for a processor's output.
-    pub(crate) fn admit_output(&mut self, ticket: Ticket, record: View<'_>) -> Option<Instant> {
+    pub(crate) fn admit_output(&mut self, ticket: Ticket, record: View<'_>) -> AdmittedOutput {
         let mut entry = Entry::new(record, CallId::OUTPUTS, 0, (self.now, self.wall));
         entry.ticket = Some(ticket);
-        self.admit_unbounded(entry)
+        let (queue, due) = self.admit_unbounded(entry);
+        // The topic's other partitions may be acknowledging batches while this one fails.
+        let is_healthy = queue.is_some_and(|id| self.queues[id].failing.is_none());
+        let prospect = match is_healthy && self.cluster.is_accepting(record.topic) {
+            true => Prospect::Good,
+            false => Prospect::Doubtful,
+        };
+        AdmittedOutput { due, prospect }
     }
 
     /// Returns when the machine must advance for the record's sake, unless it knows that already.
@@ -140,25 +154,28 @@ impl Writer {
         PackedMessages::visit(packed, admit);
     }
 
-    /// Admits a record regardless of the memory. It fails at once if no broker could accept it.
-    fn admit_unbounded(&mut self, entry: Entry<'_>) -> Option<Instant> {
+    /// Admits a record regardless of the memory. It fails at once, and gets no queue, if no broker could accept it.
+    fn admit_unbounded(&mut self, entry: Entry<'_>) -> (Option<QueueId>, Option<Instant>) {
         self.results.pending += 1;
         let code = match (entry.record.size(), entry.record.timestamp) {
             (size, _) if size > MAX_REQUEST_BYTES => ErrorCode::MESSAGE_TOO_LARGE,
             (_, Some(..NO_TIMESTAMP)) => ErrorCode::INVALID_TIMESTAMP,
-            _ => return self.append(entry),
+            _ => {
+                let (id, due) = self.append(entry);
+                return (Some(id), due);
+            }
         };
         let error = ProduceError::from_code(entry.record.topic, code, None);
         let to = Destination::new(entry.record.topic, None);
         let mut batch = Batch::without_records(entry.ticket);
         let runs = vec![entry.run];
         (self.results).failed(&to, &mut batch, runs, Outcome::NotWritten, &(&error).into());
-        Some(self.now)
+        (None, Some(self.now))
     }
 
-    pub(super) fn append(&mut self, entry: Entry<'_>) -> Option<Instant> {
+    pub(super) fn append(&mut self, entry: Entry<'_>) -> (QueueId, Option<Instant>) {
         let (id, limit) = self.place(&entry.record, entry.record.size());
-        self.push(id, entry, limit)
+        (id, self.push(id, entry, limit))
     }
 
     /// The size limit of the next batch there.

@@ -60,6 +60,7 @@ impl Writer {
                     &to.topic, code, reason,
                 )))
             });
+            self.cluster.set_accepting(&to.topic, result.is_ok());
             match result {
                 Ok(first) => has_written |= self.acknowledged(node, id, batch, first),
                 Err(rejection) => self.attempt_failed(id, batch, rejection),

@@ -210,7 +210,7 @@ impl<'a> Client<'a> {
         }
         let message = codec::message(self.scenario, record);
         match self.scenario.caller {
-            Caller::Processor => self.intake.write(ticket(record), &[message]),
+            Caller::Processor => _ = self.intake.write(ticket(record), &[message]),
             Caller::Application => match self.intake.admit(
                 &message.view(),
                 crate::intake::machine::Applicant::Impatient,

@@ -23,6 +23,8 @@ const IGNORED_FIELDS: &[&str] = &[
     "spread",
     // This matters only for requests of more than 100 kB.
     "largest_accepted",
+    // Only a processor's choice of its next record depends on this.
+    "is_accepting",
 ];
 
 /// Ids from here on are chosen by the caller of the machine, and count by their value.

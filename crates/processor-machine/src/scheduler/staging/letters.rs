@@ -1,0 +1,39 @@
+//! Decides whether a key may run ahead of a dead letter.
+//!
+//! A rejected letter stops the processor. Unlike outputs, the handler's calls for the later records of its key cannot be withdrawn
+//! then, and the next owner repeats them. A key therefore runs ahead only within a flood of letters, where waiting would be slow.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use crate::scheduler::RouteId;
+
+/// A longer gap between two letters ends a flood. Their topic may have been deleted or denied in the meantime.
+const GAP: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+struct Flood {
+    until: Instant,
+    /// A letter with more bytes may exceed the topic's `max.message.bytes`.
+    largest: u32,
+}
+
+/// The latest flood of each route, by its index, since a route has one dead-letter topic.
+#[derive(Debug, Default)]
+pub(super) struct AcceptedLetters(BTreeMap<usize, Flood>);
+
+impl AcceptedLetters {
+    fn flood(&self, route: RouteId, now: Instant) -> Option<&Flood> {
+        self.0.get(&route.0).filter(|flood| now < flood.until)
+    }
+
+    pub(super) fn will_accept(&self, route: RouteId, bytes: u32, now: Instant) -> bool {
+        (self.flood(route, now)).is_some_and(|flood| bytes <= flood.largest)
+    }
+
+    pub(super) fn accepted(&mut self, route: RouteId, bytes: u32, now: Instant) {
+        let earlier = self.flood(route, now).map_or(0, |flood| flood.largest);
+        let (until, largest) = (now + GAP, earlier.max(bytes));
+        self.0.insert(route.0, Flood { until, largest });
+    }
+}
