@@ -38,7 +38,8 @@ use crate::segments::{Receipt, Stored};
 use crate::state::{Finish, Outputs, State};
 use crate::tracker::Tracker;
 
-/// A transaction begins early when staged records take this fraction of the budget, so that handlers can fill the rest meanwhile.
+/// A transaction begins early when staged records take this fraction of the budget, or of a full partition's memory, so that handlers
+/// can fill the rest meanwhile.
 const EARLY_COMMIT: u64 = 4;
 
 /// The allocation of a record's outputs, and its entries in the lists of a transaction.

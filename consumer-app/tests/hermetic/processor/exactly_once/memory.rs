@@ -228,3 +228,41 @@ fn outputs_that_wait_for_a_frequent_key_do_not_limit_a_transaction_to_one_record
         });
     }
 }
+
+/// Commits 1,000 inputs of 1 KB and three keys, which exceed the memory. Returns the number of transactions, and their time.
+async fn commit_backlog(interval: Duration, output: usize) -> (u32, Duration) {
+    let (broker, began) = (versioned(2, 1, 0), Instant::now());
+    for _ in 0..100 {
+        append(&broker, 0, (0..10).map(|index| index % 3), 1_000);
+    }
+    let builder = member(&broker).set("buffer.memory", &BUFFER_MEMORY.to_string());
+    let processor = builder.processor(["t"]).exactly_once();
+    let processor = processor.commit_interval(interval).until_end();
+    let service = start_with(processor, move |_| async move {
+        sleep(SECOND / 50).await;
+        Ok(vec![Output::to("out").key("k").value(vec![0; output])])
+    });
+    service.task.await.unwrap().unwrap();
+    sleep(MARKERS).await;
+    assert_eq!(committed(&broker, 0), 1_000);
+    (commits(&broker) as u32, began.elapsed())
+}
+
+#[test]
+fn waiting_inputs_that_fill_the_memory_do_not_shorten_the_commit_interval() {
+    run(async {
+        let (commits, time) = commit_backlog(SECOND / 4, 4).await;
+        assert!(SECOND / 5 * commits <= time, "{commits} in {time:?}");
+    });
+}
+
+#[test]
+fn staged_records_that_fill_the_memory_do_not_wait_for_the_commit_interval() {
+    for output in [4, 5_000] {
+        run(async {
+            // The calls of the most frequent key take 8 s.
+            let (_, time) = commit_backlog(SECOND * 60, output).await;
+            assert!(time < SECOND * 15, "{time:?}");
+        });
+    }
+}

@@ -14,6 +14,7 @@
 //! Outputs that have overtaken many records keep the memory for many transactions, each of which would have only the needed record.
 //! Within the same bound, a few records [after it](super::Stage::next_in_line) may therefore start too, one at a time.
 
+use super::EARLY_COMMIT;
 use crate::scheduler::changes::List;
 use crate::scheduler::partition::Partition;
 use crate::scheduler::{RouteId, Scheduler};
@@ -50,6 +51,12 @@ pub(super) enum ExcessMemory {
 }
 
 impl<T> Partition<T> {
+    /// Whether a further transaction would free enough of its memory. A backlog of few keys fills the memory with waiting inputs, and
+    /// would otherwise get a transaction for every few records.
+    const fn is_worth_a_commit(&self) -> bool {
+        self.stage.bytes - self.stage.selected_bytes > self.bytes / EARLY_COMMIT
+    }
+
     /// Whether a commit needs the record. One that a rewind has made stale counts too: it may hold the needed key, and stages nothing.
     fn is_needed(&self, receipt: Receipt) -> bool {
         self.tracker().is_some_and(|tracker| {
@@ -130,7 +137,7 @@ impl<T> Scheduler<T> {
             true if stage.held.is_some() || stage.writing > 0 => ExcessMemory::Held,
             _ => ExcessMemory::None,
         };
-        let (old, has_staged) = (std::mem::replace(&mut stage.excess, new), stage.count > 0);
+        let old = std::mem::replace(&mut stage.excess, new);
         let recount = |count, kind| count + usize::from(new == kind) - usize::from(old == kind);
         self.staging.repaying = recount(self.staging.repaying, ExcessMemory::Repaying);
         self.staging.held = recount(self.staging.held, ExcessMemory::Held);
@@ -142,7 +149,8 @@ impl<T> Scheduler<T> {
             self.changes.add_to(List::Gated, id);
         }
         if self.staging.new_bytes > 0 {
-            self.staging.is_waiting_for_commit |= !is_open || (has_staged && self.is_full(id));
+            self.staging.is_waiting_for_commit |=
+                !is_open || (self.partitions[id].is_worth_a_commit() && self.is_full(id));
         }
     }
 
