@@ -14,7 +14,9 @@ pub(crate) mod unwritable_topic;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub(crate) use self::assignment::{Assignment, Task};
-pub(crate) use self::dead_letter::{DeadLetter, DeadLetterSink, Destination, Origin, summary};
+pub(crate) use self::dead_letter::{
+    AnySink, DeadLetter, DeadLetterSink, Destination, Origin, summary,
+};
 pub(crate) use self::delivery::{Delivery, Input, Received};
 pub(crate) use self::error::{
     BoxError, Failure, Named, Outage, Permanent, ProcessorError, ReplyDropped, Unavailable,

@@ -3,6 +3,7 @@
 use processor_machine::{Fault, Finish, Mark, Next};
 use tracing::{debug, warn};
 
+use super::letters::Letter;
 use super::named::errors_by_index;
 use super::{Attempt, span};
 use crate::processor::model::{
@@ -106,17 +107,13 @@ impl Attempt {
     }
 
     pub(crate) fn give_up(self, failure: Failure) {
-        let runtime = self.shared.runtime.clone();
         if let Some(letter) = self.begin_to_give_up(failure) {
-            runtime.spawn(letter);
+            letter.post();
         }
     }
 
-    /// Returns the write of the record's dead letter, if that is its last resort.
-    pub(super) fn begin_to_give_up(
-        self,
-        failure: Failure,
-    ) -> Option<impl Future<Output = bool> + use<>> {
+    /// Returns the record's dead letter, if that is its last resort.
+    pub(super) fn begin_to_give_up(self, failure: Failure) -> Option<Letter> {
         let (received, error) = (&self.first.received, &summary(&failure));
         let policy = self.shared.settings.policy_of(received.assignment.route);
         match policy.last_resort() {
@@ -134,7 +131,11 @@ impl Attempt {
             LastResort::DeadLetter(destination) => {
                 self.log(error, "writing a dead letter");
                 let destination = destination.clone();
-                return Some(self.write_dead_letter(destination, failure));
+                return Some(Letter {
+                    attempt: self,
+                    destination,
+                    failure,
+                });
             }
         }
         None

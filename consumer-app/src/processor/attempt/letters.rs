@@ -2,49 +2,128 @@
 
 use std::convert::Infallible;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use actor_kit::Backoff;
 use futures_util::future::join_all;
 use processor_machine::Finish;
-use producer_actor::{Message, ProduceError};
+use producer_actor::ProduceError;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tracing::warn;
 
 use super::Attempt;
 use crate::ErrorCode;
-use crate::processor::model::{DeadLetter, Destination, Failure, UnwritableTopic};
+use crate::processor::model::{AnySink, DeadLetter, Destination, Failure, UnwritableTopic};
 use crate::processor::shared::Shared;
 
-impl Attempt {
+/// What a letter for a [`DeadLetterSink`](crate::processor::DeadLetterSink) adds to its record's memory: its task and its error.
+const SINK_LETTER_BYTES: u64 = 2_500;
+
+/// A record whose last resort is a dead letter. Dropping it leaves the record unfinished.
+pub(crate) struct Letter {
+    pub(crate) attempt: Attempt,
+    pub(crate) destination: Destination,
+    pub(crate) failure: Failure,
+}
+
+impl Letter {
+    /// Starts the write. A letter for a topic then waits in the stage like an output: a task would take many times the memory of a
+    /// small record, and every record can fail.
+    pub(super) fn post(self) {
+        let (attempt, failure) = (self.attempt, self.failure);
+        match self.destination {
+            Destination::Topic(topic) if attempt.shared.started_producer().is_some() => {
+                attempt.send_letter(&topic, failure, None);
+            }
+            Destination::Topic(topic) => {
+                attempt.shared.runtime.clone().spawn(async move {
+                    if let Some(attempt) = attempt.with_producer().await {
+                        attempt.send_letter(&topic, failure, None);
+                    }
+                });
+            }
+            Destination::Sink(sink) => {
+                let runtime = attempt.shared.runtime.clone();
+                runtime.spawn(attempt.store_letter(sink, failure));
+            }
+        }
+    }
+
     /// Returns whether the letter was written, or staged for a transaction.
-    pub(crate) async fn write_dead_letter(
-        mut self,
-        destination: Destination,
-        failure: Failure,
-    ) -> bool {
-        let letter = DeadLetter {
+    pub(crate) async fn write(self) -> bool {
+        let topic = match self.destination {
+            Destination::Topic(topic) => topic,
+            Destination::Sink(sink) => {
+                return Box::pin(self.attempt.store_letter(sink, self.failure)).await;
+            }
+        };
+        let Some(attempt) = Box::pin(self.attempt.with_producer()).await else {
+            return false;
+        };
+        let is_staged = attempt.shared.settings.is_transactional();
+        let (caller, acknowledged) = oneshot::channel();
+        attempt.send_letter(&topic, self.failure, Some(caller));
+        is_staged || acknowledged.await.is_ok()
+    }
+}
+
+impl Attempt {
+    fn dead_letter(&self, failure: Failure) -> DeadLetter {
+        DeadLetter {
             record: self.first.clone(),
             failure,
             group: self.shared.group().to_owned(),
-        };
-        let sink = match destination {
-            Destination::Topic(topic) => return self.send_letter(letter.to_message(&topic)).await,
-            Destination::Sink(sink) => sink,
-        };
+        }
+    }
+
+    /// Waits until the producer has started, and stops the processor if it cannot.
+    async fn with_producer(self) -> Option<Self> {
+        if self.shared.producer().await.is_err() {
+            self.dead_letter_failed(Failure::Error(ProduceError::Closed.into()));
+            return None;
+        }
+        Some(self)
+    }
+
+    /// The producer must have started. Outside a transaction, `caller` is notified of the acknowledgement.
+    fn send_letter(
+        mut self,
+        topic: &Arc<str>,
+        failure: Failure,
+        caller: Option<oneshot::Sender<()>>,
+    ) {
+        let letters = [self.dead_letter(failure).to_message(topic)];
+        let Some(work) = self.work.take() else { return };
+        self.shared.with(|state| {
+            let (how, now) = (Finish::DeadLettered, actor_kit::now());
+            let ticket = self.shared.finish(state, work, how, &letters, now);
+            state.awaited_letters.extend(ticket.zip(caller));
+        });
+    }
+
+    /// Returns whether the sink has stored the letter. The record gives its slot back at once, so only the memory limits these calls.
+    async fn store_letter(mut self, sink: Arc<AnySink>, failure: Failure) -> bool {
         if let Some(work) = &mut self.work {
-            self.shared
-                .with(|state| state.scheduler.detach(work, actor_kit::now()));
+            self.shared.with(|state| {
+                state.scheduler.set_extra_bytes(work, 0, SINK_LETTER_BYTES);
+                state.scheduler.detach(work, actor_kit::now());
+            });
         }
-        if self.is_cancelled() {
-            return false;
-        }
-        let write = async {
-            let _permit = self.shared.letter_writes.acquire().await;
-            sink(letter).await
+        let result = if self.is_cancelled() {
+            None
+        } else {
+            let write = async {
+                let _permit = self.shared.letter_writes.acquire().await;
+                sink(self.dead_letter(failure)).await
+            };
+            self.supervise(pin!(Some(write)), None, false).await
         };
-        let result = self.supervise(pin!(Some(write)), None, false).await;
+        // The record may return to its queue.
+        if let Some(work) = &mut self.work {
+            (self.shared).with(|state| state.scheduler.set_extra_bytes(work, SINK_LETTER_BYTES, 0));
+        }
         match result {
             Some(Ok(())) => {
                 self.finish(Finish::DeadLettered);
@@ -54,21 +133,6 @@ impl Attempt {
             None => self.interrupted(),
         }
         false
-    }
-
-    async fn send_letter(mut self, letter: Message) -> bool {
-        if self.shared.producer().await.is_err() {
-            self.dead_letter_failed(Failure::Error(ProduceError::Closed.into()));
-            return false;
-        }
-        let (caller, acknowledged) = oneshot::channel();
-        let (shared, letters) = (&self.shared, [letter]);
-        shared.with(|state| {
-            let (work, now) = (self.work.take()?, actor_kit::now());
-            let ticket = shared.finish(state, work, Finish::DeadLettered, &letters, now)?;
-            state.awaited_letters.insert(ticket, caller)
-        });
-        self.shared.settings.is_transactional() || acknowledged.await.is_ok()
     }
 }
 

@@ -8,6 +8,7 @@ use processor_machine::{Finish, Mark, RecordResult};
 
 use super::Attempt;
 use super::failure::UNTIL_OUTAGE_ENDS;
+use super::letters::Letter;
 use crate::processor::model::{Failure, LastResort, Named};
 
 /// A record that needs no further write, with its error unless the sink has written it.
@@ -55,38 +56,42 @@ impl Attempt {
             let chains = remains.chains.into_iter();
             Vec::from_iter(chains.map(|chain| Vec::from_iter(chain.into_iter().map(&mut link))))
         });
-        for chain in chains {
-            shared.runtime.spawn(finish_chain(chain));
+        for mut chain in chains {
+            // The last record holds the key, so it ends last.
+            let Some(last) = chain.pop() else { continue };
+            if chain.is_empty() {
+                finish_link(last);
+            } else {
+                shared.runtime.spawn(finish_chain(chain, last));
+            }
         }
     }
 }
 
-/// Gives up the records that have an error, and only then finishes the others. If a dead letter is not written, the records that
-/// remain are dropped, which returns them to the queue.
-async fn finish_chain(mut chain: Vec<Link>) {
-    // The last record holds the key, so it ends last.
-    let Some(last) = chain.pop() else { return };
-    let (failed, written): (Vec<_>, Vec<_>) =
-        chain.into_iter().partition(|(_, error)| error.is_some());
-    let results = join_all(failed.into_iter().map(finish_link)).await;
-    if results.contains(&false) {
+/// Gives up the earlier records that have an error, and only then finishes the others. If a dead letter is not written, the records
+/// that remain are dropped, which returns them to the queue.
+async fn finish_chain(earlier: Vec<Link>, last: Link) {
+    let (mut letters, mut written) = (Vec::new(), Vec::new());
+    for (attempt, failure) in earlier {
+        match failure {
+            Some(failure) => letters.extend(attempt.begin_to_give_up(failure).map(Letter::write)),
+            None => written.push(attempt),
+        }
+    }
+    if join_all(letters).await.contains(&false) {
         drop((written, last));
         return;
     }
-    for link in written.into_iter().chain([last]) {
-        finish_link(link).await;
+    for attempt in written {
+        attempt.finish(Finish::Succeeded);
     }
+    finish_link(last);
 }
 
-/// Returns whether the record has finished.
-async fn finish_link((attempt, failure): Link) -> bool {
-    let Some(failure) = failure else {
-        attempt.finish(Finish::Succeeded);
-        return true;
-    };
-    match attempt.begin_to_give_up(failure) {
-        Some(letter) => letter.await,
-        None => true,
+fn finish_link((attempt, failure): Link) {
+    match failure {
+        Some(failure) => attempt.give_up(failure),
+        None => attempt.finish(Finish::Succeeded),
     }
 }
 

@@ -11,6 +11,7 @@ use tracing::{info, warn};
 use super::handle::ProcessorHandle;
 use crate::TopicPartition;
 use crate::processor::attempt::Attempt;
+use crate::processor::attempt::letters::Letter;
 use crate::processor::model::{
     CONCURRENCY_RULE, Destination, Failure, LastResort, RATE_RULE, Task, is_concurrency, is_rate,
     lock, rate,
@@ -265,10 +266,15 @@ impl ProcessorHandle {
         let (caller, mut committed) = oneshot::channel();
         let letter = is_staged.then_some((receipt, caller));
         shared.with(|state| state.staged_letters.extend(letter));
+        let letter = Letter {
+            attempt,
+            destination,
+            failure,
+        };
         // A task, so that dropping this future does not abandon the write.
         let write = shared.runtime.spawn(async move {
             let _dismissal = dismissal;
-            attempt.write_dead_letter(destination, failure).await
+            letter.write().await
         });
         let mut is_written = write.await.unwrap_or(false);
         if is_written && is_staged {

@@ -130,7 +130,8 @@ pub trait DeadLetterSink: Send + Sync + 'static {
 }
 
 /// A [`DeadLetterSink`] of any type.
-type AnySink = dyn Fn(DeadLetter) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync;
+pub(crate) type AnySink =
+    dyn Fn(DeadLetter) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync;
 
 #[derive(Clone)]
 pub(crate) enum Destination {

@@ -1,6 +1,6 @@
 //! A dead-letter topic that is slow, missing or recreated.
 
-use consumer_app::processor::Permanent;
+use consumer_app::processor::{BadRecords, DeadLetter, DeadLetterSink, Permanent};
 use test_broker::{ApiKey, Fault};
 
 use super::*;
@@ -82,5 +82,62 @@ fn letters_follow_a_dead_letter_topic_that_is_recreated_with_fewer_partitions() 
         until(|| (0..4).all(|partition| committed(&broker, partition) == 2)).await;
         service.stop().await;
         assert_eq!([0, 1, 2].map(letters), [2, 1, 1]);
+    });
+}
+
+fn alive_tasks() -> usize {
+    let runtime = tokio::runtime::Handle::current();
+    runtime.metrics().num_alive_tasks()
+}
+
+/// A task takes ten times the memory of a small record, and no budget counts it.
+#[test]
+fn letters_that_wait_for_their_acknowledgements_have_no_tasks() {
+    for is_sink in [false, true] {
+        run(async {
+            let broker = with_dead_letters(keyed(1, 1_000, 1_000));
+            broker.inject(Fault::delay(SECOND * 10).on(ApiKey::Produce));
+            let job = processor(&broker).dead_letter_topic("dead").until_end();
+            let reject_all = async |records: Vec<Delivery>| {
+                let name = |named: BadRecords, at| named.with(at, Permanent::new("malformed"));
+                let named = (0..records.len()).fold(BadRecords::others_written(), name);
+                named.into_result()
+            };
+            let job = match is_sink {
+                true => spawn_local(job.run_sink(100, SECOND / 10, reject_all)),
+                false => spawn_local(job.run(boxed(reject))),
+            };
+            sleep(SECOND * 5).await;
+            assert!(alive_tasks() < 100, "{}", alive_tasks());
+            job.await.unwrap().unwrap();
+            assert_eq!((letters(&broker), committed(&broker, 0)), (1_000, 1_000));
+        });
+    }
+}
+
+#[test]
+fn the_tasks_of_letters_that_wait_for_a_sink_count_against_the_memory() {
+    struct Slow(Instant);
+    impl DeadLetterSink for Slow {
+        async fn write(&self, _: DeadLetter) -> Handled {
+            tokio::time::sleep_until(self.0).await;
+            Ok(())
+        }
+    }
+    run(async {
+        const RECORDS: i64 = 3_000;
+        let broker = keyed(1, RECORDS, RECORDS);
+        let builder = member(&broker).set("buffer.memory", "2000000");
+        let job = builder
+            .set("max.poll.records", "50")
+            .processor(["t"])
+            .local();
+        let job = job.dead_letter_sink(Slow(Instant::now() + SECOND * 10));
+        let job = spawn_local(job.until_end().run(boxed(reject)));
+        sleep(SECOND * 5).await;
+        // The processor has 1 MB, and each task takes about 2 KB.
+        assert!(alive_tasks() < 500, "{}", alive_tasks());
+        job.await.unwrap().unwrap();
+        assert_eq!(committed(&broker, 0), RECORDS);
     });
 }
