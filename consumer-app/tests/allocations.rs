@@ -16,6 +16,7 @@ use test_broker::{ApiKey, ProducerRecord};
 mod allocations {
     mod commits;
     mod joins;
+    mod pipeline;
     mod producer;
     mod producer_heap;
     mod recv;

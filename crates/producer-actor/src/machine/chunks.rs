@@ -8,6 +8,8 @@ use super::batch::BatchId;
 const CHUNK: usize = 64 << 10;
 /// A small batch grows in multiples of this size.
 const STEP: usize = 4 << 10;
+/// Less spare room than this is not worth a reallocation.
+const NEGLIGIBLE_ROOM: usize = STEP / 4;
 /// A batch has fewer buffers than this until they have grown to [`CHUNK`].
 const GROWING_BUFFERS: usize = 8;
 
@@ -49,6 +51,7 @@ impl Chunks {
         self.len
     }
 
+    /// It does not shrink with [`share`](Self::share), so a batch's memory stays what its queue has counted.
     pub(super) const fn capacity(&self) -> usize {
         self.capacity
     }
@@ -94,6 +97,12 @@ impl Chunks {
 
     /// The contents, which share the buffers. Nothing may be appended afterwards.
     pub(super) fn share(&mut self) -> Vec<Bytes> {
+        // A processor counts its outputs by their size. Each partition can have five batches in flight, and with two small records
+        // in each, the spare room would be many times that size.
+        let capacity = self.last.capacity();
+        if capacity != CHUNK && capacity - self.last.len() >= NEGLIGIBLE_ROOM {
+            self.last.shrink_to_fit();
+        }
         self.freeze();
         self.full.clone()
     }
