@@ -2,6 +2,7 @@
 //!
 //! The collections release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
 
+mod suspects;
 mod writes;
 
 use std::collections::btree_map::Entry;
@@ -10,8 +11,9 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+pub(crate) use self::suspects::UNLIMITED;
 use self::writes::Unclaimed;
-pub(crate) use self::writes::{Pick, Room, UNLIMITED};
+pub(crate) use self::writes::{Pick, Room};
 use crate::segments::Receipt;
 use crate::sorted::{SortedMap, shrink};
 
@@ -61,7 +63,7 @@ pub struct PendingRecord<T> {
     pub(crate) slot_micros: u32,
     /// The record is the first unfinished record of its key.
     pub(crate) holds_key: bool,
-    /// The record may have caused a failed call, so it joins no further batch, unless a sink acquits it.
+    /// The record has failed alone, or the handler has named it as faulty.
     pub(crate) is_isolated: bool,
     /// In a share group, a call has ended without finishing the record.
     pub(crate) is_failing: bool,
@@ -69,9 +71,9 @@ pub struct PendingRecord<T> {
     pub(crate) is_in_outage: bool,
     /// The handler chose its latest backoff.
     pub(crate) has_delay: bool,
-    /// The record waits in a sink's backoff without holding its key, and then joins a write with others.
+    /// After its backoff, the record joins a call with others. In a sink, it does not hold its key meanwhile.
     pub(crate) is_delayed: bool,
-    /// The most records of a sink's write that includes it.
+    /// The most records of a call that includes it.
     pub(crate) batch_limit: u32,
     /// The number of its first failed call, for the circuit breaker; 0 if there was none.
     pub(crate) first_failure: u64,
@@ -101,6 +103,11 @@ impl<T> PendingRecord<T> {
             batch_limit: UNLIMITED,
             first_failure: 0,
         }
+    }
+
+    /// Whether it was in a failed call whose cause is still being searched for.
+    pub(crate) const fn is_suspect(&self) -> bool {
+        self.batch_limit != UNLIMITED
     }
 
     pub(crate) const fn slot_time(&self) -> Duration {
@@ -189,6 +196,8 @@ pub(crate) struct Queue<T> {
     held_keys: Keys,
     dispatch: Dispatch,
     unclaimed: Unclaimed,
+    /// The fresh and the blocked jobs that are [suspects](PendingRecord::is_suspect).
+    suspects: usize,
     /// The number of the latest job that [`examine`](Self::examine) has made fresh.
     examined: Option<u64>,
     is_arrivals_turn: bool,
@@ -209,6 +218,7 @@ impl<T> Queue<T> {
             held_keys: Keys::default(),
             dispatch,
             unclaimed: Unclaimed::default(),
+            suspects: 0,
             examined: None,
             is_arrivals_turn: false,
         }
@@ -266,7 +276,7 @@ impl<T> Queue<T> {
     pub(crate) fn pop_single(&mut self) -> Option<Batch<T>> {
         match self.fresh.len() {
             0 => self.next_arrived().map(Batch::single),
-            _ => self.fresh.remove_nth(0).map(Batch::single),
+            _ => self.pop_nth(0),
         }
     }
 
@@ -277,7 +287,7 @@ impl<T> Queue<T> {
         let newest = self.fresh.values().next_back();
         let arrival = match newest.map(|job| job.receipt.number) == self.examined {
             _ if !self.is_arrivals_turn => None,
-            true => self.fresh.remove_nth(self.fresh.len().saturating_sub(1)),
+            true => self.take_fresh(self.fresh.len().saturating_sub(1)),
             false => self.next_arrived(),
         };
         arrival.map(Batch::single).or_else(|| self.pop_single())
@@ -286,7 +296,7 @@ impl<T> Queue<T> {
     /// Adds a job that does not hold its key.
     pub(crate) fn push(&mut self, job: PendingRecord<T>) {
         match job.key {
-            _ if self.dispatch == Dispatch::Sink => self.push_unclaimed(job),
+            _ if self.dispatch == Dispatch::Sink => self.insert_fresh(job),
             Some(key) if !self.held_keys.insert(key) => self.block(key, job),
             _ => self.make_ready(job),
         }
@@ -294,6 +304,7 @@ impl<T> Queue<T> {
 
     fn block(&mut self, key: OrderKey, job: PendingRecord<T>) {
         self.blocked_records += 1;
+        self.suspects += usize::from(job.is_suspect());
         // Many keys block only one job, and the budget does not count unused capacity.
         let jobs = (self.blocked.entry(key)).or_insert_with(|| VecDeque::with_capacity(1));
         let is_older = |other: &PendingRecord<T>| other.receipt.number < job.receipt.number;
@@ -311,6 +322,7 @@ impl<T> Queue<T> {
         let jobs = entry.get_mut();
         let job = jobs.remove(index)?;
         self.blocked_records -= 1;
+        self.suspects -= usize::from(job.is_suspect());
         if jobs.is_empty() {
             entry.remove();
         } else if jobs.capacity() > 1 + 3 * jobs.len() {
@@ -321,6 +333,14 @@ impl<T> Queue<T> {
 
     fn make_ready(&mut self, mut job: PendingRecord<T>) {
         job.holds_key = true;
+        self.insert_fresh(job);
+    }
+
+    fn insert_fresh(&mut self, job: PendingRecord<T>) {
+        self.suspects += usize::from(job.is_suspect());
+        if !job.holds_key {
+            self.unclaimed.add(&job);
+        }
         self.fresh.insert(job.receipt.number, job);
     }
 
@@ -334,7 +354,7 @@ impl<T> Queue<T> {
         Some(&self.retries.front()?.first)
     }
 
-    /// The records of the next retry. Up to `most` delayed records of a sink are retried together.
+    /// The records of the next retry. Up to `most` delayed records are retried together.
     pub(crate) fn next_retries(&self, most: usize) -> impl Iterator<Item = &PendingRecord<T>> {
         let batches = self.retries.iter().take(most);
         let delayed = batches.take_while(|batch| batch.first.is_delayed).count();
@@ -357,8 +377,10 @@ impl<T> Queue<T> {
         self.take_blocked(key, index).map(Batch::single)
     }
 
+    #[inline]
     fn take_fresh(&mut self, index: usize) -> Option<PendingRecord<T>> {
         let job = self.fresh.remove_nth(index)?;
+        self.suspects -= usize::from(job.is_suspect());
         if !job.holds_key {
             self.unclaimed.remove(&job);
         }
@@ -394,23 +416,25 @@ impl<T> Queue<T> {
         self.take_fresh(index).map(Batch::single)
     }
 
-    /// Takes the oldest fresh job, and others that may follow it in a batch of `size`, oldest first.
+    /// Takes the oldest fresh job, and others that may follow it in a batch of `size`, oldest first. They all have the same
+    /// `batch_limit`, which keeps the halves of a failed call apart.
     pub(crate) fn pop_fresh(&mut self, size: usize) -> Option<Batch<T>> {
-        let first = self.fresh.remove_nth(0)?;
+        let first = self.take_fresh(0)?;
+        let limit = first.batch_limit;
         let mut rest: Vec<PendingRecord<T>> = Vec::new();
         // The next job of each key in the batch.
         let mut successors = BTreeMap::new();
-        while !first.is_isolated && rest.len() + 1 < size {
+        while rest.len() + 1 < size.min(limit as usize) {
             if let Some(key) = rest.last().unwrap_or(&first).key
                 && let Some(next) = self.blocked.get(&key).and_then(VecDeque::front)
-                && !next.is_isolated
+                && next.batch_limit == limit
             {
                 successors.insert(next.receipt.number, key);
             }
             let oldest = successors.keys().next().copied().unwrap_or(u64::MAX);
             let next = match self.first_fresh() {
-                Some(fresh) if fresh.receipt.number < oldest && !fresh.is_isolated => {
-                    self.fresh.remove_nth(0)
+                Some(fresh) if fresh.receipt.number < oldest && fresh.batch_limit == limit => {
+                    self.take_fresh(0)
                 }
                 _ => (successors.pop_first()).and_then(|(_, key)| self.take_blocked(key, 0)),
             };

@@ -463,6 +463,9 @@ impl<T> Scheduler<T> {
             if outcome == Outcome::GivenUp {
                 self.close_unfounded_breaker(call.route);
             }
+            if outcome == Outcome::Succeeded && batch.first.is_suspect() {
+                self.suspects_succeeded(id, &batch);
+            }
             self.finished(id, end);
         } else {
             self.retry(id, batch, end);

@@ -9,6 +9,7 @@ macro_rules! check {
 }
 
 mod adaptive;
+mod batches;
 mod breaker;
 mod commit_metadata;
 mod dependency;

@@ -66,7 +66,6 @@ impl Attempt {
             Next::Overloaded => {
                 return debug!(error, "handler is overloaded; retrying with backoff");
             }
-            Next::Singly => "retrying the records of the batch one by one",
             Next::InParts => "retrying the batch in halves",
             Next::AwaitEvidence => {
                 "retrying once other records have shown whether this is an outage"

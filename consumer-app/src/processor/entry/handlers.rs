@@ -71,8 +71,8 @@ impl<S: Future> Processor<S> {
     /// [`run_sink`](Self::run_sink), it does not wait to fill a batch.
     /// Under [`Order::Key`](crate::processor::Order::Key) a key can occur repeatedly in a batch, but not in two running batches.
     ///
-    /// The records of a failed batch are retried one by one, each with all its attempts, so that only the faulty ones fail for good. A
-    /// batch that returns [`Outage`](crate::processor::Outage) is retried whole. With
+    /// A failed batch is halved until the bad records are alone, and only then do they use attempts. Once records that had failed
+    /// succeed, the others join full batches again. A batch that returns [`Outage`](crate::processor::Outage) is retried whole. With
     /// [`BadRecords::others_written`](crate::processor::BadRecords::others_written), only the named records and those ordered after them are retried.
     ///
     /// ```

@@ -69,7 +69,7 @@ impl<S: Future> Processor<S> {
 ///
 /// A record whose error is `Permanent` is given up as soon as the order allows, and one whose error is an [`Outage`](crate::processor::Outage) joins a later batch
 /// after its own backoff, which delays only its key. Any other is retried alone. If no record is named, or an index is not in the batch, the batch is halved as usual.
-/// [`run_batches`](Processor::run_batches) instead retries each unwritten record alone, and then acts on the error of that call.
+/// [`run_batches`](Processor::run_batches) instead retries each named record alone, and then acts on the error of that call.
 ///
 /// ```
 /// use consumer_app::processor::{BadRecords, BoxError, Delivery, Permanent};

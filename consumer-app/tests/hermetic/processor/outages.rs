@@ -139,6 +139,38 @@ fn a_batch_that_met_an_outage_is_retried_whole() {
 }
 
 #[test]
+fn batches_are_large_again_after_an_outage_with_ordinary_errors() {
+    for has_breaker in [false, true] {
+        run(async {
+            let broker = with_dead_letters(keyed(2, 1000, 500));
+            let (journal, succeeded) = (Journal::default(), Counter::default());
+            let (entries, counter) = (journal.clone(), succeeded.clone());
+            let end = Instant::now() + SECOND * 15;
+            let mut processor = processor(&broker)
+                .concurrency(4)
+                .retry_for(SECOND * 3600)
+                .dead_letter_topic("dead");
+            if has_breaker {
+                processor = processor.circuit_breaker();
+            }
+            spawn_local(processor.run_batches(500, move |batch| {
+                let (is_up, entries) = (counter.count_if(Instant::now() >= end), entries.clone());
+                async move {
+                    sleep(SECOND / 20).await;
+                    sink::reject_if(!is_up)?;
+                    batch.iter().for_each(|record| entries.add(record));
+                    Handled::Ok(())
+                }
+            }));
+            until(|| (0..2).all(|partition| committed(&broker, partition) == 1000)).await;
+            journal.assert_once_and_in_key_order(2, 1000, 500);
+            assert_eq!(letters(&broker), 0);
+            assert!(succeeded.get() <= 200, "{} calls", succeeded.get());
+        });
+    }
+}
+
+#[test]
 fn one_stuck_key_degrades_the_health_and_shows_the_committed_lag() {
     run(async {
         let broker = keyed(1, 1, 1);

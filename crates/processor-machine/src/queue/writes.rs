@@ -3,15 +3,11 @@
 //! A write may hold all waiting records of a key, so these are all fresh, and their number says when a write is full. They take their
 //! keys when they are written. A record is blocked only once a write has found its key held by another call or by a backoff.
 //!
-//! A *suspect* is a record of a failed write, which is written only with others of the same `batch_limit`. Later records may overtake
-//! the suspects, unless they share a key with one.
+//! Later records may overtake the [suspects](super::suspects), unless they share a key with one. No suspect is blocked.
 
 use std::collections::BTreeSet;
 
-use super::{Batch, Keys, OrderKey, PendingRecord, Queue};
-
-/// The `batch_limit` of a record that has not been in a failed write.
-pub(crate) const UNLIMITED: u32 = u32::MAX;
+use super::{Batch, Keys, OrderKey, PendingRecord, Queue, UNLIMITED};
 
 /// What a write can still take.
 #[derive(Debug)]
@@ -71,8 +67,8 @@ impl Pick {
     const fn takes<T>(self, job: &PendingRecord<T>) -> bool {
         match self {
             Self::Oldest => true,
-            Self::Unsuspected => job.batch_limit == UNLIMITED,
-            Self::Untried => job.batch_limit == UNLIMITED && job.retries == 0,
+            Self::Unsuspected => !job.is_suspect(),
+            Self::Untried => !job.is_suspect() && job.retries == 0,
         }
     }
 }
@@ -82,7 +78,6 @@ impl Pick {
 pub(super) struct Unclaimed {
     /// The bytes of the fresh jobs that are no suspects.
     bytes: u64,
-    suspects: usize,
     /// Every other fresh job shares a key with a suspect. Remembering this saves a scan before each write of the search.
     is_overtaking_futile: bool,
     /// The key and the number of each delayed job. Only the later jobs of that key wait for it.
@@ -90,20 +85,16 @@ pub(super) struct Unclaimed {
 }
 
 impl Unclaimed {
-    const fn add<T>(&mut self, job: &PendingRecord<T>) {
-        if job.batch_limit == UNLIMITED {
+    pub(super) const fn add<T>(&mut self, job: &PendingRecord<T>) {
+        if !job.is_suspect() {
             self.bytes += job.bytes;
             self.is_overtaking_futile = false;
-        } else {
-            self.suspects += 1;
         }
     }
 
     pub(super) const fn remove<T>(&mut self, job: &PendingRecord<T>) {
-        if job.batch_limit == UNLIMITED {
+        if !job.is_suspect() {
             self.bytes -= job.bytes;
-        } else {
-            self.suspects -= 1;
         }
     }
 
@@ -119,10 +110,6 @@ impl<T> Queue<T> {
         self.fresh.values().next()
     }
 
-    pub(crate) const fn suspects(&self) -> usize {
-        self.unclaimed.suspects
-    }
-
     /// The number and the bytes of the jobs that [`Pick::Unsuspected`] may find.
     pub(crate) fn unsuspected(&self) -> (usize, u64) {
         if self.suspects() > 0 && self.unclaimed.is_overtaking_futile {
@@ -131,57 +118,11 @@ impl<T> Queue<T> {
         (self.fresh.len() - self.suspects(), self.unclaimed.bytes)
     }
 
-    pub(super) fn push_unclaimed(&mut self, job: PendingRecord<T>) {
-        self.unclaimed.add(&job);
-        self.fresh.insert(job.receipt.number, job);
-    }
-
-    /// Returns a job of a write or of a delay to its place, and releases its key.
-    pub(crate) fn put_back(&mut self, mut job: PendingRecord<T>) {
-        self.release(&job);
-        (job.holds_key, job.is_delayed) = (false, false);
-        self.push_unclaimed(job);
-    }
-
-    /// Returns the [next retries](Self::next_retries) to their places if they are delayed records, and says whether they were.
-    pub(crate) fn rejoin(&mut self, most: usize) -> bool {
-        let count = self.next_retries(most).filter(|job| job.is_delayed).count();
-        for _ in 0..count {
-            if let Some(batch) = self.pop_retry() {
-                self.put_back(batch.first);
-            }
-        }
-        count > 0
-    }
-
-    /// Lets the suspects and the retries that are due join ordinary writes again.
-    pub(crate) fn acquit(&mut self) {
-        while let Some(batch) = self.pop_retry() {
-            batch.into_jobs().for_each(|job| self.put_back(job));
-        }
-        self.acquit_if(|_| true);
-    }
-
-    /// Does that only for the suspects that the sink has not named.
-    pub(crate) fn acquit_unnamed(&mut self) {
-        self.acquit_if(|job| !job.is_isolated);
-    }
-
-    fn acquit_if(&mut self, is_acquitted: impl Fn(&PendingRecord<T>) -> bool) {
-        if self.suspects() > 0 {
-            for mut job in Vec::from_iter(std::iter::from_fn(|| self.take_fresh(0))) {
-                if is_acquitted(&job) {
-                    job.batch_limit = UNLIMITED;
-                }
-                self.push_unclaimed(job);
-            }
-        }
-    }
-
-    /// Makes the later jobs of this job's key wait until it is put back or released. Earlier ones may still be written.
-    pub(crate) fn delay(&mut self, job: &mut PendingRecord<T>) {
+    /// Releases the job's key, but makes the later jobs of that key wait until it is put back or released. Earlier ones may still be
+    /// written.
+    pub(super) fn delay_unclaimed(&mut self, job: &mut PendingRecord<T>) {
         self.release(job);
-        (job.holds_key, job.is_delayed) = (false, true);
+        job.holds_key = false;
         if let Some(key) = job.key {
             self.unclaimed.delayed.insert((key, job.receipt.number));
         }
@@ -195,7 +136,7 @@ impl<T> Queue<T> {
         {
             for job in self.blocked.remove(&key).into_iter().flatten() {
                 self.blocked_records -= 1;
-                self.push_unclaimed(job);
+                self.insert_fresh(job);
             }
         }
     }
@@ -241,7 +182,7 @@ impl<T> Queue<T> {
         }
         let is_futile = pick == Pick::Unsuspected && !overtaken.is_empty() && self.fresh.len() == 0;
         for job in overtaken {
-            self.push_unclaimed(job);
+            self.insert_fresh(job);
         }
         self.unclaimed.is_overtaking_futile |= is_futile;
         let first = (!jobs.is_empty()).then(|| jobs.remove(0))?;

@@ -1,4 +1,6 @@
 //! Starts and ends the calls that have records of one partition. They start as soon as they have a slot, unlike a [sink](super::sink)'s writes.
+//!
+//! A failed batch is narrowed down by the sink's search.
 
 use std::time::Instant;
 
@@ -7,7 +9,7 @@ use super::rounds::Backlog;
 use super::turns::half;
 use super::work::{CallEnd, Purpose};
 use super::{Outcome, Scheduler, Work};
-use crate::queue::Batch;
+use crate::queue::{Batch, Dispatch};
 
 impl<T> Scheduler<T> {
     /// Takes a slot and the partition's next records.
@@ -33,10 +35,12 @@ impl<T> Scheduler<T> {
 
     /// Follows up on one partition's records of a call that has finished them.
     pub(super) fn finished(&mut self, id: usize, end: CallEnd<'_>) {
-        let (partition, route) = (&self.partitions[id], &mut self.routes[end.call.route.0]);
-        if route.is_sink() {
-            return self.write_finished(id, end);
+        match self.routes[end.call.route.0].dispatch {
+            Dispatch::Single => {}
+            Dispatch::Batch => self.write_finished(id, end),
+            Dispatch::Sink => return self.write_finished(id, end),
         }
+        let (partition, route) = (&self.partitions[id], &mut self.routes[end.call.route.0]);
         if end.outcome != Outcome::Succeeded {
             route.turns.failed(id);
         } else if partition.running - partition.detached + 1 >= half(route.limits.concurrency) {
@@ -50,7 +54,12 @@ impl<T> Scheduler<T> {
         if self.route_of(id).is_sink() {
             return self.write_again(id, batch, end);
         }
-        self.routes[end.call.route.0].turns.failed(id);
+        let route = &mut self.routes[end.call.route.0];
+        route.turns.failed(id);
+        let may_have_bad_record = end.outcome == Outcome::Failed || end.call.is_divided();
+        if route.dispatch == Dispatch::Batch && may_have_bad_record {
+            return self.write_again(id, batch, end);
+        }
         self.back_off(id, batch, end);
         // A share group's record has spent a delivery attempt, so its first call needs no permit.
         let is_first = end.call.purpose != Purpose::Retry && self.acquisition.is_none();

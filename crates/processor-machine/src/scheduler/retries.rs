@@ -10,7 +10,7 @@ use super::rate::Limiter;
 use super::route::Route;
 use super::work::CallEnd;
 use super::{Outcome, Retry, RouteId, Scheduler};
-use crate::queue::Batch;
+use crate::queue::{Batch, Dispatch};
 
 /// Calls and their partitions, by the end of the backoff and the number of the first job.
 pub(super) type Backoffs<T> = BTreeMap<(Instant, u64), (usize, Batch<T>)>;
@@ -26,6 +26,7 @@ impl<T> Scheduler<T> {
         removed.map(|(_, entry)| entry).collect()
     }
 
+    /// Retries the call whole, after its backoff.
     pub(super) fn back_off(&mut self, id: usize, mut batch: Batch<T>, end: CallEnd<'_>) {
         let (outcome, retry, now) = (end.outcome, end.call.retry, end.now);
         let backoff = self.route_of(id).backoff;
@@ -42,20 +43,16 @@ impl<T> Scheduler<T> {
         for job in batch.jobs_mut() {
             job.retries = job.retries.saturating_add(1);
             job.has_delay = matches!(retry, Retry::After(_));
+            job.is_isolated |= matches!(outcome, Outcome::Failed | Outcome::Named);
             let is_outage = outcome == Outcome::Outage && job.holds_key;
             self.record_failed(id, job, is_outage, end);
         }
-        if matches!(outcome, Outcome::Outage | Outcome::Overloaded) {
+        if batch.first.holds_key || matches!(outcome, Outcome::Outage | Outcome::Overloaded) {
             return self.retry_at(due, id, batch);
         }
-        // In reverse order, each job returns to the front of its key's list, so no other job has to move.
-        for mut job in batch.into_jobs().rev() {
-            job.is_isolated = true;
-            if job.holds_key {
-                self.retry_at(due, id, Batch::single(job));
-            } else {
-                self.partitions[id].queue.push(job);
-            }
+        // A retry would overtake the earlier record that holds the key.
+        for job in batch.into_jobs() {
+            self.partitions[id].queue.push(job);
         }
     }
 
@@ -69,7 +66,7 @@ impl<T> Scheduler<T> {
             self.partitions[id].queue.push_retry(batch);
             self.refresh(id);
         }
-        if self.routes[route.0].is_sink() {
+        if self.routes[route.0].dispatch != Dispatch::Single {
             self.end_searches(route);
         }
     }

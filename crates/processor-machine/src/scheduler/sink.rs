@@ -2,7 +2,7 @@
 //!
 //! The [`collector`] knows what could be written next, [`writes`] starts a write, [`search`] narrows a failed one down, and
 //! [`partial_writes`] ends a write whose records have different results. A sink's state is its route's [`Collector`] and each
-//! partition's [`Writer`], which stay empty without a sink.
+//! partition's [`Writer`]. The calls of `run_batches` use the search and the partial writes too, but no collector.
 
 mod batch_size;
 mod collector;
@@ -18,7 +18,7 @@ pub(super) use self::collector::{Collector, Writer};
 pub use self::partial_writes::{Chain, RecordResult, Remains};
 use self::writes::Draft;
 use super::drain::Life;
-use super::work::CallEnd;
+use super::work::{CallEnd, Purpose};
 use super::{Outcome, RouteId, Scheduler, Work};
 
 /// After a write, this many partitions that are still full suffice to show that the next write is due.
@@ -38,12 +38,13 @@ impl<T> Scheduler<T> {
 
     pub(super) fn write_finished(&mut self, id: usize, end: CallEnd<'_>) {
         let CallEnd { call, outcome, .. } = end;
-        let writes = &mut self.routes[call.route.0].dependency.writes;
         if outcome != Outcome::Succeeded {
-            self.partitions[id].failed_alone(call);
-        } else if self.partitions[id].written(call.purpose) && writes.repeated_successfully() {
-            self.end_searches(call.route);
+            return self.partitions[id].failed_alone(call);
         }
+        if matches!(call.purpose, Purpose::Retry | Purpose::Confirmation) {
+            self.recovered(id);
+        }
+        self.partitions[id].written();
     }
 
     /// A write has returned its slot.
@@ -80,12 +81,13 @@ impl<T> Scheduler<T> {
     /// Ends all searches, or the parts of the failed writes would be written one by one. The outage explains the failures so far, so a
     /// partition that awaits its turn is not stuck.
     pub(super) fn end_searches(&mut self, route: RouteId) {
+        let is_sink = self.routes[route.0].is_sink();
         for id in Vec::from_iter(self.by_name.values().copied()) {
             let partition = &mut self.partitions[id];
             if partition.route == route {
                 partition.writer.clear();
-                partition.writer.is_acquitted = true;
-                partition.queue.acquit();
+                partition.writer.is_acquitted = is_sink;
+                partition.queue.acquit_all();
                 self.refresh(id);
             }
         }

@@ -75,9 +75,9 @@ pub enum Next {
     Overloaded,
     /// The circuit breaker takes the failure for an outage.
     BreakerOpen,
-    /// The records of the batch are retried one by one.
+    /// Never returned: a batch is retried [in parts](Self::InParts).
     Singly,
-    /// The sink's write is retried in parts.
+    /// The batch or the sink's write is retried in parts.
     InParts,
     /// The record's last attempt is repeated once other records have shown whether this is an outage.
     AwaitEvidence,
@@ -163,8 +163,7 @@ impl<T> Scheduler<T> {
             }
             Blame::Outage if fault.mark.is_some() => (Next::Outage, Outcome::Outage),
             Blame::Outage => (Next::BreakerOpen, Outcome::Outage),
-            _ if work.len() > 1 && route.is_sink() => (Next::InParts, Outcome::Failed),
-            _ if work.len() > 1 => (Next::Singly, Outcome::Failed),
+            _ if work.len() > 1 => (Next::InParts, Outcome::Failed),
             Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
             Blame::Record if last.is_some() => {
                 return Verdict {

@@ -75,6 +75,11 @@ impl Call {
         }
     }
 
+    /// Whether it stands for one record of a call whose records have different results.
+    pub(super) const fn is_divided(&self) -> bool {
+        self.records < self.size as usize
+    }
+
     /// Whether it must have used the dependency: it has waited, or its record has failed before.
     pub(super) const fn needs_dependency(&self) -> bool {
         matches!(
@@ -144,9 +149,9 @@ pub enum Outcome {
     Succeeded,
     /// The records were skipped or became dead letters.
     GivenUp,
-    /// A record may be at fault, so each is retried alone. A sink's write is retried in parts.
+    /// A record may be at fault, so a call with several is retried in parts.
     Failed,
-    /// A sink has named the record as faulty, so it is written alone.
+    /// The handler has named the record as faulty, so it is retried alone.
     Named,
     /// A sink has named the record with an outage, so it joins a later write after a backoff of its own.
     Unavailable,
@@ -154,7 +159,7 @@ pub enum Outcome {
     Outage,
     /// The same, but the route's lower limit is the remedy, so the call is no evidence of an outage.
     Overloaded,
-    /// The call ended without a result. It is retried after the longest backoff, or in a sink's next write.
+    /// The call ended without a result. It is retried whole after the longest backoff, or in a sink's next write.
     Abandoned,
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use actor_kit::earlier;
 
 use super::batch_size::BatchSize;
+use super::search::Halved;
 use crate::scheduler::Source;
 use crate::scheduler::dependency::FailedWrites;
 use crate::scheduler::index::Index;
@@ -99,7 +100,7 @@ pub(super) enum Due {
 /// A partition's place in the order of a batch: when it is due, the number of its latest batch, and its id.
 type Queued = ((Due, u64), usize);
 
-/// A sink's state of one partition.
+/// A sink's state of one partition. `run_batches` uses the fields of the search.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::scheduler) struct Writer {
     pub(super) write_state: WriteState,
@@ -113,8 +114,8 @@ pub(in crate::scheduler) struct Writer {
     /// The partition's place in the queue of searches, and its failed writes since it took that place.
     pub(super) search: (u64, u8),
     pub(super) failed_record: FailedRecord,
-    /// The suspects that were not in its latest failed write. If no more are left, all records of that write have succeeded since.
-    pub(super) other_suspects: Option<usize>,
+    /// Its latest failed write, if that had several records and no other partition.
+    pub(super) halved: Option<Halved>,
     /// The index of the [`Batches`] that count its records, with their number and their bytes.
     counted: Option<(usize, usize, u64)>,
 }

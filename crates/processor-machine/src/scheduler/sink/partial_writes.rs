@@ -30,12 +30,12 @@ pub enum RecordResult {
 }
 
 impl RecordResult {
-    /// Without a sink, each unwritten record is retried alone, and the error of that call decides about it.
+    /// Without a sink, each named record is retried alone, and the error of that call decides about it.
     const fn without_sink(self) -> Self {
         match self {
-            Self::Written | Self::Faulty(_) => self,
+            Self::Written | Self::Unwritten | Self::Faulty(_) => self,
             Self::Unavailable(delay) => Self::Faulty(delay),
-            Self::Unwritten | Self::Hopeless => Self::Faulty(None),
+            Self::Hopeless => Self::Faulty(None),
         }
     }
 }

@@ -1,8 +1,13 @@
-//! Narrows a sink's failed write down to its cause.
+//! Narrows a sink's failed write, or a failed call of `run_batches`, down to its cause.
 //!
 //! A failed write of several partitions is repeated with half as many. A failed write of one partition returns its records to the
 //! queue as suspects, which are written in halves, oldest first. A record's attempts begin when it is alone in a write. Only an outage
 //! of the whole write delays the whole sink.
+//!
+//! A sink spaces its writes while they keep failing. The calls of `run_batches` run beside those of healthy partitions, so there only the
+//! failed records wait.
+
+use std::time::Duration;
 
 use actor_kit::Jitter;
 
@@ -17,27 +22,44 @@ use crate::scheduler::{Outcome, Retry, Scheduler};
 /// several single records, which the circuit breaker needs as evidence.
 const SEARCH_STREAK: u8 = 16;
 
+/// A failed write of one partition. If all its records succeed in smaller writes, none of them was at fault.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Halved {
+    /// The numbers of its first and its last record. Other searches run beside this one, and their successes prove nothing.
+    first: u64,
+    last: u64,
+    /// Its records that have yet to succeed.
+    left: usize,
+}
+
+impl Halved {
+    fn new<T>(batch: &Batch<T>) -> Self {
+        Self {
+            first: batch.first.receipt.number,
+            last: batch.rest.last().unwrap_or(&batch.first).receipt.number,
+            left: batch.len(),
+        }
+    }
+
+    fn succeeded<T>(&mut self, batch: &Batch<T>) {
+        let numbers = self.first..=self.last;
+        let own = (batch.jobs()).filter(|job| numbers.contains(&job.receipt.number));
+        self.left = self.left.saturating_sub(own.count());
+    }
+}
+
 impl<T> Partition<T> {
-    /// The sink has stored records of the partition, so its next ones may share a write again. Returns whether they had failed before.
-    pub(super) fn written(&mut self, purpose: Purpose) -> bool {
+    /// The sink has stored records of the partition, so its next ones may share a write again.
+    pub(super) fn written(&mut self) {
         let Self { writer, queue, .. } = self;
         writer.write_state = WriteState::Clear;
         (writer.search.1, writer.failures) = (0, Failures::None);
-        // All records of a failed write have now succeeded, so the store was at fault, and probably for the other suspects too.
-        let suspects = queue.suspects();
-        let is_repeated = writer.other_suspects.take_if(|others| suspects <= *others);
-        let has_recovered =
-            is_repeated.is_some() || matches!(purpose, Purpose::Retry | Purpose::Confirmation);
-        if has_recovered {
-            queue.acquit();
-        }
         if writer.failed_record == FailedRecord::Found {
             writer.failed_record = FailedRecord::NotAlone;
             queue.acquit_unnamed();
         } else if queue.suspects() == 0 {
             writer.failed_record = FailedRecord::Unknown;
         }
-        has_recovered
     }
 
     /// A search keeps its turn while its parts succeed, so that a partition without a faulty record soon shares writes again.
@@ -54,7 +76,7 @@ impl<T> Partition<T> {
     /// Notes that a record has failed at its first write without others.
     pub(super) fn failed_alone(&mut self, call: &Call) {
         let Self { writer, queue, .. } = self;
-        writer.other_suspects = None;
+        writer.halved = None;
         if call.purpose == Purpose::FirstAttempt && queue.suspects() > 0 {
             writer.failed_record = match writer.failed_record {
                 FailedRecord::Unknown => FailedRecord::Found,
@@ -102,11 +124,33 @@ impl Writer {
 }
 
 impl<T> Scheduler<T> {
+    /// A failed write that had no bad record acquits suspects until the partition's next failure, because some of them may return from
+    /// a backoff only later.
+    #[cold]
+    pub(in crate::scheduler) fn suspects_succeeded(&mut self, id: usize, batch: &Batch<T>) {
+        if let Some(halved) = &mut self.partitions[id].writer.halved {
+            halved.succeeded(batch);
+            if halved.left == 0 {
+                self.recovered(id);
+            }
+        }
+    }
+
+    /// All records of a failed write have now succeeded, so the store was at fault, and probably for the other suspects too.
+    pub(super) fn recovered(&mut self, id: usize) {
+        let partition = &mut self.partitions[id];
+        partition.queue.acquit();
+        let route = partition.route;
+        if (self.routes[route.0].dependency.writes).repeated_successfully() {
+            self.end_searches(route);
+        }
+    }
+
     /// Returns one partition's records of a write to their queue. A single record backs off as it does without a sink.
     pub(in crate::scheduler) fn write_again(
         &mut self,
         id: usize,
-        batch: Batch<T>,
+        mut batch: Batch<T>,
         end: CallEnd<'_>,
     ) {
         let CallEnd { call, outcome, now } = end;
@@ -125,9 +169,13 @@ impl<T> Scheduler<T> {
             partition.failed_alone(call);
         }
         let is_halved = outcome == Outcome::Failed && call.partitions == 1 && call.records > 1;
-        partition.writer.other_suspects = is_halved.then(|| partition.queue.suspects());
+        partition.writer.halved = is_halved.then(|| Halved::new(&batch));
         let limit = match outcome {
-            Outcome::Named => 1,
+            Outcome::Named if route.is_sink() => 1,
+            Outcome::Named => {
+                batch.first.batch_limit = 1;
+                return self.back_off(id, batch, end);
+            }
             Outcome::Abandoned | Outcome::Unavailable => UNLIMITED,
             _ if call.records == 1 => return self.back_off(id, batch, end),
             // An open breaker may be wrong, so the search for a faulty record continues at the pace of the probes.
@@ -136,23 +184,37 @@ impl<T> Scheduler<T> {
         };
         let backoff = route.backoff;
         let is_in_outage = outcome == Outcome::Unavailable;
-        for mut job in batch.into_jobs() {
+        let is_halved_batch = is_halved && !route.is_sink();
+        let is_first_failure = batch.first.retries == 0;
+        // The records of one write get the same jitter, so that they can share the next.
+        let jitter = Jitter::new(call.number).next();
+        // In reverse order, each job returns to the front of its key's list, so no other job has to move.
+        for (index, mut job) in (0..batch.len()).rev().zip(batch.into_jobs().rev()) {
             self.record_failed(id, &mut job, is_in_outage, end);
             job.batch_limit = job.batch_limit.min(limit);
             job.is_isolated |= outcome == Outcome::Named;
             let delay = match call.retry {
                 Retry::After(delay) => delay,
-                // The records of one write get the same jitter, so that they can share the next.
-                _ if is_in_outage => backoff.delay(job.retries, Jitter::new(call.number).next()),
+                _ if is_in_outage => backoff.delay(job.retries, jitter),
+                // A failure of a few milliseconds would otherwise reach the single records, and use their attempts.
+                _ if is_halved_batch && is_first_failure => backoff.delay(0, jitter),
+                // The second half waits for the retry budget, or a partition full of bad records would take the others' slots. The
+                // first half does not, so that the circuit breaker soon gets single records as evidence.
+                _ if is_halved_batch && index >= limit as usize => Duration::ZERO,
                 _ => {
                     self.partitions[id].queue.put_back(job);
                     continue;
                 }
             };
-            job.retries = job.retries.saturating_add(1);
             job.has_delay = matches!(call.retry, Retry::After(_));
-            self.partitions[id].queue.delay(&mut job);
-            self.retry_at(now + delay, id, Batch::single(job));
+            job.retries = match job.has_delay || is_in_outage {
+                true => job.retries.saturating_add(1),
+                // A search counts as one retry, or the record that it finds would begin with the longest backoff.
+                false => job.retries.max(1),
+            };
+            if let Some(delayed) = self.partitions[id].queue.delay(job) {
+                self.retry_at(now + delay, id, delayed);
+            }
         }
     }
 }

@@ -1,0 +1,107 @@
+//! Returns the records of a failed batch or write to their queue, and lets them join ordinary calls again.
+//!
+//! A *suspect* is a record of a failed call. It shares a call only with others of the same `batch_limit`, until it is *acquitted*.
+
+use super::{Batch, Dispatch, PendingRecord, Queue};
+
+/// The `batch_limit` of a record that is no suspect.
+pub(crate) const UNLIMITED: u32 = u32::MAX;
+
+impl<T> Queue<T> {
+    /// The suspects that are neither running nor in a backoff.
+    pub(crate) const fn suspects(&self) -> usize {
+        self.suspects
+    }
+
+    /// Returns a job of a call or of a delay to its place. Only a sink's job releases its key.
+    pub(crate) fn put_back(&mut self, mut job: PendingRecord<T>) {
+        if self.dispatch == Dispatch::Sink {
+            self.release(&job);
+            job.holds_key = false;
+        }
+        job.is_delayed = false;
+        match job.holds_key {
+            true => self.insert_fresh(job),
+            false => self.push(job),
+        }
+    }
+
+    /// Prepares a job of a call for a backoff, after which it is put back. Returns `None` if it waits for an earlier job of its key
+    /// instead.
+    pub(crate) fn delay(&mut self, mut job: PendingRecord<T>) -> Option<Batch<T>> {
+        if self.dispatch == Dispatch::Sink {
+            self.delay_unclaimed(&mut job);
+        } else if !job.holds_key {
+            self.put_back(job);
+            return None;
+        }
+        job.is_delayed = true;
+        Some(Batch::single(job))
+    }
+
+    /// Returns the [next retries](Self::next_retries) to their places if they are delayed records, and says whether they were.
+    pub(crate) fn rejoin(&mut self, most: usize) -> bool {
+        let count = self.next_retries(most).filter(|job| job.is_delayed).count();
+        for _ in 0..count {
+            if let Some(batch) = self.pop_retry() {
+                self.put_back(batch.first);
+            }
+        }
+        count > 0
+    }
+
+    /// Acquits the suspects and the retries that are due.
+    pub(crate) fn acquit_all(&mut self) {
+        self.put_back_retries_while(|_| true);
+        self.acquit_if(|_| true);
+    }
+
+    /// The same, except for the batches of `run_batches` that have met an outage. Those are never halved, so the records that joined
+    /// one would be stuck for as long as one of its keys is down.
+    pub(crate) fn acquit(&mut self) {
+        let is_sink = self.dispatch == Dispatch::Sink;
+        self.put_back_retries_while(|job| is_sink || !job.is_in_outage);
+        self.acquit_if(|_| true);
+    }
+
+    /// Acquits only the suspects that the handler has not named.
+    pub(crate) fn acquit_unnamed(&mut self) {
+        self.acquit_if(|job| !job.is_isolated);
+    }
+
+    fn put_back_retries_while(&mut self, is_wanted: impl Fn(&PendingRecord<T>) -> bool) {
+        while self.next_retry().is_some_and(&is_wanted)
+            && let Some(batch) = self.pop_retry()
+        {
+            batch.into_jobs().rev().for_each(|job| self.put_back(job));
+        }
+    }
+
+    fn acquit_if(&mut self, is_acquitted: impl Fn(&PendingRecord<T>) -> bool) {
+        // Calls take the oldest jobs, so the suspects come first, among the fresh jobs and among those of each key.
+        let mut left = self.suspects;
+        for jobs in self.blocked.values_mut() {
+            if left == 0 {
+                break;
+            }
+            for job in jobs.iter_mut().take_while(|job| job.is_suspect()) {
+                left -= 1;
+                if is_acquitted(job) {
+                    job.batch_limit = UNLIMITED;
+                    self.suspects -= 1;
+                }
+            }
+        }
+        let mut taken = Vec::new();
+        while left > 0
+            && let Some(mut job) = self.take_fresh(0)
+        {
+            left -= usize::from(job.is_suspect());
+            if is_acquitted(&job) {
+                job.batch_limit = UNLIMITED;
+            }
+            taken.push(job);
+        }
+        taken.into_iter().for_each(|job| self.insert_fresh(job));
+    }
+}
