@@ -121,10 +121,12 @@ impl<T> Scheduler<T> {
         route
             .dependency
             .failed(&work.call, route.concurrency(), now);
+        let (batch_size, retry_at) = (&mut route.collector.batch_size, now + route.backoff.max());
         if fault.strain == Some(OverloadSignal::TimedOut) {
             let time = now.saturating_duration_since(work.call.started);
-            let retry_at = now + route.backoff.max();
-            (route.collector.batch_size).timed_out(work.call.records, time, retry_at);
+            batch_size.timed_out(work.call.records, time, retry_at);
+        } else if fault.mark != Some(Mark::Outage) {
+            batch_size.failed(work.call.records, retry_at);
         }
         let relieves = |cause| route.adapt_to_strain(&work.call, cause, now);
         let is_relieved = fault.strain.is_some_and(relieves);

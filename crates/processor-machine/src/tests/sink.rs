@@ -15,6 +15,7 @@ use crate::{
 type Row = (i32, i64);
 
 const BACKOFF: Duration = Duration::from_millis(10);
+const LONGEST_BACKOFF: Duration = Duration::from_secs(30);
 
 struct Sink {
     scheduler: Scheduler<Row>,
@@ -29,7 +30,7 @@ impl Sink {
             writes: Some(WriteLimits::new(Duration::ZERO, u64::MAX, 0)),
             ..Limits::new(1 << 30, 500)
         };
-        let (base, max) = (BACKOFF, BACKOFF);
+        let (base, max) = (BACKOFF, LONGEST_BACKOFF);
         let route = RouteLimits::new(1, Backoff { base, max });
         let mut scheduler = Scheduler::new(limits, [route], Jitter::new(1));
         scheduler.assign((0..16).map(|index| (name(index), RouteId::ONLY, Tracker::default())));
@@ -124,6 +125,64 @@ fn one_bad_partition_acquits_the_others_of_its_write() {
     let writes = std::iter::from_fn(|| sink.write(|row| row == (0, 0)));
     let sizes = Vec::from_iter(writes.map(|rows| rows.len()));
     assert_eq!(sizes, [32, 16, 8, 4, 2, 2, 28, 1, 1]);
+}
+
+/// Writes everything to a store that rejects the writes that `fails` selects by their number and their size. Returns their sizes.
+fn sizes(sink: &mut Sink, fails: impl Fn(usize, usize) -> bool) -> Vec<usize> {
+    let mut sizes = Vec::new();
+    while let Some(work) = sink.start() {
+        let is_failure = fails(sizes.len(), work.len());
+        sizes.push(work.len());
+        if is_failure {
+            let fault = Fault::new("failed", None, None, WallTime::from_nanos(0));
+            let verdict = sink.scheduler.failed(work, fault, sink.now);
+            assert!(verdict.given_up.is_none());
+        } else {
+            sink.scheduler.settle(work, Outcome::Succeeded, sink.now);
+        }
+    }
+    sizes
+}
+
+#[test]
+fn a_sink_keeps_the_size_that_its_store_accepts() {
+    // With 16 partitions, only writes of several partitions are too large.
+    for (partitions, records) in [(1, 4096), (4, 1024), (16, 16)] {
+        let mut sink = Sink::new(Source::Log, 128);
+        let (mut failures, mut writes) = (0, 0);
+        for round in 0..4096 / (i64::from(partitions) * records) {
+            let offsets = round * records..(round + 1) * records;
+            (0..partitions).for_each(|partition| sink.admit(partition, offsets.clone()));
+            let sizes = sizes(&mut sink, |_, size| size > 40);
+            failures += sizes.iter().filter(|size| **size > 40).count();
+            writes += sizes.len();
+        }
+        check!(failures, <= 16);
+        check!(writes, <= 4096 / 32 + 24);
+    }
+}
+
+#[test]
+fn a_sink_returns_to_full_batches_when_its_store_accepts_them() {
+    let mut sink = Sink::new(Source::Log, 128);
+    sink.admit(0, 0..1024);
+    assert_eq!(sizes(&mut sink, |_, size| size > 40).last(), Some(&32));
+    sink.now += LONGEST_BACKOFF;
+    sink.admit(0, 1024..1376);
+    assert_eq!(sizes(&mut sink, |_, _| false), [32, 64, 128, 128]);
+}
+
+#[test]
+fn passing_failures_leave_the_batches_full() {
+    for failures in 1..7 {
+        let mut sink = Sink::new(Source::Log, 128);
+        for first in [0, 1024, 2048] {
+            sink.admit(0, first..first + 512);
+            sizes(&mut sink, |write, _| write < failures);
+            sink.admit(0, first + 512..first + 1024);
+            assert_eq!(sizes(&mut sink, |_, _| false), [128; 4]);
+        }
+    }
 }
 
 #[test]

@@ -1,17 +1,31 @@
-//! Keeps a sink's writes below a size that times out.
+//! Keeps a sink's writes below a size that times out, or that the store rejects.
 
 use std::time::{Duration, Instant};
 
 /// The part of a timeout that a write should take.
 const TIMEOUT_PART: f64 = 0.75;
 
+/// A failed write that may have been too large. It was not if a record fails alone, or if a write of its size succeeds.
+#[derive(Debug, Clone, Copy)]
+struct Doubt {
+    records: usize,
+    /// The records that smaller writes have stored since.
+    stored: usize,
+    /// When its size may be tried again, should it be the cause.
+    retry_at: Instant,
+}
+
 #[derive(Debug)]
 pub(in crate::scheduler) struct BatchSize {
     /// The records per write, of which the application allows `most`.
     records: usize,
     most: usize,
-    /// After how long a write has last timed out, and the largest write that has succeeded since.
-    timeout: Option<(Duration, usize)>,
+    /// After how long a write has last timed out.
+    timeout: Option<Duration>,
+    /// The largest write that has succeeded since a write last timed out, or failed without a bad record.
+    largest: Option<usize>,
+    /// The smallest write of the current search that has failed.
+    doubt: Option<Doubt>,
     /// The size does not grow before this time.
     kept_until: Option<Instant>,
 }
@@ -22,6 +36,8 @@ impl BatchSize {
             records: most,
             most,
             timeout: None,
+            largest: None,
+            doubt: None,
             kept_until: None,
         }
     }
@@ -30,30 +46,77 @@ impl BatchSize {
         self.records
     }
 
-    /// Halves the size. If only smaller writes have succeeded since the previous timeout, the size is the likely cause, as in a store
-    /// that hangs above a fixed one. The next attempt at it then waits until `retry_at`.
+    /// The largest write that has succeeded since the previous unexplained failure, if `records` are more. Their number is then the
+    /// likely cause of this failure, as in a store with a fixed limit.
+    fn limit_below(&self, records: usize) -> Option<usize> {
+        self.largest
+            .filter(|largest| (1..records).contains(largest))
+    }
+
+    /// Halves the size. If that is the likely cause, the next attempt at it waits until `retry_at`.
     pub(in crate::scheduler) fn timed_out(
         &mut self,
         records: usize,
         time: Duration,
         retry_at: Instant,
     ) {
-        let is_cause = (self.timeout).is_some_and(|(_, stored)| (1..records).contains(&stored));
-        self.kept_until = is_cause.then_some(retry_at);
+        self.kept_until = self.limit_below(records).map(|_| retry_at);
         self.records = self.records.min(records.div_ceil(2));
-        self.timeout = Some((time, 0));
+        (self.timeout, self.largest, self.doubt) = (Some(time), Some(0), None);
     }
 
-    /// Allows the size that would have taken [`TIMEOUT_PART`], but at most twice the stored one.
+    /// A write has returned an error, which a bad record or a passing outage would cause too.
+    pub(in crate::scheduler) fn failed(&mut self, records: usize, retry_at: Instant) {
+        if records == 1 {
+            // The search has found a bad record, or an outage. Either explains its larger failures, which have thus shown no limit.
+            if self.doubt.take().is_some() {
+                self.kept_until = None;
+            }
+        } else if let Some(limit) = self.limit_below(records)
+            && self.records < self.most
+        {
+            // An attempt at a larger size has failed. Until a search had confirmed that, each partition would fail at it too.
+            self.keep(limit, records, retry_at);
+        } else if self.doubt.is_none_or(|doubt| records < doubt.records) {
+            self.doubt = Some(Doubt {
+                records,
+                stored: 0,
+                retry_at,
+            });
+        }
+    }
+
+    /// A trickle of small writes shows nothing about larger ones, so the size is at least half of the one that has `failed`.
+    fn keep(&mut self, limit: usize, failed: usize, until: Instant) {
+        self.records = self.records.min(limit.max(failed / 2));
+        self.kept_until = Some(until);
+    }
+
+    /// Allows twice the stored size, or after a timeout at most the one that would have taken [`TIMEOUT_PART`].
     pub(super) fn stored(&mut self, records: usize, time: Duration, now: Instant) {
-        let Some((timeout, stored)) = &mut self.timeout else {
-            return;
-        };
-        *stored = records.max(*stored);
+        self.largest = self.largest.map(|largest| largest.max(records));
+        self.review_doubt(records);
         if self.kept_until.is_none_or(|until| until <= now) {
-            let growth = (TIMEOUT_PART * timeout.div_duration_f64(time)).min(2.0);
+            let in_time = |timeout: Duration| TIMEOUT_PART * timeout.div_duration_f64(time);
+            let growth = self.timeout.map_or(2.0, in_time).min(2.0);
             let fitting = (records + 1).max((records as f64 * growth) as usize);
             self.records = self.records.max(fitting).min(self.most);
+        }
+    }
+
+    /// A search has found no bad record once smaller writes have stored as many records as the failed one had.
+    fn review_doubt(&mut self, stored: usize) {
+        let Some(mut doubt) = self.doubt.take().filter(|doubt| stored < doubt.records) else {
+            return;
+        };
+        doubt.stored += stored;
+        if doubt.stored < doubt.records {
+            self.doubt = Some(doubt);
+        } else if let Some(limit) = self.limit_below(doubt.records) {
+            self.keep(limit, doubt.records, doubt.retry_at);
+        } else {
+            // One such search also follows a short outage, after which the backlog needs full batches.
+            (self.largest, self.kept_until) = (Some(stored), None);
         }
     }
 }
