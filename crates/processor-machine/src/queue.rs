@@ -2,6 +2,7 @@
 //!
 //! The collections release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
 
+mod retries;
 mod suspects;
 mod writes;
 
@@ -11,6 +12,8 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use self::retries::Retries;
+pub(crate) use self::retries::{Rank, Ranks};
 pub(crate) use self::suspects::UNLIMITED;
 use self::writes::Unclaimed;
 pub(crate) use self::writes::{Pick, Room};
@@ -185,10 +188,7 @@ pub(crate) struct Queue<T> {
     /// The newest jobs, whose keys have yet to be examined. Calls that follow each other then find no key held.
     arrived: VecDeque<PendingRecord<T>>,
     /// Failed calls whose backoff has ended.
-    retries: VecDeque<Batch<T>>,
-    retried_records: usize,
-    /// The first record of each of those calls, by its number.
-    retries_by_age: BTreeMap<u64, Receipt>,
+    retries: Retries<T>,
     /// The jobs that wait for each key, oldest first. No list is empty.
     blocked: BTreeMap<OrderKey, VecDeque<PendingRecord<T>>>,
     blocked_records: usize,
@@ -210,9 +210,7 @@ impl<T> Queue<T> {
         Self {
             fresh: SortedMap::new(),
             arrived: VecDeque::new(),
-            retries: VecDeque::new(),
-            retried_records: 0,
-            retries_by_age: BTreeMap::new(),
+            retries: Retries::new(),
             blocked: BTreeMap::new(),
             blocked_records: 0,
             held_keys: Keys::default(),
@@ -225,7 +223,7 @@ impl<T> Queue<T> {
     }
 
     pub(crate) const fn has_retry(&self) -> bool {
-        self.retried_records > 0
+        self.retries.records() > 0
     }
 
     /// The jobs that are ready for their first attempt, or have yet to be [examined](Self::examine).
@@ -234,7 +232,7 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.fresh() + self.retried_records + self.blocked_records
+        self.fresh() + self.retries.records() + self.blocked_records
     }
 
     #[inline]
@@ -345,28 +343,32 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn push_retry(&mut self, batch: Batch<T>) {
-        self.retried_records += batch.len();
-        (self.retries_by_age).insert(batch.first.receipt.number, batch.first.receipt);
-        self.retries.push_back(batch);
+        self.retries.push(batch);
     }
 
     pub(crate) fn next_retry(&self) -> Option<&PendingRecord<T>> {
-        Some(&self.retries.front()?.first)
+        Some(&self.retries.calls().next()?.first)
+    }
+
+    /// What the next retry counts for when partitions share the retry budget.
+    pub(crate) fn next_retry_cost(&self) -> u64 {
+        self.retries.next_cost()
     }
 
     /// The records of the next retry. Up to `most` delayed records are retried together.
     pub(crate) fn next_retries(&self, most: usize) -> impl Iterator<Item = &PendingRecord<T>> {
-        let batches = self.retries.iter().take(most);
+        let batches = self.retries.calls().take(most);
         let delayed = batches.take_while(|batch| batch.first.is_delayed).count();
-        (self.retries.iter().take(delayed.max(1))).flat_map(Batch::jobs)
+        (self.retries.calls().take(delayed.max(1))).flat_map(Batch::jobs)
     }
 
     /// Takes the waiting call that has the record at `offset`. This takes linear time.
     pub(crate) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
         self.examine(usize::MAX);
         let is_wanted = |job: &PendingRecord<T>| job.receipt.offset == offset;
-        if let Some(index) = (self.retries.iter()).position(|batch| batch.jobs().any(is_wanted)) {
-            return self.take_retry(index);
+        let retry = (self.retries.calls()).find(|batch| batch.jobs().any(is_wanted));
+        if let Some(number) = retry.map(|batch| batch.first.receipt.number) {
+            return self.retries.take(number);
         }
         let index = self.fresh.values().position(is_wanted);
         if let Some(index) = index {
@@ -388,27 +390,17 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn pop_retry(&mut self) -> Option<Batch<T>> {
-        self.take_retry(0)
+        self.retries.pop()
     }
 
     /// The record that was admitted first among the retries.
     pub(crate) fn oldest_retry(&self) -> Option<Receipt> {
-        self.retries_by_age.values().next().copied()
+        self.retries.oldest()
     }
 
-    /// Takes the call of the [`oldest_retry`](Self::oldest_retry). This takes linear time.
+    /// Takes the call of the [`oldest_retry`](Self::oldest_retry).
     pub(crate) fn pop_oldest_retry(&mut self) -> Option<Batch<T>> {
-        let oldest = *self.retries_by_age.keys().next()?;
-        let index = (self.retries.iter()).position(|batch| batch.first.receipt.number == oldest)?;
-        self.take_retry(index)
-    }
-
-    fn take_retry(&mut self, index: usize) -> Option<Batch<T>> {
-        let batch = self.retries.remove(index)?;
-        self.retried_records -= batch.len();
-        self.retries_by_age.remove(&batch.first.receipt.number);
-        shrink(&mut self.retries);
-        Some(batch)
+        self.retries.take(self.retries.oldest()?.number)
     }
 
     /// Takes the fresh job that has `index` older ones.
@@ -468,7 +460,7 @@ impl<T> Queue<T> {
         self.held_keys = old.held_keys;
         std::iter::from_fn(move || old.fresh.remove_nth(0))
             .chain(old.arrived)
-            .chain(old.retries.into_iter().flat_map(Batch::into_jobs))
+            .chain(old.retries.into_calls().flat_map(Batch::into_jobs))
             .chain(old.blocked.into_values().flatten())
     }
 }

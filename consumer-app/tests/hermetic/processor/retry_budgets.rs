@@ -121,3 +121,32 @@ fn records_that_keep_failing_do_not_stop_the_intake() {
         assert_eq!(committed(&broker, 0).max(0), 0);
     });
 }
+
+#[test]
+fn a_first_retry_passes_the_retries_of_keys_that_hang() {
+    run(async {
+        let (broker, longest) = (keyed(4, 50, 50), Arc::new(Mutex::new(Duration::ZERO)));
+        let processor = processor(&broker).concurrency(64).retry_for(SECOND * 3600);
+        let (waits, failed_at) = (Arc::clone(&longest), Arc::new(Mutex::new(Instant::now())));
+        let service = Service::start(processor.handler_timeout(SECOND * 10), move |record| {
+            let (waits, failed_at) = (Arc::clone(&waits), Arc::clone(&failed_at));
+            async move {
+                hang_if(record.offset() < 50).await?;
+                sleep(SECOND / 50).await;
+                let previous = std::mem::replace(&mut *failed_at.lock().unwrap(), Instant::now());
+                fail_if(record.attempt() == 1).await?;
+                let mut longest = waits.lock().unwrap();
+                *longest = previous.elapsed().max(*longest);
+                Ok(())
+            }
+        });
+        sleep(SECOND * 100).await;
+        for partition in 0..4 {
+            append(&broker, partition, [1000], 1);
+            until(|| service.journal.offsets(partition) == [50]).await;
+        }
+        // The 200 keys that hang need two minutes for one retry each.
+        let longest = *longest.lock().unwrap();
+        assert!(longest < SECOND, "{longest:?}");
+    });
+}

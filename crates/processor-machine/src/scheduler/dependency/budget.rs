@@ -1,7 +1,8 @@
 //! The retry budget, which pays for the calls that are likely to fail.
 //!
 //! A partition needs a [`Permit`] for each retry, and for each first attempt that follows a failed one. It waits for that in a [`Line`],
-//! and joins the end again after each call, so partitions take turns.
+//! and joins it again after each call, so partitions take turns. In [`Line::Share`] a short retry passes the long ones, as it does
+//! within its partition.
 //!
 //! ```text
 //!                   in an outage: a success's credit, or a probe
@@ -18,7 +19,7 @@ use actor_kit::earlier;
 
 use super::OUTAGE_FAILURES;
 use super::pacing::{Probes, RetryShare};
-use crate::queue::PendingRecord;
+use crate::queue::{PendingRecord, Queue, Rank, Ranks};
 use crate::scheduler::partition::Partition;
 use crate::scheduler::retry_backoff::RetryBackoff;
 use crate::scheduler::route::Route;
@@ -56,7 +57,7 @@ enum Line {
 type Pace = (RetryBackoff, u32);
 
 /// A line, and the position in it.
-type Place = (Line, u64);
+type Place = (Line, Rank);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Permit {
@@ -128,7 +129,7 @@ pub(super) struct RetryBudget {
     topics: BTreeMap<usize, Topic>,
     /// The partition at each place.
     waiting: BTreeMap<Place, usize>,
-    tickets: u64,
+    ranks: Ranks,
     share: RetryShare,
     /// Set from the start of an outage until no key fails.
     probes: Option<Probes>,
@@ -184,14 +185,15 @@ impl RetryBudget {
         self.probes.iter_mut().for_each(Probes::succeeded);
     }
 
-    fn join(&mut self, line: Line, id: usize) -> Permit {
-        self.tickets += 1;
-        self.waiting.insert((line, self.tickets), id);
-        Permit::Waiting((line, self.tickets))
+    fn join(&mut self, line: Line, id: usize, cost: u64) -> Permit {
+        let place = (line, self.ranks.join(cost));
+        self.waiting.insert(place, id);
+        Permit::Waiting(place)
     }
 
     fn first_in(&self, line: Line) -> Option<(Place, usize)> {
-        let (place, id) = self.waiting.range((line, 0)..=(line, u64::MAX)).next()?;
+        let places = (line, Rank::FIRST)..=(line, Rank::LAST);
+        let (place, id) = self.waiting.range(places).next()?;
         Some((*place, *id))
     }
 
@@ -206,10 +208,10 @@ impl RetryBudget {
     }
 
     /// The permit of a call that has passed [`Line::Outage`].
-    fn paid(&mut self, attempt: Attempt, id: usize) -> Permit {
+    fn paid<T>(&mut self, attempt: Attempt, id: usize, queue: &Queue<T>) -> Permit {
         match attempt {
             Attempt::First => Permit::Granted,
-            Attempt::Retry => self.join(Line::Share, id),
+            Attempt::Retry => self.join(Line::Share, id, queue.next_retry_cost()),
         }
     }
 
@@ -226,13 +228,22 @@ impl RetryBudget {
         let has_fresh = partition.assigned.is_open && partition.queue.fresh() > 0;
         let wants_first = partition.permits.is_failing() && has_fresh && !is_exempt;
         let wants_retry = partition.assigned.is_open && partition.has_due_retry();
+        let queue = &partition.queue;
         // These records return to their sink's queue, where the permit for its next write covers them.
-        let rejoins = (partition.queue.next_retry()).is_some_and(|job| job.is_delayed);
+        let rejoins = queue.next_retry().is_some_and(|job| job.is_delayed);
         for (attempt, is_wanted) in [(Attempt::First, wants_first), (Attempt::Retry, wants_retry)] {
             let permit = &mut partition.permits.permits[attempt as usize];
             let rejoins = rejoins && attempt == Attempt::Retry;
             let line = Line::Outage(topic, payer, attempt);
             match *permit {
+                // A shorter retry has become the partition's next one.
+                Permit::Waiting(place @ (Line::Share, rank))
+                    if is_wanted && (self.ranks).would_precede(queue.next_retry_cost(), rank) =>
+                {
+                    self.waiting.remove(&place);
+                    *permit = self.paid(attempt, id, queue);
+                    continue;
+                }
                 Permit::Waiting(place) if is_wanted && [line, Line::Share].contains(&place.0) => {
                     continue;
                 }
@@ -241,8 +252,8 @@ impl RetryBudget {
                 _ => {}
             }
             *permit = match is_wanted {
-                true if rejoins || self.pay(topic, payer, attempt) => self.paid(attempt, id),
-                true => self.join(line, id),
+                true if rejoins || self.pay(topic, payer, attempt) => self.paid(attempt, id, queue),
+                true => self.join(line, id, 0),
                 false => Permit::Unwanted,
             };
         }
@@ -264,7 +275,12 @@ impl RetryBudget {
             self.unblocked.pop();
         }
         self.next_probe(pace).filter(|due| *due <= now)?;
-        let after = |line| (self.waiting.range((Excluded((line, u64::MAX)), Unbounded))).next();
+        let after = |line| {
+            (self
+                .waiting
+                .range((Excluded((line, Rank::LAST)), Unbounded)))
+            .next()
+        };
         let (&place, &id) = after(self.probed).or_else(|| after(Line::Share))?;
         let Line::Outage(.., attempt) = place.0 else {
             return None;
@@ -385,7 +401,7 @@ impl<T> Scheduler<T> {
                     Attempt::First => queue.fresh().min(batch_size),
                     Attempt::Retry => queue.next_retries(batch_size).count(),
                 };
-                permits.permits[attempt as usize] = budget.paid(attempt, id);
+                permits.permits[attempt as usize] = budget.paid(attempt, id, queue);
                 if let Some(probes) = budget.probes.as_mut().filter(|_| is_probe) {
                     probes.sent(u32::try_from(records).unwrap_or(u32::MAX), now);
                 }
@@ -395,6 +411,7 @@ impl<T> Scheduler<T> {
                 && let time = (queue.next_retries(batch_size).map(PendingRecord::slot_time)).sum()
                 && budget.share.take(time, slots, now)
             {
+                budget.ranks.serve(place.1, budget.waiting.len());
                 budget.waiting.remove(&place);
                 permits.permits[Attempt::Retry as usize] = match queue.rejoin(batch_size) {
                     true => Permit::Unwanted,

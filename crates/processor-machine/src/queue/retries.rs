@@ -1,0 +1,148 @@
+//! The failed calls of one partition whose backoff has ended, in the order of their retries.
+//!
+//! The retry budget pays by slot time, so the calls share it by slot time too, as flows do in a fair queue. A retry of 20 ms then passes
+//! most of those that hang for 10 s. Each retry that starts moves the others closer to the front, so none waits for good.
+
+use std::collections::BTreeMap;
+
+use super::Batch;
+use crate::segments::Receipt;
+
+/// A first retry counts for this fraction of its time. Most errors pass at once, whereas a record that has failed twice is likely to
+/// fail again.
+const FIRST_RETRY_PARTS: u64 = 16;
+
+/// A position in a fair queue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Rank {
+    /// The queue's progress when the entry joined, plus its cost.
+    finish: u64,
+    ticket: u64,
+    cost: u64,
+}
+
+impl Rank {
+    pub(crate) const FIRST: Self = Self {
+        finish: 0,
+        ticket: 0,
+        cost: 0,
+    };
+    pub(crate) const LAST: Self = Self {
+        finish: u64::MAX,
+        ticket: u64::MAX,
+        cost: 0,
+    };
+}
+
+/// Ranks the entries of a fair queue. Those of equal cost keep the order of their arrival.
+#[derive(Debug, Default)]
+pub(crate) struct Ranks {
+    /// The cost that each entry would have been served, if all were served at once.
+    progress: u64,
+    tickets: u64,
+}
+
+impl Ranks {
+    pub(crate) const fn join(&mut self, cost: u64) -> Rank {
+        self.tickets += 1;
+        Rank {
+            finish: self.progress.saturating_add(cost),
+            ticket: self.tickets,
+            cost,
+        }
+    }
+
+    /// Whether an entry of this cost would precede `rank` if it joined now.
+    pub(crate) const fn would_precede(&self, cost: u64, rank: Rank) -> bool {
+        self.progress.saturating_add(cost) < rank.finish
+    }
+
+    /// Serves the first of this many entries.
+    pub(crate) fn serve(&mut self, rank: Rank, entries: usize) {
+        let shared = self.progress + rank.cost.div_ceil(entries as u64);
+        // Many long retries can have the same finish. If the progress reached that, a short one would have to wait for all of them.
+        self.progress = self.progress.max(shared.min(rank.finish - rank.cost / 2));
+    }
+}
+
+impl<T> Batch<T> {
+    /// What its retry counts for in a fair queue, in microseconds.
+    fn retry_cost(&self) -> u64 {
+        let time = u64::from(self.first.slot_micros) * self.len() as u64;
+        match self.first.retries {
+            0 | 1 => time / FIRST_RETRY_PARTS,
+            _ => time,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Retries<T> {
+    calls: BTreeMap<Rank, Batch<T>>,
+    /// The rank of each call, by the number of its first record.
+    by_age: BTreeMap<u64, Rank>,
+    records: usize,
+    ranks: Ranks,
+}
+
+impl<T> Retries<T> {
+    pub(super) fn new() -> Self {
+        Self {
+            calls: BTreeMap::new(),
+            by_age: BTreeMap::new(),
+            records: 0,
+            ranks: Ranks::default(),
+        }
+    }
+
+    pub(super) const fn records(&self) -> usize {
+        self.records
+    }
+
+    /// In the order of their retries.
+    pub(super) fn calls(&self) -> impl Iterator<Item = &Batch<T>> {
+        self.calls.values()
+    }
+
+    pub(super) fn into_calls(self) -> impl Iterator<Item = Batch<T>> {
+        self.calls.into_values()
+    }
+
+    pub(super) fn next_cost(&self) -> u64 {
+        self.calls().next().map_or(0, Batch::retry_cost)
+    }
+
+    /// The record that was admitted first.
+    pub(super) fn oldest(&self) -> Option<Receipt> {
+        let rank = self.by_age.values().next()?;
+        Some(self.calls.get(rank)?.first.receipt)
+    }
+
+    pub(super) fn push(&mut self, batch: Batch<T>) {
+        let rank = self.ranks.join(batch.retry_cost());
+        self.insert(rank, batch);
+    }
+
+    fn insert(&mut self, rank: Rank, batch: Batch<T>) {
+        self.records += batch.len();
+        self.by_age.insert(batch.first.receipt.number, rank);
+        self.calls.insert(rank, batch);
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Batch<T>> {
+        let (&rank, next) = self.calls.first_key_value()?;
+        self.ranks.serve(rank, self.calls.len());
+        self.take(next.first.receipt.number)
+    }
+
+    /// Takes the call whose first record has this number.
+    pub(super) fn take(&mut self, number: u64) -> Option<Batch<T>> {
+        let batch = self.calls.remove(&self.by_age.remove(&number)?)?;
+        self.records -= batch.len();
+        // An empty map keeps its last node.
+        if self.records == 0 {
+            *self = Self::new();
+        }
+        Some(batch)
+    }
+}
