@@ -2,16 +2,17 @@
 //!
 //! The collections release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
 
+mod blocked;
 mod retries;
 mod suspects;
 mod writes;
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::num::NonZeroU64;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use self::blocked::Blocked;
 use self::retries::Retries;
 pub(crate) use self::retries::{Rank, Ranks};
 pub(crate) use self::suspects::UNLIMITED;
@@ -189,9 +190,7 @@ pub(crate) struct Queue<T> {
     arrived: VecDeque<PendingRecord<T>>,
     /// Failed calls whose backoff has ended.
     retries: Retries<T>,
-    /// The jobs that wait for each key, oldest first. No list is empty.
-    blocked: BTreeMap<OrderKey, VecDeque<PendingRecord<T>>>,
-    blocked_records: usize,
+    blocked: Blocked<T>,
     /// Keys with a job that is ready, running or in backoff.
     held_keys: Keys,
     dispatch: Dispatch,
@@ -211,8 +210,7 @@ impl<T> Queue<T> {
             fresh: SortedMap::new(),
             arrived: VecDeque::new(),
             retries: Retries::new(),
-            blocked: BTreeMap::new(),
-            blocked_records: 0,
+            blocked: Blocked::new(),
             held_keys: Keys::default(),
             dispatch,
             unclaimed: Unclaimed::default(),
@@ -232,7 +230,7 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.fresh() + self.retries.records() + self.blocked_records
+        self.fresh() + self.retries.records() + self.blocked.records()
     }
 
     #[inline]
@@ -301,32 +299,32 @@ impl<T> Queue<T> {
     }
 
     fn block(&mut self, key: OrderKey, job: PendingRecord<T>) {
-        self.blocked_records += 1;
         self.suspects += usize::from(job.is_suspect());
-        // Many keys block only one job, and the budget does not count unused capacity.
-        let jobs = (self.blocked.entry(key)).or_insert_with(|| VecDeque::with_capacity(1));
-        let is_older = |other: &PendingRecord<T>| other.receipt.number < job.receipt.number;
-        match jobs.back().is_none_or(is_older) {
-            true => jobs.push_back(job),
-            false => jobs.insert(jobs.partition_point(is_older), job),
-        }
+        self.blocked.push(key, job);
     }
 
     /// Takes the key's blocked job that has `index` older ones.
     fn take_blocked(&mut self, key: OrderKey, index: usize) -> Option<PendingRecord<T>> {
-        let Entry::Occupied(mut entry) = self.blocked.entry(key) else {
-            return None;
-        };
-        let jobs = entry.get_mut();
-        let job = jobs.remove(index)?;
-        self.blocked_records -= 1;
+        let job = self.blocked.take(key, index)?;
         self.suspects -= usize::from(job.is_suspect());
-        if jobs.is_empty() {
-            entry.remove();
-        } else if jobs.capacity() > 1 + 3 * jobs.len() {
-            jobs.shrink_to_fit();
-        }
         Some(job)
+    }
+
+    /// The jobs that wait for a key which is failing.
+    pub(crate) const fn behind_failures(&self) -> usize {
+        self.blocked.behind_failures()
+    }
+
+    /// Returns since when the job's key has been failing.
+    pub(crate) fn key_failed(&mut self, job: &PendingRecord<T>, now: Instant) -> Instant {
+        (job.key).map_or(now, |key| self.blocked.key_failed(key, now))
+    }
+
+    #[inline]
+    pub(crate) fn key_succeeded(&mut self, job: &PendingRecord<T>) {
+        if let Some(key) = job.key {
+            self.blocked.forget_failure(key);
+        }
     }
 
     fn make_ready(&mut self, mut job: PendingRecord<T>) {
@@ -344,6 +342,20 @@ impl<T> Queue<T> {
 
     pub(crate) fn push_retry(&mut self, batch: Batch<T>) {
         self.retries.push(batch);
+    }
+
+    /// Makes this call the next retry, which needs no permit. There is one such call at a time.
+    pub(crate) fn hurry(&mut self, batch: Batch<T>) {
+        self.retries.hurry(batch);
+    }
+
+    pub(crate) fn hurried_retry(&self) -> Option<Receipt> {
+        self.retries.hurried()
+    }
+
+    /// Takes the retry whose first record has this number.
+    pub(crate) fn take_retry(&mut self, number: u64) -> Option<Batch<T>> {
+        self.retries.take(number)
     }
 
     pub(crate) fn next_retry(&self) -> Option<&PendingRecord<T>> {
@@ -374,8 +386,7 @@ impl<T> Queue<T> {
         if let Some(index) = index {
             return self.pop_nth(index);
         }
-        let (key, index) = (self.blocked.iter())
-            .find_map(|(key, jobs)| Some((*key, jobs.iter().position(is_wanted)?)))?;
+        let (key, index) = self.blocked.find(is_wanted)?;
         self.take_blocked(key, index).map(Batch::single)
     }
 
@@ -418,7 +429,7 @@ impl<T> Queue<T> {
         let mut successors = BTreeMap::new();
         while rest.len() + 1 < size.min(limit as usize) {
             if let Some(key) = rest.last().unwrap_or(&first).key
-                && let Some(next) = self.blocked.get(&key).and_then(VecDeque::front)
+                && let Some(next) = self.blocked.first(key)
                 && next.batch_limit == limit
             {
                 successors.insert(next.receipt.number, key);
@@ -447,6 +458,7 @@ impl<T> Queue<T> {
         if let Some(next) = self.take_blocked(key, 0) {
             self.make_ready(next);
         } else {
+            self.blocked.forget_failure(key);
             self.held_keys.remove(&key);
             if self.held_keys.capacity() > 64 + 8 * self.held_keys.len() {
                 self.held_keys.shrink_to_fit();
@@ -461,6 +473,6 @@ impl<T> Queue<T> {
         std::iter::from_fn(move || old.fresh.remove_nth(0))
             .chain(old.arrived)
             .chain(old.retries.into_calls().flat_map(Batch::into_jobs))
-            .chain(old.blocked.into_values().flatten())
+            .chain(old.blocked.into_jobs())
     }
 }

@@ -12,6 +12,7 @@ mod acquisition;
 mod adaptive;
 mod admission;
 mod changes;
+mod crowding;
 mod delay;
 mod dependency;
 mod dispatch;
@@ -78,6 +79,7 @@ pub use self::withdrawal::Withdrawal;
 use self::work::{Call, CallEnd, Owner, Purpose, Stage};
 pub use self::work::{Contact, Outcome, Retry, Work};
 use crate::budget::Budget;
+use crate::commit_metadata::MAX_METADATA_LENGTH;
 use crate::handler_time::HandlerTime;
 use crate::queue::{Batch, PendingRecord, Queue};
 use crate::tracker::Tracker;
@@ -118,6 +120,9 @@ pub struct Limits {
     /// If set, a partition holds only as many records as commit metadata of this length is certain to list.
     #[doc(hidden)]
     pub binding_metadata: Option<usize>,
+    /// The length of the commit metadata that the brokers accept.
+    #[doc(hidden)]
+    pub metadata: usize,
 }
 
 impl Limits {
@@ -132,6 +137,7 @@ impl Limits {
             is_bounded: false,
             source: Source::Log,
             binding_metadata: None,
+            metadata: MAX_METADATA_LENGTH,
         }
     }
 }
@@ -153,6 +159,8 @@ pub struct Scheduler<T> {
     routes: Vec<Route>,
     limiter: Option<Limiter>,
     backoffs: Backoffs<T>,
+    /// The time of the latest failure, review or end of backoffs. It suffices to tell whether a failed record's time has come.
+    clock: Option<Instant>,
     delays: Delays,
     jitter: Jitter,
     budget: Budget,
@@ -200,6 +208,7 @@ impl<T> Scheduler<T> {
             routes: routes.collect(),
             limiter: limits.rate.map(Limiter::new),
             backoffs: Backoffs::default(),
+            clock: None,
             delays: Delays::default(),
             jitter,
             budget: Budget::new(limits.bytes),
@@ -513,6 +522,7 @@ impl<T> Scheduler<T> {
         }
         let partition = &mut self.partitions[id];
         partition.jobs -= 1;
+        partition.assigned.failures.remove(job.receipt.number);
         self.budget.release(&mut partition.bytes, job.bytes);
     }
 
@@ -539,6 +549,9 @@ impl<T> Scheduler<T> {
         }
         partition.charge_waste(&mut self.budget);
 
+        if !partition.assigned.failures.is_empty() {
+            self.make_room(id);
+        }
         if self.may_gate_change(id) {
             self.refresh_gate(id);
         }

@@ -313,6 +313,7 @@ impl Settings {
         if self.on_full_metadata == FullMetadata::Wait && !self.is_transactional() {
             limits.binding_metadata = Some(self.max_metadata);
         }
+        limits.metadata = self.max_metadata;
         limits.is_bounded = self.is_bounded;
         limits.source = self.source;
         limits

@@ -150,3 +150,25 @@ fn a_first_retry_passes_the_retries_of_keys_that_hang() {
         assert!(longest < SECOND, "{longest:?}");
     });
 }
+
+/// A twelfth of the slots would pay for the retries of only a fraction of these records.
+#[test]
+fn the_retries_that_end_bad_records_keep_up_with_a_backlog() {
+    for deadline in [None, Some(SECOND)] {
+        run(async {
+            let broker = keyed(1, 4000, 4000);
+            let mut processor = processor(&broker).concurrency(4).skip_failed();
+            if let Some(deadline) = deadline {
+                processor = processor.retry_for(deadline);
+            }
+            let service = Service::start(processor.max_commit_metadata(400), async |record| {
+                sleep(SECOND / 50).await;
+                fail_if(record.offset() % 4 == 0).await
+            });
+            until(|| service.journal.len() >= 2400).await;
+            // The metadata can list 140 of the 800 bad records.
+            let skipped = service.handle.metrics().skipped;
+            assert!(skipped >= 800 - 140, "{deadline:?}: {skipped}");
+        });
+    }
+}

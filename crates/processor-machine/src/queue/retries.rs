@@ -123,6 +123,15 @@ impl<T> Retries<T> {
         self.insert(rank, batch);
     }
 
+    pub(super) fn hurry(&mut self, batch: Batch<T>) {
+        assert!(self.hurried().is_none(), "it would replace another call");
+        self.insert(Rank::FIRST, batch);
+    }
+
+    pub(super) fn hurried(&self) -> Option<Receipt> {
+        Some(self.calls.get(&Rank::FIRST)?.first.receipt)
+    }
+
     fn insert(&mut self, rank: Rank, batch: Batch<T>) {
         self.records += batch.len();
         self.by_age.insert(batch.first.receipt.number, rank);

@@ -80,11 +80,11 @@ impl<T> Queue<T> {
     fn acquit_if(&mut self, is_acquitted: impl Fn(&PendingRecord<T>) -> bool) {
         // Calls take the oldest jobs, so the suspects come first, among the fresh jobs and among those of each key.
         let mut left = self.suspects;
-        for jobs in self.blocked.values_mut() {
+        for jobs in self.blocked.lists_mut() {
             if left == 0 {
                 break;
             }
-            for job in jobs.iter_mut().take_while(|job| job.is_suspect()) {
+            for job in jobs.take_while(|job| job.is_suspect()) {
                 left -= 1;
                 if is_acquitted(job) {
                     job.batch_limit = UNLIMITED;

@@ -134,8 +134,7 @@ impl<T> Queue<T> {
         if let Some(key) = job.key
             && (job.holds_key || (job.is_delayed && delayed.remove(&(key, job.receipt.number))))
         {
-            for job in self.blocked.remove(&key).into_iter().flatten() {
-                self.blocked_records -= 1;
+            for job in self.blocked.take_key(key) {
                 self.insert_fresh(job);
             }
         }

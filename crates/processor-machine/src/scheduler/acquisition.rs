@@ -306,14 +306,8 @@ mod tests {
 
     fn share_group() -> Scheduler<()> {
         let limits = Limits {
-            batch_size: 1,
-            poll_records: 1,
-            bytes: 1 << 20,
-            rate: None,
-            writes: None,
-            is_bounded: false,
             source: Source::ShareGroup,
-            binding_metadata: None,
+            ..Limits::new(1 << 20, 1)
         };
         let (base, max) = (Duration::from_secs(1), Duration::from_secs(1));
         let route = RouteLimits::new(8, Backoff { base, max });

@@ -6,6 +6,7 @@ use kafka_types::TopicPartition;
 
 use super::acquisition::Acquired;
 use super::admission::Deferred;
+use super::crowding::Failures;
 use super::delay::Delay;
 use super::dependency::{Attempt, Permits};
 use super::drain::Closing;
@@ -84,6 +85,7 @@ pub(super) struct Assigned {
     pub(super) delay: Delay,
     /// The offset and the error of its lowest failing record.
     pub(super) last_error: Option<(i64, String)>,
+    pub(super) failures: Failures,
     pub(super) backlog: Backlog,
     /// The scheduler's sequence number when the partition last took records.
     pub(super) served: u64,
@@ -226,8 +228,26 @@ impl<T> Partition<T> {
             && self.queue.has_retry()
     }
 
-    pub(super) const fn has_startable_retry(&self) -> bool {
-        self.permits.allows_retry() && self.has_due_retry()
+    /// Whether the retry that the gate lets pass is [hurried](super::crowding).
+    fn is_retry_hurried(&self) -> bool {
+        self.queue.hurried_retry().is_some_and(|hurried| {
+            self.gate == Backpressure::Open || self.queue.oldest_retry() == Some(hurried)
+        })
+    }
+
+    pub(super) fn has_startable_retry(&self) -> bool {
+        self.has_due_retry() && (self.permits.allows_retry() || self.is_retry_hurried())
+    }
+
+    /// Takes the retry that [may start](Self::has_startable_retry).
+    pub(super) fn pop_retry(&mut self) -> Option<Batch<T>> {
+        if !self.is_retry_hurried() {
+            self.permits.spend(Attempt::Retry);
+        }
+        match self.gate {
+            Backpressure::OldestRetry => self.queue.pop_oldest_retry(),
+            _ => self.queue.pop_retry(),
+        }
     }
 
     /// Takes the records of the next call. A retry goes first, because the retry budget has already made it wait for its turn.
@@ -241,12 +261,7 @@ impl<T> Partition<T> {
             return Some((self.queue.pop_single()?, Purpose::FirstAttempt));
         }
         if self.has_startable_retry() {
-            self.permits.spend(Attempt::Retry);
-            let batch = match self.gate {
-                Backpressure::OldestRetry => self.queue.pop_oldest_retry(),
-                _ => self.queue.pop_retry(),
-            };
-            return Some((batch?, Purpose::Retry));
+            return Some((self.pop_retry()?, Purpose::Retry));
         }
         let newest = self.startable_fresh().checked_sub(1)?;
         let batch = match batch_size {

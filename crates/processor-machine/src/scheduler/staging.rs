@@ -162,6 +162,14 @@ impl Stage {
         self.count - self.writing
     }
 
+    /// The records that no transaction can take before an earlier one has finished.
+    pub(super) const fn behind_unfinished(&self) -> usize {
+        match self.is_sequential {
+            true => self.uncommitted(),
+            false => 0,
+        }
+    }
+
     /// The record whose staging is certain to let a transaction free some of the partition's memory.
     fn needed(&self, tracker: &Tracker) -> Option<Receipt> {
         self.awaited.or_else(|| tracker.first())

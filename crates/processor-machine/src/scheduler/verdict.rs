@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::crowding::Setback;
 use super::dependency::{Blame, Last};
 use super::partition::Partition;
 use super::route::Route;
@@ -178,6 +179,14 @@ impl<T> Scheduler<T> {
                 (Next::Backoff, Outcome::Failed)
             }
         };
+        if work.len() == 1 {
+            let setback = Setback {
+                blame,
+                attempts_left: route.limits.max_attempts.saturating_sub(attempt),
+                time_left,
+            };
+            self.note_setback(&work, setback, now);
+        }
         self.settle(work, outcome, now);
         Verdict {
             next,

@@ -130,6 +130,8 @@ impl Model {
                 Source::Log
             },
             binding_metadata: None,
+            // One failed record crowds the shorter one.
+            metadata: if seed % 5 > 2 { 40 } else { 4096 },
         };
         let route = RouteLimits {
             concurrency: rng.usize(1..8),

@@ -79,9 +79,13 @@ impl Tracker {
 
     /// How many more records it may receive, if each commit must be complete in `limit` characters.
     pub(crate) fn room(&self, limit: usize) -> usize {
+        room_for_holes(limit, self.unfinished.len(), self.span())
+    }
+
+    /// The number of offsets from the oldest unfinished record to the position.
+    pub(crate) fn span(&self) -> u64 {
         let bounds = self.first().zip(self.next_offset());
-        let span = bounds.map_or(0, |(oldest, next)| next.abs_diff(oldest.offset));
-        room_for_holes(limit, self.unfinished.len(), span)
+        bounds.map_or(0, |(oldest, next)| next.abs_diff(oldest.offset))
     }
 
     /// The first form that `encode` accepts of the checkpoint once these unfinished offsets, which ascend, have finished. It has only

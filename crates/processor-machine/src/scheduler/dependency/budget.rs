@@ -360,6 +360,7 @@ impl<T> Scheduler<T> {
     ) {
         let (route, partition) = (&mut self.routes[call.route.0], &mut self.partitions[id]);
         route.key_succeeded(id, job);
+        partition.queue.key_succeeded(job);
         if job.retries > 0 {
             let capacity = u32::try_from(route.capacity()).unwrap_or(u32::MAX);
             (route.dependency.budget.share).succeeded(job.slot_time(), capacity);

@@ -60,9 +60,7 @@ impl<'a, T> Draft<'a, T> {
         let (retries, partitions) = (&self.collector().retries, &self.scheduler.partitions);
         let failures = |id: &usize| partitions[*id].queue.next_retry().map(|job| job.retries);
         let id = retries.iter().map(|(_, id)| *id).min_by_key(failures)?;
-        let partition = &mut self.scheduler.partitions[id];
-        let batch = partition.queue.pop_retry()?;
-        partition.permits.spend(Attempt::Retry);
+        let batch = self.scheduler.partitions[id].pop_retry()?;
         self.parts.push((self.scheduler.run(id, &batch), batch));
         self.scheduler.derive(id);
         Some(Purpose::Retry)

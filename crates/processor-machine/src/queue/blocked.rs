@@ -1,0 +1,118 @@
+//! The jobs that wait for an earlier one of their key, and which of those keys are failing.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Instant;
+
+use super::{OrderKey, PendingRecord};
+
+#[derive(Debug)]
+pub(super) struct Blocked<T> {
+    /// The jobs of each key, oldest first. No list is empty.
+    lists: BTreeMap<OrderKey, VecDeque<PendingRecord<T>>>,
+    records: usize,
+    /// The first failure of each key that has had no success since, for as long as that key has jobs.
+    failing: BTreeMap<OrderKey, Instant>,
+    /// The jobs in the lists of those keys.
+    behind_failures: usize,
+}
+
+impl<T> Blocked<T> {
+    pub(super) const fn new() -> Self {
+        Self {
+            lists: BTreeMap::new(),
+            records: 0,
+            failing: BTreeMap::new(),
+            behind_failures: 0,
+        }
+    }
+
+    pub(super) const fn records(&self) -> usize {
+        self.records
+    }
+
+    pub(super) const fn behind_failures(&self) -> usize {
+        self.behind_failures
+    }
+
+    pub(super) fn first(&self, key: OrderKey) -> Option<&PendingRecord<T>> {
+        self.lists.get(&key)?.front()
+    }
+
+    /// The key of a job, and the number of older jobs of that key.
+    pub(super) fn find(
+        &self,
+        is_wanted: impl Fn(&PendingRecord<T>) -> bool,
+    ) -> Option<(OrderKey, usize)> {
+        (self.lists.iter()).find_map(|(key, jobs)| Some((*key, jobs.iter().position(&is_wanted)?)))
+    }
+
+    pub(super) fn push(&mut self, key: OrderKey, job: PendingRecord<T>) {
+        self.records += 1;
+        if self.failing.contains_key(&key) {
+            self.behind_failures += 1;
+        }
+        // Many keys block only one job, and the budget does not count unused capacity.
+        let jobs = (self.lists.entry(key)).or_insert_with(|| VecDeque::with_capacity(1));
+        let is_older = |other: &PendingRecord<T>| other.receipt.number < job.receipt.number;
+        match jobs.back().is_none_or(is_older) {
+            true => jobs.push_back(job),
+            false => jobs.insert(jobs.partition_point(is_older), job),
+        }
+    }
+
+    /// Takes the key's job that has `index` older ones.
+    pub(super) fn take(&mut self, key: OrderKey, index: usize) -> Option<PendingRecord<T>> {
+        let Entry::Occupied(mut entry) = self.lists.entry(key) else {
+            return None;
+        };
+        let jobs = entry.get_mut();
+        let job = jobs.remove(index)?;
+        if jobs.is_empty() {
+            entry.remove();
+        } else if jobs.capacity() > 1 + 3 * jobs.len() {
+            jobs.shrink_to_fit();
+        }
+        self.uncount(key, 1);
+        Some(job)
+    }
+
+    pub(super) fn take_key(&mut self, key: OrderKey) -> VecDeque<PendingRecord<T>> {
+        let jobs = self.lists.remove(&key).unwrap_or_default();
+        self.uncount(key, jobs.len());
+        jobs
+    }
+
+    fn uncount(&mut self, key: OrderKey, jobs: usize) {
+        self.records -= jobs;
+        if self.failing.contains_key(&key) {
+            self.behind_failures -= jobs;
+        }
+    }
+
+    /// Returns since when the key has been failing.
+    pub(super) fn key_failed(&mut self, key: OrderKey, now: Instant) -> Instant {
+        *self.failing.entry(key).or_insert_with(|| {
+            self.behind_failures += self.lists.get(&key).map_or(0, VecDeque::len);
+            now
+        })
+    }
+
+    #[inline]
+    pub(super) fn forget_failure(&mut self, key: OrderKey) {
+        if !self.failing.is_empty() && self.failing.remove(&key).is_some() {
+            self.behind_failures -= self.lists.get(&key).map_or(0, VecDeque::len);
+        }
+    }
+
+    /// The jobs of each key, oldest first.
+    pub(super) fn lists_mut(
+        &mut self,
+    ) -> impl Iterator<Item = impl Iterator<Item = &mut PendingRecord<T>>> {
+        self.lists.values_mut().map(VecDeque::iter_mut)
+    }
+
+    pub(super) fn into_jobs(self) -> impl Iterator<Item = PendingRecord<T>> {
+        self.lists.into_values().flatten()
+    }
+}
