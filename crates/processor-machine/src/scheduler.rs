@@ -82,7 +82,7 @@ use crate::budget::Budget;
 use crate::commit_metadata::MAX_METADATA_LENGTH;
 use crate::handler_time::HandlerTime;
 use crate::queue::{Batch, PendingRecord, Queue};
-use crate::tracker::Tracker;
+use crate::tracker::{FirstFailures, Tracker};
 
 /// A partition that becomes active counts as having used at most this much less slot time than the busy ones. After a long idle
 /// period it would otherwise take all slots.
@@ -149,6 +149,8 @@ pub struct Scheduler<T> {
     limits: Limits,
     partitions: Slab<Partition<T>>,
     by_name: BTreeMap<TopicPartition, usize>,
+    /// For the revoked partitions that the same rebalance may return. A commit stores only the first failure of the lowest record.
+    revoked_failures: BTreeMap<TopicPartition, FirstFailures>,
     changes: Changes,
     waiters: Waiters,
     reviews: Reviews,
@@ -200,6 +202,7 @@ impl<T> Scheduler<T> {
             limits,
             partitions: Slab::new(),
             by_name: BTreeMap::new(),
+            revoked_failures: BTreeMap::new(),
             changes: Changes::default(),
             waiters: Waiters::default(),
             reviews: Reviews::default(),
@@ -235,7 +238,10 @@ impl<T> Scheduler<T> {
     /// Adds partitions that are not assigned.
     pub fn assign(&mut self, added: impl IntoIterator<Item = (TopicPartition, RouteId, Tracker)>) {
         let mut routes = vec![false; self.routes.len()];
-        for (name, route, tracker) in added {
+        for (name, route, mut tracker) in added {
+            if let Some(failures) = self.revoked_failures.remove(&name) {
+                tracker.inherit(failures);
+            }
             self.routes[route.0].turns.has_new_partitions |=
                 std::mem::replace(&mut routes[route.0], true);
             let id = match self.by_name.get(&name) {
@@ -250,6 +256,12 @@ impl<T> Scheduler<T> {
             self.changes.add(id);
         }
         self.budget = self.divide_budget();
+    }
+
+    /// Forgets the partitions that a rebalance has not returned. Another owner may finish their records, and an operator may replay them.
+    #[doc(hidden)]
+    pub fn end_rebalance(&mut self) {
+        self.revoked_failures.clear();
     }
 
     fn insert(&mut self, name: TopicPartition, route: RouteId) -> usize {
@@ -281,6 +293,10 @@ impl<T> Scheduler<T> {
                 }
                 self.set_backlog(id, Backlog::None);
                 self.delays.suspend(id, &mut self.partitions[id]);
+                let failures = self.partitions[id].tracker().map(Tracker::first_failures);
+                if let Some(failures) = failures.filter(|failures| !failures.is_empty()) {
+                    self.revoked_failures.insert(name.clone(), failures);
+                }
                 discarded.extend(self.partitions[id].revoke().map(|job| (id, job)));
                 let Partition { stage, bytes, .. } = &mut self.partitions[id];
                 self.budget.release(bytes, stage.clear());

@@ -55,6 +55,9 @@ impl From<CommittedOffset> for Position {
     }
 }
 
+/// When the record at each offset first failed.
+pub(crate) type FirstFailures = BTreeMap<i64, WallTime>;
+
 /// The unfinished offsets of one partition.
 #[derive(Debug, Default)]
 #[non_exhaustive]
@@ -71,8 +74,8 @@ pub struct Tracker {
     restored_epoch: Option<i32>,
     /// When each record with a retry deadline first failed.
     failing_since: BTreeMap<Receipt, WallTime>,
-    /// The same from an earlier owner, for the record at this offset, until that is received.
-    restored_failure: Option<(i64, WallTime)>,
+    /// The same from an earlier assignment, until each record is received.
+    restored_failures: FirstFailures,
     /// Under transactions, the end of the offsets whose outputs are committed. Every commit must keep the ranges below it.
     written_end: i64,
     /// The position at a change of the topic id that kept it. What finished below it may belong to the previous topic.
@@ -97,7 +100,9 @@ impl Tracker {
             written_end: finished.end().unwrap_or(0),
             restored: Restored::new(finished.ranges, &finished.entries),
             restored_epoch: finished.leader_epoch,
-            restored_failure: finished.failing_since.map(|since| (position.offset, since)),
+            restored_failures: FirstFailures::from_iter(
+                finished.failing_since.map(|since| (position.offset, since)),
+            ),
             ..Self::default()
         }
     }
@@ -111,7 +116,7 @@ impl Tracker {
             return;
         }
         self.fold.take();
-        self.restored_failure = None;
+        self.restored_failures.clear();
         let is_new_topic = cause == JumpCause::NewTopic;
         let is_rewind = is_new_topic || known > Some(to.offset);
         if is_rewind {
@@ -221,8 +226,8 @@ impl Tracker {
         self.receptions += 1;
         let number = self.receptions;
         let receipt = Receipt { offset, number };
-        if let Some((_, since)) = self.restored_failure.take_if(|(own, _)| *own == offset) {
-            self.failing_since.insert(receipt, since);
+        if !self.restored_failures.is_empty() {
+            self.restore_failure(receipt);
         }
         let reception = Reception {
             receipt,
@@ -232,6 +237,33 @@ impl Tracker {
         };
         (self.unfinished).push(reception, contents, (key, State::Pending));
         Some(receipt)
+    }
+
+    #[cold]
+    fn restore_failure(&mut self, receipt: Receipt) {
+        let passed = self
+            .restored_failures
+            .extract_if(..=receipt.offset, |_, _| true);
+        if let Some((offset, since)) = passed.last()
+            && offset == receipt.offset
+        {
+            self.failing_since.insert(receipt, since);
+        }
+    }
+
+    /// The first failures of its unfinished records, including those that it has yet to receive again.
+    pub(crate) fn first_failures(&self) -> FirstFailures {
+        let own = (self.failing_since.iter()).filter(|(receipt, _)| self.is_unfinished(**receipt));
+        let mut all = self.restored_failures.clone();
+        all.extend(own.map(|(receipt, since)| (receipt.offset, *since)));
+        all
+    }
+
+    /// Adds the first failures of this member's previous assignment. Without a commit, the offsets may be those of another topic.
+    pub(crate) fn inherit(&mut self, failures: FirstFailures) {
+        if self.position.is_some() {
+            self.restored_failures.extend(failures);
+        }
     }
 
     /// All records before `to` have been received.

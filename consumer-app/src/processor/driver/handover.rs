@@ -72,7 +72,8 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
             if !partitions.is_empty() {
                 release(shared, partitions);
             }
-            take_over(shared, partitions, interval / 2).await
+            take_over(shared, partitions, interval / 2).await;
+            shared.with(|state| state.scheduler.end_rebalance());
         }
         RebalanceEvent::Revoked(partitions) => {
             let drain_timeout = shared.settings.drain_timeout.min(interval / 2);

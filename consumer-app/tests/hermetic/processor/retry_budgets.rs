@@ -172,3 +172,21 @@ fn the_retries_that_end_bad_records_keep_up_with_a_backlog() {
         });
     }
 }
+
+#[test]
+fn a_partition_that_a_rebalance_returns_keeps_the_deadlines_of_all_its_records() {
+    run(async {
+        let broker = keyed(2, 5, 5);
+        let join = || {
+            let processor = processor(&broker).retry_for(SECOND * 60);
+            Service::start(processor.skip_failed(), |_| fail_if(true))
+        };
+        let first = join();
+        sleep(SECOND * 30).await;
+        let second = join();
+        sleep(SECOND * 40).await;
+        // The partition that has moved keeps only the deadline of its lowest record.
+        let skipped = |service: &Service| service.handle.metrics().skipped;
+        assert_eq!((skipped(&first), skipped(&second)), (5, 1));
+    });
+}

@@ -188,9 +188,7 @@ impl Tracker {
         entries.retain(|entry| ranges.last().is_some_and(|last| entry.from < last.end));
         let failing_since = match self.unfinished.at_offset(position.offset) {
             Some(record) => self.failing_since(record.receipt()),
-            None => {
-                (self.restored_failure).and_then(|(at, it)| (at == position.offset).then_some(it))
-            }
+            None => self.restored_failures.get(&position.offset).copied(),
         };
         let finished = Finished {
             ranges,
