@@ -95,7 +95,7 @@ pub(crate) async fn finished_job(shared: &Shared, partitions: &[TopicPartition])
 /// Whether a drain should start the partition's waiting records, because the next owner would otherwise repeat finished ones.
 pub(crate) fn may_start_in_drain(shared: &Shared, state: &State, name: &TopicPartition) -> bool {
     !shared.settings.is_transactional()
-        && offsets::encode(state, name).is_some_and(|(_, fits)| !fits)
+        && offsets::encode(state, name).is_some_and(|(_, omitted)| omitted > 0)
 }
 
 /// The last commit before these partitions are released.

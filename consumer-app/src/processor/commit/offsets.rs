@@ -77,8 +77,16 @@ pub(super) async fn commit_finally(
     deadline: Instant,
 ) -> Result<()> {
     for partition in partitions {
-        if let Some((next, false)) = shared.with(|state| encode(state, partition)) {
-            warn!(%partition, offset = next.offset, "the commit metadata cannot list all finished records; the rest will be redelivered");
+        if let Some((next, omitted @ 1..)) = shared.with(|state| encode(state, partition)) {
+            let remedy = match shared.settings.waits_for_metadata() {
+                true => "set max_commit_metadata to the brokers' offset.metadata.max.bytes",
+                false => "on_full_commit_metadata(FullMetadata::Wait) prevents this",
+            };
+            warn!(
+                %partition,
+                offset = next.offset,
+                "the commit metadata cannot list all finished records, so up to {omitted} will be handled again; {remedy}"
+            );
         }
     }
     commit_by(shared, partitions, deadline).await
@@ -226,8 +234,8 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
                 state.commits.renewal.failed(now);
             }
             let mut current = || {
-                let (next, is_complete) = has_position.then(|| encode(state, partition))??;
-                if is_complete {
+                let (next, omitted) = has_position.then(|| encode(state, partition))??;
+                if omitted == 0 {
                     state.commits.incomplete.remove(partition);
                 } else {
                     state.commits.incomplete.insert(partition.clone());
@@ -247,11 +255,11 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
     offsets.collect()
 }
 
-/// A partition's commit, and whether its metadata has room for all finished offsets.
+/// A partition's commit, and the number of finished offsets for which its metadata has no room.
 pub(super) fn encode(
     state: &State,
     partition: &TopicPartition,
-) -> Option<(OffsetAndMetadata, bool)> {
+) -> Option<(OffsetAndMetadata, u64)> {
     let limit = state.commits.metadata_limit(partition);
     let scheduler = &state.scheduler;
     let tracker = scheduler.tracker(partition)?;
@@ -263,7 +271,7 @@ pub(super) fn encode(
         leader_epoch: commit.position.leader_epoch,
         metadata: commit.metadata,
     };
-    Some((next, commit.is_complete))
+    Some((next, commit.omitted))
 }
 
 const fn is_too_large(error: &GroupError) -> bool {

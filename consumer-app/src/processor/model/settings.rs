@@ -310,13 +310,17 @@ impl Settings {
 
         limits.rate = self.rate;
         // A transaction already leaves out the records that its metadata cannot list.
-        if self.on_full_metadata == FullMetadata::Wait && !self.is_transactional() {
+        if self.waits_for_metadata() && !self.is_transactional() {
             limits.binding_metadata = Some(self.max_metadata);
         }
         limits.metadata = self.max_metadata;
         limits.is_bounded = self.is_bounded;
         limits.source = self.source;
         limits
+    }
+
+    pub(crate) fn waits_for_metadata(&self) -> bool {
+        self.on_full_metadata == FullMetadata::Wait
     }
 
     #[inline]

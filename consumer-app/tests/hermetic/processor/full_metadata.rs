@@ -4,6 +4,7 @@ use consumer_app::processor::{FullMetadata, Outage, with_state};
 use test_broker::Compression;
 
 use super::*;
+use crate::support::log::logged;
 use crate::support::run;
 
 /// One batch of records with distinct keys.
@@ -47,6 +48,23 @@ fn a_partition_that_waits_repeats_nothing_and_the_health_names_the_effect() {
             assert_eq!(journal.len() == 400, action == FullMetadata::Wait);
         });
     }
+}
+
+#[test]
+fn a_stop_logs_how_many_records_it_will_repeat_and_the_remedy() {
+    let (log, repeated) = logged(|| {
+        run(async {
+            let broker = cluster(200, 400, Compression::None);
+            let service = in_partial_outage(processor(&broker).max_commit_metadata(200));
+            sleep(SECOND * 40).await;
+            let finished = service.stop().await.len();
+            finished + finish(&broker, 400).await.len() - 400
+        })
+    });
+    let expected = format!(
+        "up to {repeated} will be handled again; on_full_commit_metadata(FullMetadata::Wait)"
+    );
+    assert!(repeated > 0 && log.contains(&expected), "{repeated}: {log}");
 }
 
 #[test]

@@ -218,6 +218,7 @@ impl Model {
                 position,
                 metadata,
                 is_complete: true,
+                omitted: 0,
             })
         };
         let commit =

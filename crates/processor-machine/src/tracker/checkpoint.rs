@@ -38,6 +38,9 @@ pub struct Commit {
     pub metadata: String,
     /// The metadata lists all finished records, so the next owner repeats none.
     pub is_complete: bool,
+    /// The finished offsets that it does not list. Those without a record count too.
+    #[doc(hidden)]
+    pub omitted: u64,
 }
 
 impl Tracker {
@@ -70,7 +73,12 @@ impl Tracker {
             best = folded;
             self.keep_fold();
         }
+        let listed = best.end.unwrap_or(position.offset);
+        let omitted = finished.ranges.iter().filter(|range| range.end > listed);
         Some(Commit {
+            omitted: omitted
+                .map(|range| range.end.abs_diff(range.start.max(listed)))
+                .sum(),
             position,
             metadata: best.text,
             is_complete: best.end == end,
