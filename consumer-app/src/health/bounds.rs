@@ -9,13 +9,7 @@ use crate::reports::{GivenUp, HandlerReport, STALL, Unfinished};
 const PARTITIONS_SHOWN: usize = 3;
 
 pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem> {
-    let given_up = handlers.given_up.as_ref().map(|(route, GivenUp { records, finished })| { let of = if route.is_empty() { "" } else { " of the route " };
-        let message = format!(
-            "{records} of the last {finished} records{of}{route} were skipped or became dead letters; if a dependency is down, pause the \
-             processor, and set retry_for to outlast the outage"
-        );
-        Problem::new(ProblemKind::RecordsGivenUp, Degraded, message)
-    });
+    let given_up = (handlers.given_up.as_ref()).map(|(route, recent)| given_up(route, *recent));
     let metadata = with_full_metadata(handlers).map(|names| {
         let effect = match is_transactional(handlers) {
             true => "the outputs of later records wait",
@@ -33,6 +27,33 @@ pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem
         Problem::new(ProblemKind::PartitionMemoryFull, Degraded, message)
     });
     given_up.into_iter().chain(metadata).chain(memory)
+}
+
+fn given_up(route: &str, recent: GivenUp) -> Problem {
+    let GivenUp {
+        records,
+        early,
+        finished,
+    } = recent;
+    let of = if route.is_empty() {
+        ""
+    } else {
+        " of the route "
+    };
+    let advice = match early {
+        0 => {
+            "if a dependency is down, pause the processor, and set retry_for to outlast the outage"
+                .to_owned()
+        }
+        _ => format!(
+            "failed records have filled a partition, so give_up_when_full has ended the retries of {early}; fix the handler or its \
+             dependency, or pause the processor"
+        ),
+    };
+    let message = format!(
+        "{records} of the last {finished} records{of}{route} were skipped or became dead letters; {advice}"
+    );
+    Problem::new(ProblemKind::RecordsGivenUp, Degraded, message)
 }
 
 /// A busy key fills the memory in any backlog, so that counts only once its records are old, or the first one does not finish.

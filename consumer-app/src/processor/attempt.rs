@@ -125,6 +125,10 @@ impl Attempt {
         self.work.as_ref().map_or(0, Work::len)
     }
 
+    fn is_given_up_early(&self) -> bool {
+        self.work.as_ref().is_some_and(Work::is_given_up_early)
+    }
+
     pub(crate) fn deliveries(&self) -> impl Iterator<Item = Delivery> {
         let others = self.work.iter().flat_map(Work::jobs).skip(1);
         let delivery =
@@ -174,7 +178,9 @@ impl Attempt {
         let route = self.assignment().route;
         let policy = self.shared.settings.policy_of(route);
         let timeout = policy.handler_timeout;
-        let needs_contact = policy.has_breaker() || policy.target_call_time.is_some();
+        let needs_contact = policy.has_breaker()
+            || policy.target_call_time.is_some()
+            || self.shared.settings.gives_up_when_full();
 
         let mut now = actor_kit::now();
         loop {

@@ -293,6 +293,9 @@ impl Shared {
         outputs: &[Message],
         now: Instant,
     ) -> Option<Ticket> {
+        if how != Finish::Succeeded && work.is_given_up_early() {
+            state.given_up[work.route().index()].early += 1;
+        }
         if self.settings.is_transactional() {
             state.scheduler.stage(work, outputs, how, now);
         } else if outputs.is_empty() && !state.scheduler.follows_write(&work) {

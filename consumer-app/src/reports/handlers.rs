@@ -77,5 +77,7 @@ pub(crate) struct Bounds {
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct GivenUp {
     pub(crate) records: u64,
+    /// Those that had attempts left, but whose partition needed the room.
+    pub(crate) early: u64,
     pub(crate) finished: u64,
 }

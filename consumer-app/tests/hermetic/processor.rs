@@ -17,6 +17,7 @@ mod fairness;
 mod fence;
 mod flow;
 mod full_metadata;
+mod giving_up;
 mod hosted;
 mod isolation;
 mod jobs;

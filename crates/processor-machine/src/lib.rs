@@ -114,8 +114,8 @@ pub use scheduler::{
     LastDeliveries, Limits, LogId, LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outcome,
     OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, RecordResult, Remains, Report,
     Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage,
-    SlowPartitions, Source, Stop, Sweep, Taken, Verdict, Wait, Withdrawal, Work, WriteLimits,
-    Written,
+    SlowPartitions, Source, Stop, Sweep, Taken, Verdict, Wait, WhenFull, Withdrawal, Work,
+    WriteLimits, Written,
 };
 pub use segments::{LARGEST_PACKED, Receipt};
 pub use state::{Finish, Outputs};

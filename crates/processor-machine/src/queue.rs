@@ -353,6 +353,11 @@ impl<T> Queue<T> {
         self.retries.hurried()
     }
 
+    /// Whether the record with this number is the first of a retry.
+    pub(crate) fn has_retry_of(&self, number: u64) -> bool {
+        self.retries.contains(number)
+    }
+
     /// Takes the retry whose first record has this number.
     pub(crate) fn take_retry(&mut self, number: u64) -> Option<Batch<T>> {
         self.retries.take(number)

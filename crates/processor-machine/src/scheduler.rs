@@ -53,6 +53,7 @@ use self::admission::Overdraft;
 pub use self::admission::{Arrival, Incoming, Oversized, Quota};
 use self::changes::Changes;
 pub use self::changes::Sweep;
+pub use self::crowding::WhenFull;
 use self::delay::Delays;
 pub use self::delay::{Due, LogId, LogView};
 use self::drain::{Closing, Life};

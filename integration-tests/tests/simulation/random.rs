@@ -10,11 +10,13 @@
 //! | [`sends`] | what a producer has reported, and its comparison with the log |
 //! | [`faults`], [`members`] | what goes wrong, and the processes that join, leave and crash |
 //! | [`wire`], [`pipeline`], [`states`] | what the connections show, and the rare states that a suite must reach |
+//! | [`heap`] | separate runs, which measure a processor whose records all fail |
 //! | [`suite`] | runs many seeds, and reports on them |
 
 mod copies;
 mod draw;
 mod faults;
+mod heap;
 mod inputs;
 mod loops;
 mod members;

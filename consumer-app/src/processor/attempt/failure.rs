@@ -51,6 +51,7 @@ impl Attempt {
         let (error, at) = (summary(&failure), self.shared.settings.wall_time());
         let mut fault = Fault::new(&error, failure.mark(), failure.delay(), at);
         fault.strain = failure.strain();
+        fault.is_dropped = matches!(failure, Failure::Dropped);
         let Some(work) = self.work.take() else { return };
         let verdict = self.shared.with(|state| {
             let verdict = state.scheduler.failed(work, fault, actor_kit::now());
@@ -115,10 +116,14 @@ impl Attempt {
     pub(super) fn begin_to_give_up(self, failure: Failure) -> Option<Letter> {
         let (received, error) = (&self.first.received, &summary(&failure));
         let policy = self.shared.settings.policy_of(received.assignment.route);
+        let why = match self.is_given_up_early() {
+            true => " early, because failed records have filled the partition",
+            false => "",
+        };
         match policy.last_resort() {
             // A delivery may be dropped before the application has seen it.
             LastResort::Skip if !matches!(failure, Failure::Dropped) => {
-                self.log(error, "skipping the record");
+                self.log(error, &format!("skipping the record{why}"));
                 self.finish(Finish::Skipped);
             }
             LastResort::Stop | LastResort::Skip => self.shared.fail(ProcessorError::RecordFailed {
@@ -128,7 +133,7 @@ impl Attempt {
                 failure,
             }),
             LastResort::DeadLetter(destination) => {
-                self.log(error, "writing a dead letter");
+                self.log(error, &format!("writing a dead letter{why}"));
                 let destination = destination.clone();
                 return Some(Letter {
                     attempt: self,

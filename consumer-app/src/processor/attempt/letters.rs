@@ -75,6 +75,7 @@ impl Attempt {
             record: self.first.clone(),
             failure,
             group: self.shared.group().to_owned(),
+            is_early: self.is_given_up_early(),
         }
     }
 

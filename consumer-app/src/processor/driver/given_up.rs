@@ -42,8 +42,12 @@ impl Outcomes {
 
         let mut windows = self.samples.iter().rev().skip(1).map(|then| GivenUp {
             records: now.records - then.records,
+            early: now.early - then.early,
             finished: now.finished - then.finished,
         });
-        windows.find(|window| window.records >= LEAST_RECORDS.max(window.finished / ONE_IN))
+        // A partition that needs room is an incident, however few of the records fail.
+        windows.find(|window| {
+            window.early > 0 || window.records >= LEAST_RECORDS.max(window.finished / ONE_IN)
+        })
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use processor_machine::WhenFull;
+
 use crate::processor::driver::start::Processor;
 use crate::processor::model::{FOREVER, rate};
 
@@ -69,7 +71,8 @@ impl<S> Processor<S> {
     /// shortened to that.
     ///
     /// In a consumer group, the commit stores the first failure of the record at the committed offset, so its deadline survives
-    /// restarts and rebalances.
+    /// restarts and rebalances. Failed records take room meanwhile. With a long deadline, choose what happens when that is gone:
+    /// [`on_full_commit_metadata`](Self::on_full_commit_metadata) or [`give_up_when_full`](Self::give_up_when_full).
     ///
     /// ```
     /// # use std::time::Duration;
@@ -82,6 +85,33 @@ impl<S> Processor<S> {
     /// ```
     pub fn retry_for(mut self, duration: Duration) -> Self {
         self.settings.policy.retry_for = Some(duration.min(FOREVER));
+        self
+    }
+
+    /// Gives failed records up before their deadline when they have nearly filled a partition, so that its other records continue.
+    /// By default, the partition waits instead. This suits a service that can replay dead letters more easily than it can stop.
+    ///
+    /// Once failed records and those behind their keys take three quarters of the partition's memory or commit metadata, the oldest
+    /// gets a last attempt. If that fails, the record is skipped or becomes a dead letter. **So do the good records of a dependency
+    /// that is partly down,** unless the handler returns [`Outage`](crate::processor::Outage) for them.
+    ///
+    /// Each of the handler's latest 32 successes pays for one such record, so a full outage costs at most 32 in each member and
+    /// route. The setting implies [`FullMetadata::Wait`](crate::processor::FullMetadata::Wait). It needs a consumer group, and
+    /// [`dead_letter_topic`](Self::dead_letter_topic), [`dead_letter_sink`](Self::dead_letter_sink) or
+    /// [`skip_failed`](Self::skip_failed); a route that has none of them waits.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder
+    ///     .processor(["orders"])
+    ///     .retry_for(Duration::from_secs(3600))
+    ///     .give_up_when_full()
+    ///     .dead_letter_topic("orders.dlq");
+    /// # }
+    /// ```
+    pub const fn give_up_when_full(mut self) -> Self {
+        self.settings.when_full = WhenFull::GiveUp;
         self
     }
 

@@ -21,6 +21,7 @@ use crate::topic_name::is_topic_name;
 /// The prefix that brokers use for the dead letters of share groups (KIP-1191).
 const HEADER_PREFIX: &str = "__dlq.errors.";
 const MAX_MESSAGE_BYTES: usize = 1024;
+const GIVEN_UP_EARLY: &str = "given up early because failed records have filled the partition";
 
 /// A record that failed its last attempt.
 #[derive(Debug)]
@@ -32,6 +33,9 @@ pub struct DeadLetter {
     pub failure: Failure,
     /// `group.id`.
     pub group: String,
+    /// The record had attempts left, but [`give_up_when_full`](crate::processor::Processor::give_up_when_full) needed its room. The
+    /// header `message` then begins with `given up early`.
+    pub is_early: bool,
 }
 
 impl DeadLetter {
@@ -45,7 +49,7 @@ impl DeadLetter {
             ("offset", self.record.offset().to_string()),
             ("group", self.group.clone()),
             ("delivery.count", self.record.attempt().to_string()),
-            ("message", summary(&self.failure)),
+            ("message", self.message()),
             ("timestamp", self.record.timestamp().to_string()),
         ]
         .map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), value));
@@ -61,6 +65,13 @@ impl DeadLetter {
         }
         headers.extend(added.map(|(name, value)| (name.into(), Some(value.into()))));
         headers
+    }
+
+    fn message(&self) -> String {
+        match self.is_early {
+            true => capped(format!("{GIVEN_UP_EARLY}; last error: {}", self.failure)),
+            false => summary(&self.failure),
+        }
     }
 
     pub(crate) fn to_message(&self, topic: &Arc<str>) -> Message {
@@ -109,7 +120,10 @@ fn number<T: FromStr>(letter: Record<'_>, name: &str) -> Option<T> {
 
 /// The failure's text, capped for headers and logs.
 pub(crate) fn summary(failure: &Failure) -> String {
-    let mut text = failure.to_string();
+    capped(failure.to_string())
+}
+
+fn capped(mut text: String) -> String {
     text.truncate(text.floor_char_boundary(MAX_MESSAGE_BYTES));
     text
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use actor_kit::Backoff;
 use processor_machine::{
     LONGEST_METADATA, Limits, MAX_METADATA_LENGTH, MAX_ROUTES, Rate, RouteId, RouteLimits, Source,
-    WallTime, WriteLimits,
+    WallTime, WhenFull, WriteLimits,
 };
 use tracing::error;
 
@@ -172,6 +172,11 @@ impl Policy {
         self.last_resort.as_ref().unwrap_or(&LastResort::Stop)
     }
 
+    /// Stopping the processor makes no room, and a record with one attempt never waits.
+    fn can_give_up_early(&self) -> bool {
+        !matches!(self.last_resort(), LastResort::Stop) && self.max_attempts() > 1
+    }
+
     pub(crate) fn dead_letter_topic(&self) -> Option<&Arc<str>> {
         match self.last_resort() {
             LastResort::DeadLetter(Destination::Topic(topic)) => Some(topic),
@@ -251,6 +256,9 @@ impl RouteSettings {
         limits.max_attempts = self.policy.max_attempts();
         limits.retry_for = self.policy.retry_for;
         limits.has_breaker = self.policy.has_breaker();
+        if self.policy.can_give_up_early() {
+            limits.when_full = processor.when_full;
+        }
         limits.batch_size = Some(self.kind.batch_size());
         if let HandlerKind::Sink(_, wait) = self.kind {
             let overhead = RECORD_OVERHEAD + LOCK_OVERHEAD * u64::from(processor.is_share_group());
@@ -284,6 +292,7 @@ pub(crate) struct Settings {
     pub(crate) commit_interval: Option<Duration>,
     pub(crate) max_metadata: usize,
     pub(crate) on_full_metadata: FullMetadata,
+    pub(crate) when_full: WhenFull,
     pub(crate) drain_timeout: Duration,
     pub(crate) unwritable_topic: UnwritableTopic,
     pub(crate) is_bounded: bool,
@@ -320,7 +329,11 @@ impl Settings {
     }
 
     pub(crate) fn waits_for_metadata(&self) -> bool {
-        self.on_full_metadata == FullMetadata::Wait
+        self.on_full_metadata == FullMetadata::Wait || self.gives_up_when_full()
+    }
+
+    pub(crate) fn gives_up_when_full(&self) -> bool {
+        self.when_full == WhenFull::GiveUp
     }
 
     #[inline]
@@ -445,6 +458,19 @@ impl Settings {
             Some("exactly_once covers only the outputs of run_transform")
         } else if self.batch_bytes.is_some() && !self.has_kind(HandlerKind::is_sink) {
             Some("max_batch_bytes applies only to run_sink")
+        } else if self.gives_up_when_full() && self.is_share_group() {
+            Some(
+                "a share group acquires only the records that it can handle, so no partition fills; give_up_when_full needs a consumer group",
+            )
+        } else if self.gives_up_when_full()
+            && !self
+                .routes
+                .iter()
+                .any(|route| route.policy.can_give_up_early())
+        {
+            Some(
+                "give_up_when_full needs more than one attempt, and dead_letter_topic, dead_letter_sink or skip_failed",
+            )
         } else if !self.is_share_group() {
             None
         } else if self.is_transactional() {

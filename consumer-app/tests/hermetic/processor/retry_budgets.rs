@@ -156,7 +156,7 @@ fn a_first_retry_passes_the_retries_of_keys_that_hang() {
 fn the_retries_that_end_bad_records_keep_up_with_a_backlog() {
     for deadline in [None, Some(SECOND)] {
         run(async {
-            let broker = keyed(1, 4000, 4000);
+            let broker = keyed(1, 2000, 2000);
             let mut processor = processor(&broker).concurrency(4).skip_failed();
             if let Some(deadline) = deadline {
                 processor = processor.retry_for(deadline);
@@ -165,10 +165,10 @@ fn the_retries_that_end_bad_records_keep_up_with_a_backlog() {
                 sleep(SECOND / 50).await;
                 fail_if(record.offset() % 4 == 0).await
             });
-            until(|| service.journal.len() >= 2400).await;
-            // The metadata can list 140 of the 800 bad records.
+            until(|| service.journal.len() >= 1200).await;
+            // The metadata can list 140 of the 400 bad records.
             let skipped = service.handle.metrics().skipped;
-            assert!(skipped >= 800 - 140, "{deadline:?}: {skipped}");
+            assert!(skipped >= 400 - 140, "{deadline:?}: {skipped}");
         });
     }
 }

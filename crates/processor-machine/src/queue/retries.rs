@@ -118,6 +118,10 @@ impl<T> Retries<T> {
         Some(self.calls.get(rank)?.first.receipt)
     }
 
+    pub(super) fn contains(&self, number: u64) -> bool {
+        self.by_age.contains_key(&number)
+    }
+
     pub(super) fn push(&mut self, batch: Batch<T>) {
         let rank = self.ranks.join(batch.retry_cost());
         self.insert(rank, batch);

@@ -75,6 +75,7 @@ impl<T> Scheduler<T> {
         if let Some(overdraft) = self.overdraft.as_mut().filter(|it| it.partition == id) {
             overdraft.retry_at = Some(due);
         }
+        self.partitions[id].assigned.failures.backs_off(&batch, due);
         (self.backoffs).insert((due, batch.first.receipt.number), (id, batch));
     }
 
@@ -102,7 +103,8 @@ impl<T> Scheduler<T> {
     pub fn end_backoffs(&mut self, now: Instant) {
         self.clock = self.clock.max(Some(now));
         while let Some(first) = self.backoffs.first_entry().filter(|it| it.key().0 <= now) {
-            let (id, batch) = first.remove();
+            let ((due, number), (id, batch)) = first.remove_entry();
+            (self.partitions[id].assigned.failures).awaits_retry(number, due);
             self.partitions[id].queue.push_retry(batch);
             self.refresh(id);
         }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use actor_kit::{Backoff, earlier};
 
 use super::adaptive::{Adaptive, OverloadSignal};
+use super::crowding::{Credit, WhenFull};
 use super::dependency::{Dependency, Slots};
 use super::rate::{Limiter, Rate};
 use super::retry_backoff::RetryBackoff;
@@ -102,6 +103,9 @@ pub struct RouteLimits {
     /// Replaces [`Limits::writes`] for this route.
     #[doc(hidden)]
     pub writes: Option<WriteLimits>,
+    /// Whether records are given up before their deadline to make room.
+    #[doc(hidden)]
+    pub when_full: WhenFull,
 }
 
 impl RouteLimits {
@@ -118,6 +122,7 @@ impl RouteLimits {
             has_breaker: false,
             batch_size: None,
             writes: None,
+            when_full: WhenFull::Wait,
         }
     }
 }
@@ -155,6 +160,7 @@ pub(super) struct Route {
     pub(super) backoff: RetryBackoff,
     pub(super) limiter: Option<Limiter>,
     pub(super) dependency: Dependency,
+    pub(super) credit: Credit,
     source: Source,
     /// The application has paused this route, and the whole processor. Resuming the processor ends only the second.
     pauses: (bool, bool),
@@ -201,6 +207,7 @@ impl Route {
             backoff: RetryBackoff(limits.backoff),
             limiter: limits.rate.map(Limiter::new),
             dependency: Dependency::new(limits.has_breaker),
+            credit: Credit::default(),
             source: defaults.source,
             pauses: (false, false),
             hold: None,

@@ -34,6 +34,9 @@ pub struct Fault<'a> {
     pub strain: Option<OverloadSignal>,
     /// When it occurred, for [`RouteLimits::retry_for`](super::RouteLimits::retry_for).
     pub at: WallTime,
+    /// The delivery was dropped without a result, so its record is not given up early.
+    #[doc(hidden)]
+    pub is_dropped: bool,
 }
 
 impl<'a> Fault<'a> {
@@ -49,6 +52,7 @@ impl<'a> Fault<'a> {
             mark,
             delay,
             strain: None,
+            is_dropped: false,
             at,
         }
     }
@@ -82,7 +86,7 @@ pub enum Next {
     InParts,
     /// The record's last attempt is repeated once other records have shown whether this is an outage.
     AwaitEvidence,
-    /// The record has no attempt left. The caller skips it, writes its dead letter or stops.
+    /// The record has no attempt left, or its partition needs the room. The caller skips it, writes its dead letter or stops.
     GiveUp,
 }
 
@@ -139,6 +143,12 @@ impl<T> Scheduler<T> {
             Some(left) if fault.delay > Some(left) => Some(Last::Attempt),
             _ => is_spent.then_some(Last::Attempt),
         };
+        let failures = &self.partitions[id].assigned.failures;
+        let is_sacrificed = work.len() == 1
+            && !fault.is_dropped
+            && failures.is_sacrificed(work.first.receipt.number);
+        let is_early = is_sacrificed && last.is_none();
+        let last = last.or(is_sacrificed.then_some(Last::Attempt));
         let blame = match fault.mark {
             Some(Mark::Outage) => Blame::Outage,
             Some(Mark::Permanent) => Blame::Record,
@@ -169,6 +179,7 @@ impl<T> Scheduler<T> {
             _ if work.len() > 1 => (Next::InParts, Outcome::Failed),
             Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
             Blame::Record if last.is_some() => {
+                work.call.is_given_up_early = is_early;
                 return Verdict {
                     next: Next::GiveUp,
                     given_up: Some(work),
@@ -182,6 +193,7 @@ impl<T> Scheduler<T> {
         if work.len() == 1 {
             let setback = Setback {
                 blame,
+                is_definite: !fault.is_dropped,
                 attempts_left: route.limits.max_attempts.saturating_sub(attempt),
                 time_left,
             };

@@ -44,6 +44,7 @@ pub(super) struct Call {
     /// Its place in a [long turn](super::turns::current), from 1; 0 if it is in none.
     pub(super) turn_place: u32,
     pub(super) wants_workers: bool,
+    pub(super) is_given_up_early: bool,
     pub(super) retry: Retry,
     pub(super) contact: Contact,
 }
@@ -70,6 +71,7 @@ impl Call {
             is_metered: false,
             turn_place: 0,
             wants_workers: false,
+            is_given_up_early: false,
             retry: Retry::Backoff,
             contact: Contact::Likely,
         }
@@ -220,6 +222,12 @@ impl<T> Work<T> {
     /// Whether its start has raised [`Scheduler::workers`](super::Scheduler::workers).
     pub const fn wants_workers(&self) -> bool {
         self.call.wants_workers
+    }
+
+    /// Whether its record is given up with attempts left, because its partition needs the room.
+    #[doc(hidden)]
+    pub const fn is_given_up_early(&self) -> bool {
+        self.call.is_given_up_early
     }
 
     /// Reports what the call says about the dependency. The default is [`Contact::Likely`].

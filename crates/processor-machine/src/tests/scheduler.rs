@@ -146,6 +146,7 @@ impl Model {
             retry_for: None,
             rate: None,
             has_breaker: rng.bool(),
+            when_full: crate::WhenFull::Wait,
             batch_size: Some(limits.batch_size),
             writes,
         };

@@ -299,6 +299,12 @@ axes! {
         /// `start_actor` in place of `stream`, with a supervised actor whose restarts drop replies.
         RestartingActor,
     }
+    /// What happens when failures have nearly filled a partition.
+    when_full: WhenFull {
+        Wait,
+        /// `give_up_when_full`.
+        GiveUp,
+    }
 }
 
 pub(super) const TROUBLES: [&str; 4] = ["handler", "topic", "broker", "member"];
@@ -333,6 +339,8 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::refused(of([Sink, ShareSink]), of([Slots::Adaptive]), "adaptive_concurrency cannot judge a sink's writes"),
         Rule::refused(share_processor, of([Timing::Delayed]), "delay needs a consumer group"),
         Rule::refused(share_processor, of([Metadata::Wait]), "a share group has no commit metadata"),
+        Rule::refused(share_processor, of([WhenFull::GiveUp]), "give_up_when_full needs a consumer group"),
+        Rule::refused(of([LastResort::Stop]), of([WhenFull::GiveUp]), "give_up_when_full needs more than one attempt, and dead_letter_topic"),
         Rule::refused(share, of([Life::Ready]), "a share group does not report the ends of its partitions"),
         Rule::refused(share, not([Start::NewGroup]), "set share.auto.offset.reset on the share group"),
 
@@ -345,6 +353,9 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, of([Slots::Adaptive])),
         Rule::meaningless(plain, of([Timing::Delayed])),
         Rule::meaningless(plain, of([Metadata::Wait])),
+        Rule::meaningless(plain, of([WhenFull::GiveUp])),
+        // The setting implies that the partition waits for its metadata.
+        Rule::meaningless(of([Metadata::Continue]), of([WhenFull::GiveUp])),
         Rule::meaningless(plain, of([Records::Undecodable])),
         Rule::meaningless(plain, letters),
         Rule::meaningless(plain, of([Handler::RetryAfter])),

@@ -10,7 +10,7 @@ use tokio::task::LocalSet;
 
 use super::axes::{
     AXES, Api, Controls, LastResort, Life, Metadata, Order, Scenario, Slots, Start, Subscription,
-    Timing, rules,
+    Timing, WhenFull, rules,
 };
 use super::generator;
 use super::scenario::{Rule, Value, Values, of};
@@ -50,6 +50,7 @@ fn features() -> Vec<(&'static str, Vec<Values>)> {
         ("`adaptive_concurrency`", vec![of([Slots::Adaptive])]),
         ("`delay`", vec![of([Timing::Delayed])]),
         ("`on_full_commit_metadata`", vec![of([Metadata::Wait])]),
+        ("`give_up_when_full`", vec![of([WhenFull::GiveUp])]),
         ("`Order::Partition`", vec![of([Order::Partition, Order::NonNullKey])]),
         ("patterns", vec![of([Subscription::Pattern])]),
         ("routes", vec![of([Subscription::RouteNames, Subscription::RoutePatterns, Subscription::RouteBoth])]),

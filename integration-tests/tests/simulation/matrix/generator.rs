@@ -39,11 +39,13 @@ fn has_route_kind(one: Choice, other: Choice) -> bool {
 const MAIN_AXES: usize = 23;
 const EARLIER_AXES: usize = 26;
 const AXES_BEFORE_ACTORS: usize = 30;
+const AXES_BEFORE_GIVING_UP: usize = 31;
 
 /// The groups after the earlier axes.
-const LATER_GROUPS: [Range<usize>; 2] = [
+const LATER_GROUPS: [Range<usize>; 3] = [
     EARLIER_AXES..AXES_BEFORE_ACTORS,
-    AXES_BEFORE_ACTORS..AXES.len(),
+    AXES_BEFORE_ACTORS..AXES_BEFORE_GIVING_UP,
+    AXES_BEFORE_GIVING_UP..AXES.len(),
 ];
 
 fn has_axis_from(first: usize) -> impl Fn(Choice, Choice) -> bool + Copy {
@@ -81,7 +83,12 @@ pub(super) fn pairs() -> Vec<Scenario> {
     rows.extend(space_of(EARLIER_AXES, has_expensive).pairs(has_axis_from(MAIN_AXES)));
     let mut rows = padded(rows);
     // Some pairs need a kind of route as their third value, such as a pattern route with an output topic that is missing.
-    for axes in [EARLIER_AXES, AXES_BEFORE_ACTORS, AXES.len()] {
+    for axes in [
+        EARLIER_AXES,
+        AXES_BEFORE_ACTORS,
+        AXES_BEFORE_GIVING_UP,
+        AXES.len(),
+    ] {
         let rest = space_of(axes, has_expensive).pairs(|one, other| {
             !rows
                 .iter()

@@ -44,13 +44,15 @@ pub(super) struct Input {
     pub(super) handled: u32,
     /// The calls of `skip` that have not failed.
     pub(super) skips: u32,
+    /// It has failed in a processor that may give it up before its deadline.
+    pub(super) is_expendable: bool,
     /// An unclean election has removed it.
     pub(super) is_truncated: bool,
 }
 
 impl Input {
     const fn is_finished(&self) -> bool {
-        self.handled > 0 || self.skips > 0
+        self.handled > 0 || self.skips > 0 || self.is_expendable
     }
 }
 
@@ -136,6 +138,7 @@ impl Inputs {
                 previous: log.last_of_lane.insert(lane, id),
                 handled: 0,
                 skips: 0,
+                is_expendable: false,
                 is_truncated: false,
             });
             log.records.push(id);

@@ -1,7 +1,7 @@
 //! Processors handle records, some of which fail, while an operator skips others. Besides the rules of
 //! [`inputs`](super::inputs), these hold for each input that was not skipped:
 //!
-//! - It has all its outputs, or it is bad and has a dead letter.
+//! - It has all its outputs, or it is bad and has a dead letter. With `give_up_when_full`, one that keeps failing may have one too.
 //! - Its outputs follow those of the inputs that it must follow.
 //! - No output appears more often than the handler has returned it. With exactly-once, each output or letter appears once.
 
@@ -74,6 +74,7 @@ struct Plan {
     troubled: Rate,
     longest_call: Duration,
     skips: Rate,
+    gives_up_when_full: bool,
     /// `None` stands for the defaults.
     tuning: Option<Tuning>,
 }
@@ -119,6 +120,7 @@ impl Plan {
                 true => Rate::Never,
                 false => Rate::in_one_run_of(2, 2..=30),
             },
+            gives_up_when_full: one_in(3),
             tuning: world.settings.timeouts.is_some().then(|| Tuning {
                 concurrency: draw::size(2..=200),
                 commit_interval: draw::millis(clock.choose(50..=2_000, 5..=200)),
@@ -180,9 +182,9 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     run.check_results()
 }
 
-fn names_transaction_timeout(letter: &OwnedRecord) -> bool {
+fn mentions(letter: &OwnedRecord, text: &str) -> bool {
     let mut values = letter.headers().iter().filter_map(|header| header.value());
-    values.any(|value| String::from_utf8_lossy(value).contains("transaction.timeout.ms"))
+    values.any(|value| String::from_utf8_lossy(value).contains(text))
 }
 
 /// Counts a call whose future is dropped.
@@ -219,6 +221,9 @@ impl Run {
                 .drain_timeout(tuning.drain_timeout)
                 .retry_backoff(world.scale.time / 100, world.scale.time / 10)
                 .on_full_commit_metadata(tuning.full_metadata);
+        }
+        if plan.gives_up_when_full {
+            processor = processor.give_up_when_full();
         }
         if world.clock == Clock::Paused {
             processor = processor.local();
@@ -302,6 +307,7 @@ impl Run {
         match self.plan.nature_of(id) {
             Nature::Flaky if attempt == 1 => return Err("the first attempt fails".into()),
             Nature::Failing if !self.recovery.initialized() => {
+                self.inputs.all()[id].is_expendable = self.plan.gives_up_when_full;
                 return Err("the dependency is down".into());
             }
             Nature::Poison => {
@@ -347,12 +353,17 @@ impl Run {
             self.check_order(log, &copies)?;
         }
         let (mut letters, mut too_slow) = (BTreeMap::<InputId, u32>::new(), BTreeSet::new());
+        let mut early = BTreeSet::new();
         for letter in self.world.broker.records(LETTERS)? {
             self.world.reach(RareState::DeadLetter);
             let id = id_of(letter.value().map(|value| &value[..]));
             *letters.entry(id).or_default() += 1;
+            if mentions(&letter, "given up early") {
+                self.world.reach(RareState::EarlyLetter);
+                early.insert(id);
+            }
             // An input fails if its outputs outlast the transaction's timeout three times. A busy machine can cause that.
-            if self.world.clock == Clock::Real && names_transaction_timeout(&letter) {
+            if self.world.clock == Clock::Real && mentions(&letter, "transaction.timeout.ms") {
                 too_slow.insert(id);
             }
         }
@@ -366,6 +377,7 @@ impl Run {
                 )
             };
             let is_bad = self.plan.nature_of(id) == Nature::Poison
+                || input.is_expendable && early.contains(&id)
                 || too_slow.contains(&id)
                 || outputs.clone().any(|id| self.outputs.may_be_rejected(id));
             ensure!(
@@ -373,7 +385,9 @@ impl Run {
                 "a good record is given up: {}",
                 found()
             );
-            let is_complete = self.plan.nature_of(id) != Nature::Poison && !copies.contains(&0);
+            let is_complete = input.handled > 0
+                && self.plan.nature_of(id) != Nature::Poison
+                && !copies.contains(&0);
             ensure!(
                 is_complete || letters > 0 || input.skips > 0 || input.is_truncated,
                 "a result is lost: {}",
@@ -405,6 +419,7 @@ impl Run {
             // The outputs of a record that was given up can be missing at first, and appear after a redelivery.
             let is_given_up = input.skips > 0
                 || input.is_truncated
+                || input.is_expendable
                 || (self.plan.outputs_of(id)).any(|id| self.outputs.may_be_rejected(id));
             if copies[&logged.id] > 1 || is_given_up {
                 continue;

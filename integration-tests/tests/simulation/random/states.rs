@@ -33,6 +33,8 @@ pub(super) enum RareState {
     /// The processor drops the future of a handler.
     CancelledCall,
     DeadLetter,
+    /// `give_up_when_full` ends the retries of a record.
+    EarlyLetter,
 }
 
 impl RareState {
@@ -71,6 +73,7 @@ impl RareState {
                 Self::WithdrawnOutputs,
                 Self::CancelledCall,
                 Self::DeadLetter,
+                Self::EarlyLetter,
             ],
         }
     }

@@ -369,6 +369,7 @@ impl<T> Scheduler<T> {
         if route.dependency.budget.probes.is_some() && call.contact != Contact::None {
             route.dependency.budget.earn(partition.topic, call);
         }
+        self.earn_credit(call.route, call);
     }
 
     /// The record has finished or was discarded.
@@ -383,6 +384,7 @@ impl<T> Scheduler<T> {
     /// Grants the permits that the route's budget can pay for.
     #[inline]
     pub(in crate::scheduler) fn grant_permits(&mut self, route: RouteId, now: Instant) {
+        self.pass_credit(route);
         let budget = &mut self.routes[route.0].dependency.budget;
         match budget.waiting.is_empty() {
             true => budget.unblocked.clear(),

@@ -13,7 +13,7 @@ use tokio::task::spawn_local;
 use super::{actor, pattern, topics};
 use crate::matrix::axes::{
     Api, Controls, Handler, LastResort, Life, Metadata, Order, Receiver, Slots, Subscription,
-    Timing, Unwritable,
+    Timing, Unwritable, WhenFull,
 };
 use crate::matrix::handler::{LetterTable, Running, is_filtered};
 use crate::matrix::history::SIDE;
@@ -186,10 +186,13 @@ fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
         processor = processor.delay(DELAY).wall_clock(wall_time);
     }
     if scenario.metadata == Metadata::Wait {
-        processor = processor
-            .on_full_commit_metadata(FullMetadata::Wait)
-            .max_commit_metadata(scenario.cluster.metadata_bytes());
+        processor = processor.max_commit_metadata(scenario.cluster.metadata_bytes());
     }
+    processor = match (scenario.when_full, scenario.metadata) {
+        (WhenFull::GiveUp, _) => processor.give_up_when_full(),
+        (WhenFull::Wait, Metadata::Wait) => processor.on_full_commit_metadata(FullMetadata::Wait),
+        (WhenFull::Wait, Metadata::Continue) => processor,
+    };
     if scenario.slots == Slots::Adaptive {
         processor = processor.adaptive_concurrency(SECOND);
     }

@@ -1,15 +1,17 @@
 //! The promises would be easy to keep by ignoring the settings, so this checks that each process obeys its own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use consumer_app::processor::ProcessorError;
 
 use super::recovery::is_chosen_stop;
 use super::{Breach, Findings};
 use crate::matrix::axes::{
-    Broker, Controls, Handler, LastResort, Life, Member, Records, Timing, Topic, Unwritable,
+    Broker, Controls, Handler, LastResort, Life, Load, Member, Records, Timing, Topic, Unwritable,
+    WhenFull,
 };
-use crate::matrix::history::{Call, End, Finish, History, Input, Pause};
+use crate::matrix::history::{Call, End, Finish, History, Input, Pause, Record};
 use crate::matrix::world::{CONCURRENCY, DELAY, RATE, RETRY_FOR, SECOND};
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
@@ -154,6 +156,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
                 });
             if let (Some((at, Finish::GivenUp)), Some(first)) = (record.finish, first)
                 && at < first + RETRY_FOR
+                && !(scenario.when_full == WhenFull::GiveUp && is_crowded_at(history, record, at))
             {
                 broken(&format_args!(
                     "{record} is given up at {at:?}, before its deadline"
@@ -161,6 +164,19 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             }
         }
     }
+}
+
+/// Whether the open records of the record's partition may take three quarters of its commit metadata or of its memory.
+fn is_crowded_at(history: &History, record: &Record, at: Duration) -> bool {
+    let scenario = history.scenario;
+    let open = (history.records_of(record.input)).filter(|other| other.is_open_at(at));
+    // The prefix, the checksum and the header take 40 characters, and a hole at most four.
+    let holes = (scenario.cluster.metadata_bytes() * 3 / 4).saturating_sub(40) / 4;
+    let has_little_memory = matches!(
+        scenario.load,
+        Load::Large | Load::FanOut | Load::SmallBudget | Load::Flood | Load::Wide
+    );
+    has_little_memory || open.count() + 1 >= holes
 }
 
 /// Whether the processor has only waited for a missing or denied topic, although it was set to stop or to fail the record. Other

@@ -1,0 +1,248 @@
+//! `give_up_when_full` keeps a partition running while some of its keys fail, and waits in a full outage.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use consumer_app::processor::{Outage, Output, RetryAfter};
+
+use super::*;
+use crate::support::run;
+
+/// Has room for about 140 unfinished records in a partition.
+fn patient(broker: &TestBroker) -> Processor {
+    (processor(broker).retry_for(SECOND * 3600))
+        .max_commit_metadata(400)
+        .dead_letter_topic("dead")
+}
+
+fn giving_up(broker: &TestBroker) -> Processor {
+    patient(broker).give_up_when_full()
+}
+
+fn is_bad(record: &Delivery) -> bool {
+    record.offset() % 5 == 0
+}
+
+async fn bad_release(record: Delivery) -> Handled {
+    sleep(SECOND / 100).await;
+    fail_if(is_bad(&record)).await
+}
+
+fn headers(broker: &TestBroker, name: &str) -> Vec<String> {
+    let name = format!("__dlq.errors.{name}");
+    let letters = broker.records("dead").unwrap();
+    let all = letters.iter().flat_map(|letter| letter.headers().iter());
+    let named = all.filter(|header| header.key() == name.as_bytes());
+    Vec::from_iter(
+        named.map(|header| String::from_utf8_lossy(header.value().unwrap()).into_owned()),
+    )
+}
+
+fn offsets_of_letters(broker: &TestBroker) -> Vec<i64> {
+    Vec::from_iter((headers(broker, "offset").iter()).map(|offset| offset.parse().unwrap()))
+}
+
+#[test]
+fn good_records_pass_the_failing_keys_and_a_restart_repeats_nothing() {
+    // Each number of keys makes a fifth of them bad.
+    for keys in [5, 100, 1000] {
+        run(async {
+            let broker = with_dead_letters(keyed(1, 1000, keys));
+            let service = Service::start(giving_up(&broker), bad_release);
+            until(|| service.journal.len() == 800).await;
+            let journal = service.stop().await;
+            let given_up = offsets_of_letters(&broker);
+            assert!(given_up.iter().all(|offset| offset % 5 == 0));
+            // The newest failures keep their deadline.
+            assert!((50..=150).contains(&given_up.len()), "{}", given_up.len());
+            assert!(given_up.iter().all(|offset| *offset < 900));
+
+            let _successor = Service::sharing(&journal, giving_up(&broker), succeed);
+            until(|| committed(&broker, 0) == 1000).await;
+            let all = Vec::from_iter(journal.offsets(0).into_iter().chain(given_up));
+            assert_eq!((all.len(), BTreeSet::from_iter(&all).len()), (1000, 1000));
+        });
+    }
+}
+
+#[test]
+fn the_letter_and_the_health_say_why() {
+    run(async {
+        let broker = with_dead_letters(keyed(1, 1000, 1000));
+        let service = Service::start(giving_up(&broker), bad_release);
+        until(|| service.journal.len() == 800).await;
+        sleep(SECOND * 5).await;
+        let health = service.handle.consumer().await.unwrap().health().await;
+        assert!(health.to_string().contains("give_up_when_full"), "{health}");
+        assert_eq!(
+            headers(&broker, "message")[0],
+            "given up early because failed records have filled the partition; last error: declined"
+        );
+    });
+}
+
+#[test]
+fn large_records_are_given_up_when_they_fill_the_memory() {
+    run(async {
+        let broker = with_dead_letters(broker(1));
+        (0..500).for_each(|key| append(&broker, 0, [key], 30_000));
+        let member = member(&broker).set("buffer.memory", "4194304");
+        let processor = (member.processor(["t"]).retry_for(SECOND * 3600)).skip_failed();
+        let service = Service::start(processor.give_up_when_full(), bad_release);
+        until(|| service.journal.len() == 400).await;
+        assert!(service.handle.metrics().skipped >= 30);
+    });
+}
+
+#[test]
+fn exactly_once_commits_the_outputs_of_the_good_records() {
+    for keys in [5, 1000] {
+        for guarantee in [Processor::exactly_once, Processor::exactly_once_in_order] {
+            run(async {
+                let broker = with_dead_letters(broker(1));
+                (0..10).for_each(|it| {
+                    append(&broker, 0, (0..100).map(|n| (it * 100 + n) % keys), 4000)
+                });
+                broker.create_topic("out", 1).unwrap();
+                let member = member(&broker).set("buffer.memory", "4194304");
+                let processor = (member.processor(["t"]).local().retry_for(SECOND * 3600))
+                    .max_commit_metadata(400)
+                    .dead_letter_topic("dead")
+                    .give_up_when_full();
+                let handle = processor.handle();
+                spawn_local(guarantee(processor).run_transform(async |record| {
+                    bad_release(record).await?;
+                    Ok::<_, BoxError>([Output::to("out").value("done")])
+                }));
+                until(|| handle.metrics().succeeded >= 500).await;
+                assert!(offsets_of_letters(&broker).iter().all(|it| it % 5 == 0));
+            });
+        }
+    }
+}
+
+/// Every second record is filtered, and succeeds at once throughout.
+#[test]
+fn a_full_outage_costs_no_more_than_the_latest_successes() {
+    run(async {
+        let broker = with_dead_letters(keyed(2, 100, 100));
+        let is_down = Arc::new(AtomicBool::new(false));
+        let state = Arc::clone(&is_down);
+        let service = Service::start(giving_up(&broker), move |record| {
+            let is_down = state.load(Ordering::SeqCst);
+            async move {
+                if record.offset() % 2 == 1 {
+                    return Ok(());
+                }
+                sleep(SECOND / 100).await;
+                fail_if(is_down).await
+            }
+        });
+        until(|| service.journal.len() == 200).await;
+        is_down.store(true, Ordering::SeqCst);
+        (0..2).for_each(|partition| append(&broker, partition, 100..500, 1));
+        sleep(SECOND * 20).await;
+        assert_eq!(letters(&broker), 32);
+        is_down.store(false, Ordering::SeqCst);
+        until(|| committed(&broker, 0) + committed(&broker, 1) == 1000).await;
+        assert_eq!(letters(&broker), 32);
+    });
+}
+
+#[test]
+fn records_that_report_an_outage_are_kept() {
+    run(async {
+        let broker = with_dead_letters(keyed(1, 1000, 1000));
+        let service = Service::start(giving_up(&broker), async |record| {
+            sleep(SECOND / 100).await;
+            match record.offset() % 100 {
+                1 => Err(Outage::new("down").into()),
+                _ => fail_if(is_bad(&record)).await,
+            }
+        });
+        until(|| service.journal.len() == 790).await;
+        assert!(offsets_of_letters(&broker).iter().all(|it| it % 5 == 0));
+    });
+}
+
+#[test]
+fn an_error_that_passes_is_retried_although_its_key_fills_the_partition() {
+    run(async {
+        let broker = with_dead_letters(keyed(1, 500, 1));
+        let service = Service::start(giving_up(&broker), |record| {
+            fail_if(record.offset() % 100 == 99 && record.attempt() <= 3)
+        });
+        until(|| committed(&broker, 0) == 500).await;
+        assert_eq!((service.journal.len(), letters(&broker)), (500, 0));
+    });
+}
+
+#[test]
+fn a_delay_that_the_handler_has_chosen_is_kept() {
+    run(async {
+        let broker = with_dead_letters(keyed(1, 1000, 1000));
+        let _service = Service::start(giving_up(&broker), async |record| match is_bad(&record) {
+            true => Err(RetryAfter::new("locked", SECOND * 20).into()),
+            false => Ok(()),
+        });
+        sleep(SECOND * 19).await;
+        assert_eq!(letters(&broker), 0);
+        sleep(SECOND * 3).await;
+        assert!(letters(&broker) > 0);
+    });
+}
+
+#[test]
+fn a_partition_that_has_stopped_uses_the_successes_of_another() {
+    run(async {
+        let broker = with_dead_letters(broker(2));
+        append(&broker, 0, 0..400, 1);
+        let service = Service::start(giving_up(&broker), |record| {
+            fail_if(record.partition() == 0 && record.offset() < 300)
+        });
+        sleep(SECOND * 20).await;
+        assert_eq!(letters(&broker), 0);
+        for _ in 0..20 {
+            append(&broker, 1, 0..20, 1);
+            sleep(SECOND).await;
+        }
+        assert_eq!(service.journal.offsets(0).len(), 100);
+    });
+}
+
+#[test]
+fn batches_and_sinks_give_their_bad_records_up() {
+    for is_sink in [false, true] {
+        run(async {
+            let broker = with_dead_letters(keyed(1, 1000, 1000));
+            let (processor, handler) = (giving_up(&broker), async |records: Vec<Delivery>| {
+                sleep(SECOND / 1000).await;
+                fail_if(records.iter().any(is_bad)).await
+            });
+            let handle = processor.handle();
+            match is_sink {
+                true => spawn_local(processor.run_sink(8, SECOND / 10, handler)),
+                false => spawn_local(processor.run_batches(8, handler)),
+            };
+            until(|| handle.metrics().succeeded == 800).await;
+            assert!(offsets_of_letters(&broker).iter().all(|it| it % 5 == 0));
+        });
+    }
+}
+
+#[test]
+fn the_setting_is_refused_where_nothing_can_be_given_up_early() {
+    run(async {
+        let broker = broker(1);
+        let skipping = || processor(&broker).skip_failed();
+        for (processor, rule) in [
+            (processor(&broker), "or skip_failed"),
+            (skipping().max_attempts(1), "more than one attempt"),
+            (skipping().share_group(), "needs a consumer group"),
+        ] {
+            let service = Service::start(processor.give_up_when_full(), succeed);
+            let error = service.error().await.to_string();
+            assert!(error.contains(rule), "{error}");
+        }
+    });
+}
