@@ -31,6 +31,8 @@ pub(crate) struct NodeTasks {
     tasks: Mutex<JoinSet<()>>,
     /// The address of the node's TCP listener, which a restart binds again.
     bound: Mutex<Option<SocketAddr>>,
+    /// Held during a kill or a restart. A restart that overtook a kill would leave a running node that the cluster takes for dead.
+    pub(crate) transition: tokio::sync::Mutex<()>,
 }
 
 /// The state shared by all tasks of a broker.
@@ -61,6 +63,7 @@ impl Shared {
                 thawed: Notify::new(),
                 tasks: Mutex::default(),
                 bound: Mutex::default(),
+                transition: tokio::sync::Mutex::default(),
             };
             (*id, tasks)
         });

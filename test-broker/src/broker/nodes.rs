@@ -42,6 +42,7 @@ impl TestBroker {
     pub async fn kill_node(&self, node: i32) -> Result<(), Error> {
         let tasks = self.shared().node(node);
         let tasks = tasks.ok_or_else(|| self.unknown_node(node))?;
+        let _transition = tasks.transition.lock().await;
         if tasks.phase() == Phase::Down {
             return Ok(());
         }
@@ -61,6 +62,7 @@ impl TestBroker {
     pub async fn restart_node(&self, node: i32) -> Result<(), Error> {
         let tasks = self.shared().node(node);
         let tasks = tasks.ok_or_else(|| self.unknown_node(node))?;
+        let _transition = tasks.transition.lock().await;
         if tasks.phase() != Phase::Down {
             return Ok(());
         }

@@ -18,6 +18,16 @@ fn broker(replicas: i16) -> TestBroker {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_restart_that_overlaps_a_kill_leaves_the_node_alive() {
+    let broker = broker(1);
+    // The kill waits for the task of this connection.
+    let _client = client(&broker, 1);
+    let (killed, restarted) = tokio::join!(biased; broker.kill_node(1), broker.restart_node(1));
+    killed.and(restarted).expect("a node");
+    assert_eq!(broker.leader("t", 0).expect("a partition").0, Some(1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_killed_node_closes_its_connections_and_loses_its_sessions() {
     let broker = broker(1);
     let mut client1 = client(&broker, 1);
