@@ -10,9 +10,10 @@ mod writes;
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::num::NonZeroU64;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use self::blocked::Blocked;
+pub(crate) use self::blocked::Onset;
 use self::retries::Retries;
 pub(crate) use self::retries::{Rank, Ranks};
 pub(crate) use self::suspects::UNLIMITED;
@@ -316,12 +317,12 @@ impl<T> Queue<T> {
     }
 
     /// Returns since when the job's key has been failing.
-    pub(crate) fn key_failed(&mut self, job: &PendingRecord<T>, now: Instant) -> Instant {
+    pub(crate) fn key_failed(&mut self, job: &PendingRecord<T>, now: Onset) -> Onset {
         (job.key).map_or(now, |key| self.blocked.key_failed(key, now))
     }
 
     #[inline]
-    pub(crate) fn key_succeeded(&mut self, job: &PendingRecord<T>) {
+    pub(crate) fn forget_failure(&mut self, job: &PendingRecord<T>) {
         if let Some(key) = job.key {
             self.blocked.forget_failure(key);
         }

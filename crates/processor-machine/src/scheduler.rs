@@ -162,8 +162,6 @@ pub struct Scheduler<T> {
     routes: Vec<Route>,
     limiter: Option<Limiter>,
     backoffs: Backoffs<T>,
-    /// The time of the latest failure, review or end of backoffs. It suffices to tell whether a failed record's time has come.
-    clock: Option<Instant>,
     delays: Delays,
     jitter: Jitter,
     budget: Budget,
@@ -212,7 +210,6 @@ impl<T> Scheduler<T> {
             routes: routes.collect(),
             limiter: limits.rate.map(Limiter::new),
             backoffs: Backoffs::default(),
-            clock: None,
             delays: Delays::default(),
             jitter,
             budget: Budget::new(limits.bytes),
@@ -567,7 +564,7 @@ impl<T> Scheduler<T> {
         partition.charge_waste(&mut self.budget);
 
         if !partition.assigned.failures.is_empty() {
-            self.make_room(id);
+            self.request_room(id);
         }
         if self.may_gate_change(id) {
             self.refresh_gate(id);

@@ -141,11 +141,56 @@ fn a_full_outage_costs_no_more_than_the_latest_successes() {
         until(|| service.journal.len() == 200).await;
         is_down.store(true, Ordering::SeqCst);
         (0..2).for_each(|partition| append(&broker, partition, 100..500, 1));
-        sleep(SECOND * 20).await;
+        sleep(SECOND * 9).await;
+        assert_eq!(letters(&broker), 0);
+        sleep(SECOND * 11).await;
         assert_eq!(letters(&broker), 32);
         is_down.store(false, Ordering::SeqCst);
         until(|| committed(&broker, 0) + committed(&broker, 1) == 1000).await;
         assert_eq!(letters(&broker), 32);
+    });
+}
+
+#[test]
+fn bad_keys_that_open_the_breaker_are_still_given_up() {
+    run(async {
+        let broker = with_dead_letters(keyed(1, 1500, 30));
+        let service = Service::start(giving_up(&broker).circuit_breaker(), bad_release);
+        until(|| service.journal.len() == 1200).await;
+    });
+}
+
+#[test]
+fn an_open_breaker_gives_nothing_up_in_a_full_outage() {
+    run(async {
+        let broker = with_dead_letters(keyed(1, 400, 10));
+        let service = Service::start(giving_up(&broker).circuit_breaker(), async |record| {
+            sleep(SECOND / 100).await;
+            fail_if(record.offset() >= 100).await
+        });
+        sleep(SECOND * 30).await;
+        assert_eq!((service.journal.len(), letters(&broker)), (100, 0));
+    });
+}
+
+#[test]
+fn a_new_owner_makes_room_for_more_failed_records_than_its_memory_holds() {
+    run(async {
+        let broker = broker(1);
+        let start = |memory| {
+            let member = member(&broker).set("buffer.memory", memory);
+            let processor = (member.processor(["t"]).retry_for(SECOND * 3600)).skip_failed();
+            Service::start(processor.give_up_when_full(), bad_release)
+        };
+        (0..500).for_each(|key| append(&broker, 0, [key], 30_000));
+        let first = start("16777216");
+        until(|| first.journal.len() == 400).await;
+        assert_eq!(first.handle.metrics().skipped, 0);
+        first.stop().await;
+
+        let second = start("2097152");
+        (500..600).for_each(|key| append(&broker, 0, [key], 30_000));
+        until(|| second.journal.len() == 80).await;
     });
 }
 

@@ -174,6 +174,23 @@ fn the_retries_that_end_bad_records_keep_up_with_a_backlog() {
 }
 
 #[test]
+fn the_last_attempts_of_keys_that_hang_leave_slots_to_the_others() {
+    run(async {
+        let broker = keyed(1, 400, 20);
+        let processor = processor(&broker).skip_failed().max_commit_metadata(400);
+        let service = Service::start(processor.handler_timeout(SECOND), |record| {
+            hang_if(record.offset() < 400)
+        });
+        // The 20 keys have records for 80 s, and could take all 16 slots.
+        for key in 100..180 {
+            append(&broker, 0, [key], 1);
+            sleep(SECOND / 4).await;
+        }
+        assert!(service.journal.len() >= 70, "{}", service.journal.len());
+    });
+}
+
+#[test]
 fn a_partition_that_a_rebalance_returns_keeps_the_deadlines_of_all_its_records() {
     run(async {
         let broker = keyed(2, 5, 5);

@@ -6,13 +6,21 @@ use std::time::Instant;
 
 use super::{OrderKey, PendingRecord};
 
+/// When a key began to fail.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Onset {
+    pub(crate) at: Instant,
+    /// The number of the latest call that had started by then.
+    pub(crate) latest_call: u64,
+}
+
 #[derive(Debug)]
 pub(super) struct Blocked<T> {
     /// The jobs of each key, oldest first. No list is empty.
     lists: BTreeMap<OrderKey, VecDeque<PendingRecord<T>>>,
     records: usize,
     /// The first failure of each key that has had no success since, for as long as that key has jobs.
-    failing: BTreeMap<OrderKey, Instant>,
+    failing: BTreeMap<OrderKey, Onset>,
     /// The jobs in the lists of those keys.
     behind_failures: usize,
 }
@@ -91,7 +99,7 @@ impl<T> Blocked<T> {
     }
 
     /// Returns since when the key has been failing.
-    pub(super) fn key_failed(&mut self, key: OrderKey, now: Instant) -> Instant {
+    pub(super) fn key_failed(&mut self, key: OrderKey, now: Onset) -> Onset {
         *self.failing.entry(key).or_insert_with(|| {
             self.behind_failures += self.lists.get(&key).map_or(0, VecDeque::len);
             now

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use super::Batch;
 use crate::segments::Receipt;
 
-/// A first retry counts for this fraction of its time. Most errors pass at once, whereas a record that has failed twice is likely to
-/// fail again.
+/// The first retry after an ordinary error counts for this fraction of its time. Most errors pass at once, whereas a record that has
+/// failed twice is likely to fail again. The records of an outage keep their order, so that the probes reach all of them.
 const FIRST_RETRY_PARTS: u64 = 16;
 
 /// A position in a fair queue.
@@ -66,13 +66,9 @@ impl Ranks {
 }
 
 impl<T> Batch<T> {
-    /// What its retry counts for in a fair queue, in microseconds.
-    fn retry_cost(&self) -> u64 {
-        let time = u64::from(self.first.slot_micros) * self.len() as u64;
-        match self.first.retries {
-            0 | 1 => time / FIRST_RETRY_PARTS,
-            _ => time,
-        }
+    /// The time for which its latest call held a slot.
+    fn slot_micros(&self) -> u64 {
+        u64::from(self.first.slot_micros) * self.len() as u64
     }
 }
 
@@ -109,7 +105,7 @@ impl<T> Retries<T> {
     }
 
     pub(super) fn next_cost(&self) -> u64 {
-        self.calls().next().map_or(0, Batch::retry_cost)
+        self.calls.keys().next().map_or(0, |rank| rank.cost)
     }
 
     /// The record that was admitted first.
@@ -123,7 +119,11 @@ impl<T> Retries<T> {
     }
 
     pub(super) fn push(&mut self, batch: Batch<T>) {
-        let rank = self.ranks.join(batch.retry_cost());
+        let cost = match batch.first.retries <= 1 && !batch.first.is_in_outage {
+            true => batch.slot_micros() / FIRST_RETRY_PARTS,
+            false => batch.slot_micros(),
+        };
+        let rank = self.ranks.join(cost);
         self.insert(rank, batch);
     }
 

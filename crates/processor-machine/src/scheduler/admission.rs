@@ -106,7 +106,7 @@ impl<T> Partition<T> {
         Some(match self.records() {
             0 => needed,
             // Only a new record's success can pay for more room.
-            _ if self.assigned.failures.lacks_credit => needed,
+            _ if self.assigned.failures.awaits_success => needed,
             // Its batch must be fetched again, which is not worthwhile for a small part of it.
             _ if self.assigned.is_paused => {
                 needed.max((self.batch_bytes / 4).clamp(budget.share() / 4, budget.share()))

@@ -3,25 +3,28 @@
 //! A record is *stuck* if it has failed, or waits for a key that is failing. Stuck records cost the healthy ones nothing until they
 //! exhaust the partition's memory or its commit metadata. A partition is *crowded* when they take three quarters of either.
 //!
-//! The retry budget alone would let that happen whenever records fail faster than it retries them. A crowded partition therefore
-//! *hurries* its oldest retry if that record's end is near: the retry starts next, and needs no permit.
+//! The retry budget alone would let that happen whenever records fail faster than it retries them. While other calls succeed, a crowded
+//! partition therefore *hurries* its oldest retry if that record's end is near: the retry starts next, and needs no permit.
 //!
-//! With [`WhenFull::GiveUp`], it otherwise hurries its oldest failed record, even out of a backoff, and makes that call the record's
-//! last. Giving the record up without a call would lose those that an outage has left behind, although they would succeed by now.
+//! With [`WhenFull::GiveUp`], it otherwise *sacrifices* its oldest failed record: it hurries that, even out of a backoff, and makes the
+//! call the record's last. Giving the record up without a call would lose those that an outage has left behind, although they would
+//! succeed by now.
 
-mod credit;
+mod failures;
+mod relief;
 
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-pub(super) use self::credit::Credit;
+pub(super) use self::failures::Failures;
+use self::failures::{Failed, Standing};
+pub(super) use self::relief::Relief;
 use super::dependency::Blame;
 use super::partition::Partition;
 use super::staging::Backpressure;
-use super::work::Call;
-use super::{RouteId, Scheduler, Source, Work};
+use super::{Fault, Mark, RouteId, Scheduler, Source, Work};
 use crate::commit_metadata::room_for_holes;
-use crate::queue::Batch;
+use crate::queue::{Batch, Onset};
+use crate::tracker::Tracker;
 
 /// Stuck records crowd a partition at this fraction of a limit. The rest is for the records that pass them.
 const CROWDED: (u64, u64) = (3, 4);
@@ -32,6 +35,9 @@ const FEW_ATTEMPTS: u32 = 16;
 /// No record is given up early until its key has been failing for this long. A backlog of few keys always fills the memory, and an
 /// error that passes must still get its retries.
 const GRACE: Duration = Duration::from_secs(1);
+
+/// The same if no call has succeeded since. That suggests an outage, but it is also how a bad record stops the only key.
+const LONG_GRACE: Duration = Duration::from_secs(10);
 
 /// What a route does when failures are about to fill a partition.
 #[doc(hidden)]
@@ -47,102 +53,36 @@ pub enum WhenFull {
 
 /// What is known about a call of one record that has failed, and will be retried.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Setback {
+pub(super) struct Setback<'a> {
+    pub(super) fault: Fault<'a>,
     pub(super) blame: Blame,
-    /// The handler has returned a result. A delivery may instead be dropped before the application has seen it.
-    pub(super) is_definite: bool,
     pub(super) attempts_left: u32,
     /// The rest of its retry deadline.
     pub(super) time_left: Option<Duration>,
 }
 
-#[derive(Debug, Clone, Copy, Default)]
-struct Failed {
-    /// The time from which its end is near; `None` if its latest failure was not its own, or it has no end.
-    ends_from: Option<Instant>,
-    /// The time from which it may be given up early; `None` if its latest failure was not its own.
-    expendable_from: Option<Instant>,
-    /// Its next call is its last.
-    is_sacrificed: bool,
+/// Why a crowded partition hurries no retry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    /// No waiting record may end yet.
+    NoRecord,
+    NoSuccess,
 }
 
-/// A partition's failed records.
-#[derive(Debug, Default)]
-pub(super) struct Failures {
-    /// By their numbers.
-    records: BTreeMap<u64, Failed>,
-    /// Those that may be given up early, with the ends of their backoffs. An entry stays when its retry starts, until it is examined.
-    candidates: BTreeMap<u64, Instant>,
-    /// How many records are [sacrificed](Failed::is_sacrificed). They no longer count as stuck, or each start would add another.
-    sacrificed: usize,
-    /// The partition would give a record up, if a success paid for it.
-    pub(super) lacks_credit: bool,
-}
-
-impl Failures {
-    #[inline]
-    pub(super) fn is_empty(&self) -> bool {
-        self.records.is_empty()
-    }
-
-    /// The record needs no further call.
-    #[inline]
-    pub(super) fn remove(&mut self, number: u64) {
-        if !self.is_empty() {
-            self.take(number);
-        }
-    }
-
-    fn take(&mut self, number: u64) -> Option<Failed> {
-        let failed = self.records.remove(&number)?;
-        self.candidates.remove(&number);
-        if failed.is_sacrificed {
-            self.sacrificed -= 1;
-        }
-        // An empty map keeps its last node.
-        if self.is_empty() {
-            *self = Self::default();
-        }
-        Some(failed)
-    }
-
-    /// Whether the record's latest call was to be its last.
-    pub(super) fn is_sacrificed(&self, number: u64) -> bool {
-        (self.records.get(&number)).is_some_and(|failed| failed.is_sacrificed)
-    }
-
-    pub(super) fn backs_off<T>(&mut self, batch: &Batch<T>, due: Instant) {
-        // A record that has failed alone can join a batch again, whose failure is not its own.
-        if batch.len() > 1 || batch.first.is_delayed || batch.first.is_in_outage {
-            for job in batch.jobs() {
-                let number = job.receipt.number;
-                if self.take(number).is_some() {
-                    self.records.insert(number, Failed::default());
-                }
-            }
-        // A delay that the handler has chosen is never cut short.
-        } else if !batch.first.has_delay {
-            self.awaits_retry(batch.first.receipt.number, due);
-        }
-    }
-
-    /// The record waits for a retry at `due`, which may be started earlier.
-    pub(super) fn awaits_retry(&mut self, number: u64, due: Instant) {
-        if (self.records.get(&number)).is_some_and(|failed| failed.expendable_from.is_some()) {
-            self.candidates.insert(number, due);
-        }
-    }
+/// A retry to hurry, and the calls that it is likely to cause.
+struct Hurried<T> {
+    batch: Batch<T>,
+    calls: u32,
 }
 
 impl<T> Partition<T> {
     fn stuck_records(&self) -> usize {
-        let failures = &self.assigned.failures;
-        failures.records.len() - failures.sacrificed + self.queue.behind_failures()
+        self.assigned.failures.staying() + self.queue.behind_failures()
     }
 
     /// Whether the holes of the stuck records crowd commit metadata of this length.
     fn is_metadata_crowded(&self, limit: usize) -> bool {
-        let span = self.tracker().map_or(0, |tracker| tracker.span());
+        let span = self.tracker().map_or(0, Tracker::span);
         let part = limit * CROWDED.0 as usize / CROWDED.1 as usize;
         room_for_holes(part, self.stuck_records(), span) == 0
     }
@@ -150,7 +90,7 @@ impl<T> Partition<T> {
 
 impl<T> Scheduler<T> {
     /// Registers a failure before its call is settled.
-    pub(super) fn note_setback(&mut self, work: &Work<T>, setback: Setback, now: Instant) {
+    pub(super) fn note_setback(&mut self, work: &Work<T>, setback: Setback<'_>, now: Instant) {
         let (partition, job) = (&mut self.partitions[work.owner.partition], &work.first);
         // A share group acquires records only as fast as its calls end, and it has no metadata.
         if self.limits.source == Source::ShareGroup
@@ -158,44 +98,35 @@ impl<T> Scheduler<T> {
         {
             return;
         }
-        self.clock = self.clock.max(Some(now));
         let (failures, number) = (&mut partition.assigned.failures, job.receipt.number);
-        let earlier = failures.take(number).and_then(|it| it.expendable_from);
-        let key_since = partition.queue.key_failed(job, now);
+        let mut earlier = failures.get(number).map(|failed| failed.onset);
+        // The time of a reported outage does not count towards the grace.
+        if setback.fault.mark == Some(Mark::Outage) {
+            earlier = None;
+            partition.queue.forget_failure(job);
+        }
+        let onset = Onset {
+            at: now,
+            latest_call: self.calls,
+        };
+        let onset = partition.queue.key_failed(job, earlier.unwrap_or(onset));
         let route = &mut self.routes[partition.route.0];
-        route.credit.failed(&work.call);
-        let is_expendable = route.limits.when_full == WhenFull::GiveUp
-            && setback.blame == Blame::Record
-            && setback.is_definite;
+        route.relief.failed(&work.call, now);
         let ends_from = match setback.blame {
             Blame::Record if setback.attempts_left <= FEW_ATTEMPTS => Some(now),
             Blame::Record => setback.time_left.and_then(|left| now.checked_add(left)),
             Blame::Undecided | Blame::Outage => None,
         };
-        let failed = Failed {
-            ends_from,
-            expendable_from: is_expendable.then(|| earlier.unwrap_or(key_since + GRACE)),
-            is_sacrificed: false,
+        let standing = match route.limits.when_full {
+            WhenFull::GiveUp if setback.fault.is_ordinary() => Standing::Expendable,
+            WhenFull::GiveUp | WhenFull::Wait => Standing::Protected,
         };
-        failures.records.insert(number, failed);
-    }
-
-    /// Reports one record of a successful call.
-    #[inline]
-    pub(super) fn earn_credit(&mut self, route: RouteId, call: &Call) {
-        if self.routes[route.0].limits.when_full == WhenFull::GiveUp {
-            self.routes[route.0].credit.succeeded(call);
-        }
-    }
-
-    /// Passes the route's credit to the partitions that wait for it. Others may have stopped, so that nothing else would visit them.
-    #[inline]
-    pub(super) fn pass_credit(&mut self, route: RouteId) {
-        while let Some(id) = self.routes[route.0].credit.next_waiting() {
-            if self.partitions.contains(id) {
-                self.refresh(id);
-            }
-        }
+        let failed = Failed {
+            onset,
+            ends_from,
+            standing,
+        };
+        failures.set(number, failed);
     }
 
     fn is_crowded(&self, id: usize) -> bool {
@@ -224,75 +155,127 @@ impl<T> Scheduler<T> {
         stuck_bytes.saturating_mul(CROWDED.1) >= (bytes + free).saturating_mul(CROWDED.0)
     }
 
-    /// Hurries a retry of a partition with failed records, if it is crowded. Its start leads here again for the next one.
+    /// Lets a partition with failed records wait for its turn to hurry one, if it is crowded.
     #[cold]
-    pub(super) fn make_room(&mut self, id: usize) {
-        let partition = &mut self.partitions[id];
-        if partition.queue.hurried_retry().is_some() {
-            return;
-        }
-        let failures = &mut partition.assigned.failures;
-        failures.lacks_credit = false;
-        if (partition.queue.has_retry() || !failures.candidates.is_empty())
-            && self.is_crowded(id)
-            && let Some(batch) = self.take_ending(id).or_else(|| self.sacrifice(id))
-        {
-            self.partitions[id].queue.hurry(batch);
-        }
-    }
-
-    /// Takes the oldest retry that is due, if its record's end is near.
-    fn take_ending(&mut self, id: usize) -> Option<Batch<T>> {
-        let partition = &mut self.partitions[id];
-        let number = partition.queue.oldest_retry()?.number;
-        let ends_from = partition
-            .assigned
-            .failures
-            .records
-            .get(&number)?
-            .ends_from?;
-        if ends_from > self.clock? {
-            return None;
-        }
-        partition.queue.take_retry(number)
-    }
-
-    /// Takes the oldest record that may be given up early, if a success pays for it.
-    fn sacrifice(&mut self, id: usize) -> Option<Batch<T>> {
+    pub(super) fn request_room(&mut self, id: usize) {
         let Partition {
             assigned,
             queue,
             route,
             ..
         } = &mut self.partitions[id];
+        let (failures, route) = (&mut assigned.failures, *route);
+        // A partition that awaits a success is content with less room, which must not make it seem less crowded.
+        let awaits_success = std::mem::take(&mut failures.awaits_success);
+        if queue.hurried_retry().is_none()
+            && (queue.has_retry() || failures.has_candidates())
+            && self.is_crowded(id)
+        {
+            self.partitions[id].assigned.failures.awaits_success = awaits_success;
+            self.routes[route.0].relief.join(id);
+        }
+    }
+
+    /// Hurries the retries whose turn has come. The start of each lets its partition join the line again.
+    #[inline]
+    pub(super) fn make_room(&mut self, route: RouteId, now: Instant) {
+        while let Some(id) = self.routes[route.0].relief.take_turn(now) {
+            if (self.partitions.get(id)).is_some_and(|partition| partition.route == route) {
+                self.relieve(id, now);
+            }
+        }
+    }
+
+    #[cold]
+    fn relieve(&mut self, id: usize, now: Instant) {
+        let partition = &mut self.partitions[id];
+        let (route, failures) = (partition.route, &mut partition.assigned.failures);
+        let has_awaited_success = std::mem::take(&mut failures.awaits_success);
+        if partition.queue.hurried_retry().is_some() || !self.is_crowded(id) {
+            return;
+        }
+        let found = (self.take_ending(id, now))
+            .or_else(|one| self.sacrifice(id, now).map_err(|other| other.max(one)));
+        match found {
+            Ok(Hurried { batch, calls }) => {
+                let route = &mut self.routes[route.0];
+                (route.relief).hurried(batch.first.slot_time() * calls, route.slots().count, now);
+                self.partitions[id].queue.hurry(batch);
+                self.refresh(id);
+            }
+            Err(Obstacle::NoSuccess) => {
+                self.partitions[id].assigned.failures.awaits_success = true;
+                if !has_awaited_success {
+                    self.refresh(id);
+                }
+                self.routes[route.0].relief.await_success(id);
+            }
+            Err(Obstacle::NoRecord) => {}
+        }
+    }
+
+    /// Takes the oldest retry that is due, if its record's end is near. In a full outage, that would only add dead letters.
+    fn take_ending(&mut self, id: usize, now: Instant) -> Result<Hurried<T>, Obstacle> {
+        let Partition {
+            assigned,
+            queue,
+            route,
+            ..
+        } = &mut self.partitions[id];
+        let number = queue.oldest_retry().ok_or(Obstacle::NoRecord)?.number;
+        let failed = (assigned.failures.get(number))
+            .filter(|failed| failed.ends_from.is_some_and(|at| at <= now))
+            .ok_or(Obstacle::NoRecord)?;
+        if !self.routes[route.0].relief.has_overtaken(failed.onset) {
+            return Err(Obstacle::NoSuccess);
+        }
+        let batch = queue.take_retry(number).ok_or(Obstacle::NoRecord)?;
+        Ok(Hurried { batch, calls: 1 })
+    }
+
+    /// Takes the oldest record that may be given up early, if a success pays for it.
+    fn sacrifice(&mut self, id: usize, now: Instant) -> Result<Hurried<T>, Obstacle> {
+        let Partition {
+            assigned, queue, ..
+        } = &mut self.partitions[id];
         // A partition that is being handed back needs no more room.
         if !assigned.is_open || assigned.is_draining {
-            return None;
+            return Err(Obstacle::NoRecord);
         }
-        let failures = &mut assigned.failures;
-        loop {
-            let (&number, &due) = failures.candidates.first_key_value()?;
-            let is_waiting =
-                self.backoffs.contains_key(&(due, number)) || queue.has_retry_of(number);
-            if !is_waiting {
-                failures.candidates.remove(&number);
-                continue;
-            }
-            let failed = failures.records.get_mut(&number)?;
-            if failed.expendable_from? > self.clock? {
-                return None;
-            }
-            if !failed.is_sacrificed {
-                if !self.routes[route.0].credit.spend(id) {
-                    failures.lacks_credit = true;
-                    return None;
-                }
-                failed.is_sacrificed = true;
-                failures.sacrificed += 1;
-            }
-            failures.candidates.remove(&number);
-            let in_backoff = self.backoffs.remove(&(due, number));
-            return (in_backoff.map(|(_, batch)| batch)).or_else(|| queue.take_retry(number));
+        let is_waiting =
+            |number, due| self.backoffs.contains_key(&(due, number)) || queue.has_retry_of(number);
+        let candidate = assigned.failures.oldest_candidate(is_waiting);
+        let (number, due) = candidate.ok_or(Obstacle::NoRecord)?;
+        let mut failed = assigned.failures.get(number).ok_or(Obstacle::NoRecord)?;
+        if failed.standing != Standing::Sacrificed {
+            self.pay_for_sacrifice(id, failed.onset, now)?;
+            failed.standing = Standing::Sacrificed;
+        }
+        let partition = &mut self.partitions[id];
+        partition.assigned.failures.set(number, failed);
+        let batch = (self.backoffs.remove(&(due, number)).map(|(_, batch)| batch))
+            .or_else(|| partition.queue.take_retry(number))
+            .ok_or(Obstacle::NoRecord)?;
+        // The next record of its key will probably fail too.
+        Ok(Hurried { batch, calls: 2 })
+    }
+
+    fn pay_for_sacrifice(&mut self, id: usize, onset: Onset, now: Instant) -> Result<(), Obstacle> {
+        if now < onset.at + GRACE {
+            return Err(Obstacle::NoRecord);
+        }
+        // A new owner reads only failed records until it has caught up with the previous one, whose successes lie between them. If they
+        // do not fit, as when two members become one, nothing can succeed here.
+        let partition = &self.partitions[id];
+        if partition.tracker().is_some_and(Tracker::is_catching_up) && self.is_full(id) {
+            return Ok(());
+        }
+        let route = &mut self.routes[partition.route.0];
+        let may_be_bad = route.relief.has_overtaken(onset)
+            || now >= onset.at + LONG_GRACE && !route.is_breaker_open();
+        match may_be_bad && route.relief.spend() {
+            true => Ok(()),
+            false => Err(Obstacle::NoSuccess),
         }
     }
 }

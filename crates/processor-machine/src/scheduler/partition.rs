@@ -198,7 +198,7 @@ impl<T> Partition<T> {
         match tracker.room(limit) {
             room if room > limit / STEP => room,
             // Only a new record's success can pay for more room.
-            room @ 1.. if self.assigned.failures.lacks_credit => room,
+            room @ 1.. if self.assigned.failures.awaits_success => room,
             // A single record overtakes nothing, so it needs no metadata.
             _ => usize::from(self.jobs + self.stage.writing == 0),
         }

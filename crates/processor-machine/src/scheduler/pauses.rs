@@ -288,7 +288,6 @@ impl<T> Scheduler<T> {
         shortage: Option<Shortage>,
         is_caught_up: impl Fn(&TopicPartition) -> bool,
     ) {
-        self.clock = self.clock.max(Some(now));
         let size = self.size();
         let is_sweep = self.reviews.sweep.is_due(size);
         if is_sweep {

@@ -101,7 +101,6 @@ impl<T> Scheduler<T> {
 
     /// Ends the backoffs and other waits that are due, and grants the permits for retries and probes.
     pub fn end_backoffs(&mut self, now: Instant) {
-        self.clock = self.clock.max(Some(now));
         while let Some(first) = self.backoffs.first_entry().filter(|it| it.key().0 <= now) {
             let ((due, number), (id, batch)) = first.remove_entry();
             (self.partitions[id].assigned.failures).awaits_retry(number, due);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use actor_kit::{Backoff, earlier};
 
 use super::adaptive::{Adaptive, OverloadSignal};
-use super::crowding::{Credit, WhenFull};
+use super::crowding::{Relief, WhenFull};
 use super::dependency::{Dependency, Slots};
 use super::rate::{Limiter, Rate};
 use super::retry_backoff::RetryBackoff;
@@ -160,7 +160,7 @@ pub(super) struct Route {
     pub(super) backoff: RetryBackoff,
     pub(super) limiter: Option<Limiter>,
     pub(super) dependency: Dependency,
-    pub(super) credit: Credit,
+    pub(super) relief: Relief,
     source: Source,
     /// The application has paused this route, and the whole processor. Resuming the processor ends only the second.
     pauses: (bool, bool),
@@ -207,7 +207,7 @@ impl Route {
             backoff: RetryBackoff(limits.backoff),
             limiter: limits.rate.map(Limiter::new),
             dependency: Dependency::new(limits.has_breaker),
-            credit: Credit::default(),
+            relief: Relief::default(),
             source: defaults.source,
             pauses: (false, false),
             hold: None,
@@ -422,6 +422,7 @@ impl Route {
         let hold = self.hold.filter(|_| !self.is_paused());
         let mut next = earlier(hold.map(|hold| hold.until), reopens_at);
         next = earlier(earlier(next, self.turn.next_check()), self.next_permit());
+        next = earlier(next, self.relief.next_turn());
         if let Some(adaptive) = &self.adaptive {
             next = earlier(next, adaptive.next_check());
         }

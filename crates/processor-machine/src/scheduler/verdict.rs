@@ -56,6 +56,11 @@ impl<'a> Fault<'a> {
             at,
         }
     }
+
+    /// Whether the call has ended with an error, a panic or a timeout whose cause is unknown.
+    pub(super) const fn is_ordinary(&self) -> bool {
+        self.mark.is_none() && !self.is_dropped
+    }
 }
 
 /// The result of [`Scheduler::failed`].
@@ -145,14 +150,18 @@ impl<T> Scheduler<T> {
         };
         let failures = &self.partitions[id].assigned.failures;
         let is_sacrificed = work.len() == 1
-            && !fault.is_dropped
+            && fault.is_ordinary()
             && failures.is_sacrificed(work.first.receipt.number);
         let is_early = is_sacrificed && last.is_none();
         let last = last.or(is_sacrificed.then_some(Last::Attempt));
         let blame = match fault.mark {
             Some(Mark::Outage) => Blame::Outage,
             Some(Mark::Permanent) => Blame::Record,
-            None => route.blame(&mut work, &self.partitions[id], last, now),
+            None => match route.blame(&mut work, &self.partitions[id], last, now) {
+                // The bad records of a crowded partition open the breaker, and would keep out the records that could close it.
+                _ if is_sacrificed => Blame::Record,
+                blame => blame,
+            },
         };
         if let (Blame::Record, Some(_), Some(tracker)) =
             (blame, time_left, &mut self.partitions[id].assigned.tracker)
@@ -192,8 +201,8 @@ impl<T> Scheduler<T> {
         };
         if work.len() == 1 {
             let setback = Setback {
+                fault,
                 blame,
-                is_definite: !fault.is_dropped,
                 attempts_left: route.limits.max_attempts.saturating_sub(attempt),
                 time_left,
             };

@@ -360,7 +360,8 @@ impl<T> Scheduler<T> {
     ) {
         let (route, partition) = (&mut self.routes[call.route.0], &mut self.partitions[id]);
         route.key_succeeded(id, job);
-        partition.queue.key_succeeded(job);
+        route.relief.succeeded(call);
+        partition.queue.forget_failure(job);
         if job.retries > 0 {
             let capacity = u32::try_from(route.capacity()).unwrap_or(u32::MAX);
             (route.dependency.budget.share).succeeded(job.slot_time(), capacity);
@@ -369,7 +370,6 @@ impl<T> Scheduler<T> {
         if route.dependency.budget.probes.is_some() && call.contact != Contact::None {
             route.dependency.budget.earn(partition.topic, call);
         }
-        self.earn_credit(call.route, call);
     }
 
     /// The record has finished or was discarded.
@@ -384,7 +384,7 @@ impl<T> Scheduler<T> {
     /// Grants the permits that the route's budget can pay for.
     #[inline]
     pub(in crate::scheduler) fn grant_permits(&mut self, route: RouteId, now: Instant) {
-        self.pass_credit(route);
+        self.make_room(route, now);
         let budget = &mut self.routes[route.0].dependency.budget;
         match budget.waiting.is_empty() {
             true => budget.unblocked.clear(),

@@ -1,0 +1,126 @@
+//! A partition's failed records, and what may end each of them.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use crate::queue::{Batch, Onset};
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Failed {
+    /// When its key began to fail.
+    pub(super) onset: Onset,
+    /// The time from which its end is near; `None` if its latest failure was not its own, or it has no end.
+    pub(super) ends_from: Option<Instant>,
+    pub(super) standing: Standing,
+}
+
+/// Whether a record may be given up early.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Standing {
+    /// Its route waits, or its latest failure was an outage.
+    Protected,
+    Expendable,
+    /// Its next call is its last.
+    Sacrificed,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::scheduler) struct Failures {
+    /// By their numbers.
+    records: BTreeMap<u64, Failed>,
+    /// Those that may be given up early, with the ends of their backoffs. An entry stays when its retry starts, until it is examined.
+    candidates: BTreeMap<u64, Instant>,
+    sacrificed: usize,
+    /// The partition would make room, if a call succeeded.
+    pub(in crate::scheduler) awaits_success: bool,
+}
+
+impl Failures {
+    #[inline]
+    pub(in crate::scheduler) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    /// Sacrificed records do not count, or the start of each would add another.
+    pub(super) fn staying(&self) -> usize {
+        self.records.len() - self.sacrificed
+    }
+
+    pub(super) fn get(&self, number: u64) -> Option<Failed> {
+        self.records.get(&number).copied()
+    }
+
+    pub(in crate::scheduler) fn is_sacrificed(&self, number: u64) -> bool {
+        (self.get(number)).is_some_and(|failed| failed.standing == Standing::Sacrificed)
+    }
+
+    pub(super) fn set(&mut self, number: u64, failed: Failed) {
+        self.forget(number);
+        if failed.standing == Standing::Sacrificed {
+            self.sacrificed += 1;
+        }
+        self.records.insert(number, failed);
+    }
+
+    /// The record needs no further call.
+    #[inline]
+    pub(in crate::scheduler) fn remove(&mut self, number: u64) {
+        if !self.is_empty() {
+            self.forget(number);
+            // An empty map keeps its last node.
+            if self.is_empty() {
+                *self = Self::default();
+            }
+        }
+    }
+
+    fn forget(&mut self, number: u64) {
+        self.candidates.remove(&number);
+        let failed = self.records.remove(&number);
+        if failed.is_some_and(|failed| failed.standing == Standing::Sacrificed) {
+            self.sacrificed -= 1;
+        }
+    }
+
+    pub(in crate::scheduler) fn backs_off<T>(&mut self, batch: &Batch<T>, due: Instant) {
+        if batch.len() == 1 && !batch.first.is_delayed {
+            // A delay that the handler has chosen is never cut short.
+            if !batch.first.has_delay {
+                self.awaits_retry(batch.first.receipt.number, due);
+            }
+            return;
+        }
+        // A record that has failed alone can join a batch again, whose failure is not its own.
+        for number in batch.jobs().map(|job| job.receipt.number) {
+            if let Some(mut failed) = self.get(number) {
+                (failed.ends_from, failed.standing) = (None, Standing::Protected);
+                self.set(number, failed);
+            }
+        }
+    }
+
+    /// The record waits for a retry at `due`, which may be started earlier.
+    pub(in crate::scheduler) fn awaits_retry(&mut self, number: u64, due: Instant) {
+        if (self.get(number)).is_some_and(|failed| failed.standing != Standing::Protected) {
+            self.candidates.insert(number, due);
+        }
+    }
+
+    pub(super) fn has_candidates(&self) -> bool {
+        !self.candidates.is_empty()
+    }
+
+    /// The number of the oldest record that may be given up early and `is_waiting`, and the end of its backoff.
+    pub(super) fn oldest_candidate(
+        &mut self,
+        is_waiting: impl Fn(u64, Instant) -> bool,
+    ) -> Option<(u64, Instant)> {
+        loop {
+            let (&number, &due) = self.candidates.first_key_value()?;
+            if is_waiting(number, due) {
+                return Some((number, due));
+            }
+            self.candidates.remove(&number);
+        }
+    }
+}
