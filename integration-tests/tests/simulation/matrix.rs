@@ -10,6 +10,7 @@
 //! | [`promises`] | a checker for each promise |
 //! | [`limits`] | the exceptions |
 //! | `regressions.txt` | scenarios that have found a fault, one per line |
+//! | `known_failures.txt` | scenarios outside the sample that narrowly break promise 5, 6 or 7 |
 //! | [`combinations`] | the table of the features that combine, in `docs/README.md` |
 //! | [`mutations`] | the proof that each checker finds a fault |
 //! | [`producer`] | a smaller matrix, for the guarantees of an application's producer |
@@ -109,6 +110,22 @@ sweep!(scenarios_that_have_found_a_fault_keep_the_promises);
 fn scenarios_that_have_found_a_fault_keep_the_promises(sweep: &Sweep) {
     let lines = include_str!("matrix/regressions.txt").lines();
     check_all(&sweep.one_in(32, lines.map(|line| line.parse().unwrap())));
+}
+
+/// A scenario that no longer fails moves to `regressions.txt`.
+#[test]
+#[ignore = "long; .ci/run runs it"]
+fn scenarios_that_are_known_to_fail_break_only_promises_5_to_7() {
+    let lines = include_str!("matrix/known_failures.txt").lines();
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let mut findings = findings(line.parse().unwrap());
+        findings.retain(|finding| excuse(finding).is_none());
+        let is_minor = |finding: &Finding| matches!(finding.breach.promise(), Some(5..=7));
+        assert!(
+            !findings.is_empty() && findings.iter().all(is_minor),
+            "{line} has {findings:?}"
+        );
+    }
 }
 
 sweep!(a_scenario_runs_the_same_way_twice);
