@@ -165,11 +165,6 @@ impl Tracker {
         Some(self.position?.offset..self.restored.end()?)
     }
 
-    /// Whether an earlier owner has finished records beyond the position.
-    pub(crate) fn is_catching_up(&self) -> bool {
-        !self.restored.is_empty()
-    }
-
     /// Whether the record needs no handler call, because it was received before or an earlier owner has finished it.
     pub(crate) fn is_known(
         &self,

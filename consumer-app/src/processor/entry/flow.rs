@@ -91,7 +91,7 @@ impl<S> Processor<S> {
     /// Gives failed records up before their deadline when they have nearly filled a partition, so that its other records continue.
     /// By default, the partition waits instead. This suits a service that can replay dead letters more easily than it can stop.
     ///
-    /// Once failed records and those behind their keys take three quarters of the partition's memory or commit metadata, the oldest
+    /// Once failed records and those behind their keys take most of the partition's commit metadata or share of the memory, the oldest
     /// gets a last attempt. If that fails, the record is skipped or becomes a dead letter. **So do the good records of a dependency
     /// that is partly down,** unless the handler returns [`Outage`](crate::processor::Outage) for them.
     ///

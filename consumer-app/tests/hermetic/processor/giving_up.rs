@@ -174,23 +174,48 @@ fn an_open_breaker_gives_nothing_up_in_a_full_outage() {
 }
 
 #[test]
-fn a_new_owner_makes_room_for_more_failed_records_than_its_memory_holds() {
+fn a_member_has_room_for_the_failed_records_of_another() {
     run(async {
-        let broker = broker(1);
-        let start = |memory| {
-            let member = member(&broker).set("buffer.memory", memory);
+        let broker = broker(2);
+        let join = || {
+            let member = member(&broker).set("buffer.memory", "4194304");
             let processor = (member.processor(["t"]).retry_for(SECOND * 3600)).skip_failed();
             Service::start(processor.give_up_when_full(), bad_release)
         };
-        (0..500).for_each(|key| append(&broker, 0, [key], 30_000));
-        let first = start("16777216");
-        until(|| first.journal.len() == 400).await;
-        assert_eq!(first.handle.metrics().skipped, 0);
-        first.stop().await;
+        let write = |keys: std::ops::Range<i64>| {
+            keys.for_each(|key| (0..2).for_each(|it| append(&broker, it, [key], 20_000)))
+        };
+        let (first, second) = (join(), join());
+        sleep(SECOND * 10).await;
+        write(0..500);
+        until(|| (first.journal.len(), second.journal.len()) == (400, 400)).await;
+        second.stop().await;
+        write(500..600);
+        until(|| first.journal.len() == 400 + 160).await;
+    });
+}
 
-        let second = start("2097152");
-        (500..600).for_each(|key| append(&broker, 0, [key], 30_000));
-        until(|| second.journal.len() == 80).await;
+/// The previous owner has finished the records between those of a slow key.
+#[test]
+fn a_member_that_starts_in_a_full_outage_gives_nothing_up() {
+    run(async {
+        let broker = broker(1);
+        let start = |memory, is_down| {
+            let member = member(&broker).set("buffer.memory", memory);
+            let processor = (member.processor(["t"]).retry_for(SECOND * 3600)).skip_failed();
+            let processor = processor.drain_timeout(SECOND).give_up_when_full();
+            Service::start(processor, move |record| async move {
+                fail_if(is_down).await?;
+                hang_if(record.offset() % 2 == 0).await
+            })
+        };
+        (0..200).for_each(|offset| append(&broker, 0, [offset % 2], 30_000));
+        let first = start("16777216", false);
+        until(|| first.journal.len() == 100).await;
+        first.stop().await;
+        let second = start("2097152", true);
+        sleep(SECOND * 20).await;
+        assert_eq!(second.handle.metrics().skipped, 0);
     });
 }
 

@@ -1,7 +1,7 @@
 //! Makes room in a partition that failures have nearly filled.
 //!
 //! A record is *stuck* if it has failed, or waits for a key that is failing. Stuck records cost the healthy ones nothing until they
-//! exhaust the partition's memory or its commit metadata. A partition is *crowded* when they take three quarters of either.
+//! exhaust the partition's memory or its commit metadata. A partition is *crowded* when they take most of its part of either.
 //!
 //! The retry budget alone would let that happen whenever records fail faster than it retries them. While other calls succeed, a crowded
 //! partition therefore *hurries* its oldest retry if that record's end is near: the retry starts next, and needs no permit.
@@ -26,8 +26,12 @@ use crate::commit_metadata::room_for_holes;
 use crate::queue::{Batch, Onset};
 use crate::tracker::Tracker;
 
-/// Stuck records crowd a partition at this fraction of a limit. The rest is for the records that pass them.
-const CROWDED: (u64, u64) = (3, 4);
+/// Stuck records crowd a partition at this fraction of its commit metadata. The rest is for the records that pass them.
+const METADATA_PART: (usize, usize) = (3, 4);
+
+/// The same for its share of the memory. The shares are half of the memory, so a member has room for the stuck records of another too.
+/// It must read all of those before a record can succeed.
+const MEMORY_PART: (u64, u64) = (2, 3);
 
 /// A record's end is near if it has at most this many attempts left. Many more are a way to wait for a recovery, like a deadline.
 const FEW_ATTEMPTS: u32 = 16;
@@ -83,7 +87,7 @@ impl<T> Partition<T> {
     /// Whether the holes of the stuck records crowd commit metadata of this length.
     fn is_metadata_crowded(&self, limit: usize) -> bool {
         let span = self.tracker().map_or(0, Tracker::span);
-        let part = limit * CROWDED.0 as usize / CROWDED.1 as usize;
+        let part = limit * METADATA_PART.0 / METADATA_PART.1;
         room_for_holes(part, self.stuck_records(), span) == 0
     }
 }
@@ -133,7 +137,7 @@ impl<T> Scheduler<T> {
         self.partitions[id].is_metadata_crowded(self.limits.metadata) || self.is_memory_crowded(id)
     }
 
-    /// The limit is the partition's share, and what it can get of half of the pool. Records with outputs get no more than that.
+    /// The limit is the partition's share, or more while the others leave theirs unused.
     fn is_memory_crowded(&self, id: usize) -> bool {
         let (partition, budget) = (&self.partitions[id], &self.budget);
         let staged = partition.stage.behind_unfinished();
@@ -144,15 +148,15 @@ impl<T> Scheduler<T> {
         let free = match self.is_full(id) {
             true => 0,
             false => {
-                budget.reserved(partition.bytes)
-                    + budget.pool_free().saturating_sub(budget.pool() / 2)
+                let unused = (self.limits.bytes / 3).saturating_sub(budget.used());
+                budget.reserved(partition.bytes).max(unused)
             }
         };
         let stuck = (partition.stuck_records() + staged) as u64;
         // The overdraft has no size in the budget.
         let bytes = partition.bytes.max(1);
         let stuck_bytes = bytes.saturating_mul(stuck) / partition.records().max(1) as u64;
-        stuck_bytes.saturating_mul(CROWDED.1) >= (bytes + free).saturating_mul(CROWDED.0)
+        stuck_bytes.saturating_mul(MEMORY_PART.1) >= (bytes + free).saturating_mul(MEMORY_PART.0)
     }
 
     /// Lets a partition with failed records wait for its turn to hurry one, if it is crowded.
@@ -264,13 +268,7 @@ impl<T> Scheduler<T> {
         if now < onset.at + GRACE {
             return Err(Obstacle::NoRecord);
         }
-        // A new owner reads only failed records until it has caught up with the previous one, whose successes lie between them. If they
-        // do not fit, as when two members become one, nothing can succeed here.
-        let partition = &self.partitions[id];
-        if partition.tracker().is_some_and(Tracker::is_catching_up) && self.is_full(id) {
-            return Ok(());
-        }
-        let route = &mut self.routes[partition.route.0];
+        let route = &mut self.routes[self.partitions[id].route.0];
         let may_be_bad = route.relief.has_overtaken(onset)
             || now >= onset.at + LONG_GRACE && !route.is_breaker_open();
         match may_be_bad && route.relief.spend() {

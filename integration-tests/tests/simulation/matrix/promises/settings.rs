@@ -166,7 +166,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
 }
 
-/// Whether the open records of the record's partition may take three quarters of its commit metadata or of its memory.
+/// Whether the open records of the record's partition may take most of its commit metadata or of its memory.
 fn is_crowded_at(history: &History, record: &Record, at: Duration) -> bool {
     let scenario = history.scenario;
     let open = (history.records_of(record.input)).filter(|other| other.is_open_at(at));
