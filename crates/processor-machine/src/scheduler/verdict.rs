@@ -127,12 +127,13 @@ impl<T> Scheduler<T> {
     pub fn failed(&mut self, mut work: Work<T>, fault: Fault<'_>, now: Instant) -> Verdict<T> {
         self.returned(&mut work, now);
         self.note_error(&work, fault.text);
+        work.call.has_timed_out = fault.strain == Some(OverloadSignal::TimedOut);
         let (id, route) = (work.owner.partition, &mut self.routes[work.call.route.0]);
         route
             .dependency
             .failed(&work.call, route.concurrency(), now);
         let (batch_size, retry_at) = (&mut route.collector.batch_size, now + route.backoff.max());
-        if fault.strain == Some(OverloadSignal::TimedOut) {
+        if work.call.has_timed_out {
             let time = now.saturating_duration_since(work.call.started);
             batch_size.timed_out(work.call.records, time, retry_at);
         } else if fault.mark != Some(Mark::Outage) {

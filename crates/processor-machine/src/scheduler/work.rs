@@ -44,6 +44,7 @@ pub(super) struct Call {
     /// Its place in a [long turn](super::turns::current), from 1; 0 if it is in none.
     pub(super) turn_place: u32,
     pub(super) wants_workers: bool,
+    pub(super) has_timed_out: bool,
     pub(super) is_given_up_early: bool,
     pub(super) retry: Retry,
     pub(super) contact: Contact,
@@ -71,6 +72,7 @@ impl Call {
             is_metered: false,
             turn_place: 0,
             wants_workers: false,
+            has_timed_out: false,
             is_given_up_early: false,
             retry: Retry::Backoff,
             contact: Contact::Likely,

@@ -9,8 +9,8 @@ use kafka_types::TopicPartition;
 
 use crate::scheduler::invariants::check_invariants;
 use crate::{
-    Arrival, Fault, Limits, OrderKey, Outcome, RecordResult, RouteId, RouteLimits, Scheduler,
-    Tracker, WallTime, Work,
+    Arrival, Fault, Limits, OrderKey, Outcome, OverloadSignal, RecordResult, RouteId, RouteLimits,
+    Scheduler, Tracker, WallTime, Work,
 };
 
 const BATCH: usize = 128;
@@ -24,6 +24,7 @@ const KEYS: [u64; 3] = [1, 7, RECORDS as u64];
 enum Response {
     Stored,
     Error,
+    TimedOut,
     NothingWritten { named: Vec<i64> },
 }
 
@@ -110,8 +111,11 @@ impl Batches {
                 let results = offsets.iter().map(result).collect();
                 self.scheduler.settle_each(work, results, self.now);
             }
-            Response::Error | Response::NothingWritten { .. } => {
-                let fault = Fault::new("failed", None, None, WallTime::from_nanos(0));
+            response => {
+                let mut fault = Fault::new("failed", None, None, WallTime::from_nanos(0));
+                if let Response::TimedOut = response {
+                    fault.strain = Some(OverloadSignal::TimedOut);
+                }
                 if let Some(work) = self.scheduler.failed(work, fault, self.now).given_up {
                     self.given_up.push(work.first.record);
                     self.scheduler.settle(work, Outcome::GivenUp, self.now);
@@ -141,6 +145,18 @@ fn a_bad_record_gets_its_attempts_and_costs_few_calls() {
             assert_eq!((run.calls_alone(bad), &run.given_up[..]), (3, &[bad][..]));
             check!(run.calls.len(), <= 40);
         }
+    }
+}
+
+#[test]
+fn a_record_that_hangs_holds_up_only_one_batch() {
+    for keys in KEYS {
+        let run = Batches::new(keys, 3).run(|offsets, _| match offsets.contains(&77) {
+            true => Response::TimedOut,
+            false => Response::Stored,
+        });
+        let timeouts = run.calls.iter().filter(|call| call.contains(&77)).count();
+        assert_eq!((timeouts, &run.given_up[..]), (1 + 3, &[77][..]));
     }
 }
 

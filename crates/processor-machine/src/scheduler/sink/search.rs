@@ -180,6 +180,8 @@ impl<T> Scheduler<T> {
             _ if call.records == 1 => return self.back_off(id, batch, end),
             // An open breaker may be wrong, so the search for a faulty record continues at the pace of the probes.
             Outcome::Outage if !route.is_breaker_open() => UNLIMITED,
+            // Each halving would hold a slot until another timeout. A sink halves instead, because its size may be the cause.
+            _ if call.has_timed_out && !route.is_sink() => 1,
             _ => partition.writer.narrow_down(call),
         };
         let backoff = route.backoff;
