@@ -332,6 +332,9 @@ impl BufferActor {
                     self.outbox.redirects.push((partition, replica));
                 }
                 Effect::Truncated { name, offset, end } => {
+                    if let Some((state, end)) = self.shared.get(&name).zip(end) {
+                        state.note_divergence(end.offset);
+                    }
                     warn!(
                         partition = %name,
                         position = offset,
@@ -430,8 +433,11 @@ impl BufferActor {
                 }
                 Item::Error(error) => {
                     if let Some(state) = self.shared.get(error.partition()) {
-                        if matches!(error, crate::PartitionError::LogTruncated { .. }) {
+                        if let crate::PartitionError::LogTruncated { end, .. } = &error {
                             state.note_truncation();
+                            if let Some(end) = end {
+                                state.note_divergence(end.offset);
+                            }
                         }
                         let epoch = state.offsets().data_epoch;
                         leased.push(LeasedItem::Error(LeasedError {

@@ -14,6 +14,7 @@ mod end;
 mod epochs;
 mod jump;
 mod lease;
+mod lost;
 mod moved_ends;
 mod next_commit;
 mod progress;

@@ -90,7 +90,8 @@ pub enum Error {
     /// An offset was stored while `enable.auto.offset.store` is on, so that commits would ignore it.
     #[error("store_offset requires enable.auto.offset.store=false")]
     AutoOffsetStore,
-    /// The offset to store or commit is beyond the position, for example because a seek has moved the position back.
+    /// The offset to store or commit is beyond the position, for example because a seek has moved the position back. A record that a
+    /// truncation has removed from the log stays beyond it.
     #[error(
         "{partition}: cannot store or commit offset {offset}, which is beyond the position; after a seek, discard the records of earlier polls"
     )]

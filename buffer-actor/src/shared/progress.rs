@@ -12,6 +12,7 @@ use std::ops::Range;
 
 use super::age::Dates;
 use super::epochs::Epochs;
+use super::lost::Lost;
 use super::next_commit::NextCommit;
 use super::rewinds::Rewinds;
 use super::settled::Entry;
@@ -33,6 +34,7 @@ pub(super) struct Progress {
     leader_epochs: Epochs,
     /// The leader has rejected the position's epoch, and the application must seek.
     is_truncated: bool,
+    lost: Lost,
     is_revoked: bool,
     /// Delivered records that no acknowledged commit covers.
     uncommitted: Range<i64>,
@@ -102,6 +104,7 @@ impl Progress {
             epoch: FetchEpoch(0),
             leader_epochs: Epochs::new(),
             is_truncated: false,
+            lost: Lost::new(),
             is_revoked: false,
             uncommitted: 0..0,
             store: Store::Automatic,
@@ -138,6 +141,7 @@ impl Progress {
         leader_epoch: Option<i32>,
     ) {
         self.rewinds.jump(epoch, offset);
+        self.lost.jump(self.offsets.leader_epoch);
         self.unstored.jump(self.offsets.given, offset);
         self.dates = match self.offsets.given.zip(offset) {
             Some((from, to)) if to <= from => self.dates.rewound(from, to),
@@ -302,11 +306,13 @@ impl PartitionState {
             progress.leader_epochs.end_at(position);
         }
         progress.offsets.given = Some(next);
+        let position = CommittedOffset {
+            offset: next,
+            leader_epoch,
+        };
+        progress.lost.deliver(position);
         if progress.store == Store::Automatic {
-            progress.next_commit = NextCommit::New(CommittedOffset {
-                offset: next,
-                leader_epoch,
-            });
+            progress.next_commit = NextCommit::New(position);
         }
         progress.offsets.leader_epoch = leader_epoch;
         progress.date_position(following);
@@ -376,7 +382,10 @@ impl PartitionState {
         let passes = |position: &CommittedOffset| {
             position.offset > next.offset && progress.unstored.is_after_records(next.offset)
         };
-        progress.position().filter(passes).unwrap_or(next)
+        match progress.position().filter(passes) {
+            Some(position) if !progress.lost.includes(next) => position,
+            _ => next,
+        }
     }
 
     /// The partition's offsets, and the offset from which a repetition covers the delivered records that are not
@@ -394,6 +403,11 @@ impl PartitionState {
 
     pub(crate) fn note_truncation(&self) {
         self.lock().is_truncated = true;
+    }
+
+    /// The leader's log lacks the records from `offset` on, which may have been delivered.
+    pub(crate) fn note_divergence(&self, offset: i64) {
+        self.lock().lost.diverge(offset);
     }
 
     pub(crate) fn await_start_commit(&self) {

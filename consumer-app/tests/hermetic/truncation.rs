@@ -101,6 +101,46 @@ fn with_a_reset_policy_reading_resumes_at_the_divergence_offset() {
     }
 }
 
+/// A worker finishes the old record at offset 9 when the new ones at 7 to 9 have been delivered, but not processed.
+#[test]
+fn a_record_that_a_truncation_has_removed_cannot_be_stored() {
+    for reset in ["earliest", "none"] {
+        run(async {
+            let broker = broker_of(2, 1);
+            produce_many(&broker, 0, 10, 1);
+            let keys = [
+                ("auto.offset.reset", reset),
+                ("group.id", "g"),
+                ("enable.auto.offset.store", "false"),
+            ];
+            let mut consumer = reader_of(&broker, 1, &keys).await;
+            consumer.seek(&tp(0), 0).await.unwrap();
+            let mut old = Vec::new();
+            for _ in 0..10 {
+                old.push(consumer.recv().await.unwrap());
+            }
+            elect_uncleanly(&broker, 2, 7);
+            produce_many(&broker, 0, 3, 1);
+            if reset == "none" {
+                poll_error(&mut consumer).await;
+                consumer.seek(&tp(0), 7).await.unwrap();
+            }
+            let new = consumer.recv().await.unwrap();
+            read(&mut consumer, 2).await;
+
+            consumer.store_offset(&old[6]).unwrap();
+            let stored = consumer.store_offset(&old[9]);
+            assert!(
+                matches!(stored, Err(Error::OffsetBeyondPosition { offset: 10, .. })),
+                "{reset}: {stored:?}"
+            );
+            consumer.store_offset(&new).unwrap();
+            consumer.commit().await.unwrap();
+            assert_eq!(broker.committed("g", "t", 0).unwrap().offset, 8);
+        });
+    }
+}
+
 #[test]
 fn without_a_reset_policy_a_truncation_is_reported_with_its_offsets() {
     run(async {

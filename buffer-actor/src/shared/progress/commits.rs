@@ -4,9 +4,9 @@ use super::{CommitRules, NextCommit, PartitionState, Progress, Store};
 use crate::model::CommittedOffset;
 
 impl Progress {
-    /// Returns false, and changes nothing, if `next` is beyond the position.
+    /// Returns false, and changes nothing, if `next` is beyond the position, or follows a record that a truncation has removed.
     fn store_offset(&mut self, next: CommittedOffset) -> bool {
-        if self.offsets.given < Some(next.offset) {
+        if self.offsets.given < Some(next.offset) || self.lost.includes(next) {
             return false;
         }
         self.offsets.processed = self.offsets.processed.max(Some(next.offset));
