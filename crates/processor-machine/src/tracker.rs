@@ -366,6 +366,14 @@ impl Tracker {
         *since = now.min(*since);
     }
 
+    /// The record needs no further attempt. Its time of failure would take room in the metadata, which its commit may lack.
+    #[inline]
+    pub(crate) fn end_deadline(&mut self, receipt: Receipt) {
+        if !self.failing_since.is_empty() {
+            self.failing_since.remove(&receipt);
+        }
+    }
+
     /// When the record's first failure was registered.
     pub(crate) fn failing_since(&self, receipt: Receipt) -> Option<WallTime> {
         self.failing_since.get(&receipt).copied()

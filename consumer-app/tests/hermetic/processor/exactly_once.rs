@@ -245,6 +245,31 @@ fn t09_outputs_whose_offsets_the_metadata_cannot_list_are_withheld() {
     });
 }
 
+/// A resumed partition commits its first record alone. The second has failed once, and the metadata has no room for that time.
+#[test]
+fn t09_a_successor_commits_records_that_have_failed_although_the_metadata_is_full() {
+    run(async {
+        let broker = versioned(2, 1, 100);
+        let settings = || {
+            let processor = pipeline(member(&broker)).order(Order::Unordered);
+            let processor = processor.concurrency(100).max_commit_metadata(60);
+            processor.retry_for(SECOND * 3600).drain_timeout(SECOND)
+        };
+        let first = start(settings(), |record| {
+            hang_if(record.offset() < 2 || record.offset() % 2 == 1)
+        });
+        sleep(SECOND * 5).await;
+        drop(first.stop);
+        first.task.await.unwrap().unwrap();
+        let _successor = start(settings(), async |record| {
+            fail_if(record.offset() == 1 && record.attempt() == 1).await?;
+            sleep(SECOND * u32::from(record.offset() == 0)).await;
+            Ok(())
+        });
+        until(|| committed(&broker, 0) == 100).await;
+    });
+}
+
 #[test]
 fn t09_unreadable_metadata_of_ours_is_an_error_and_another_clients_is_not() {
     for (metadata, is_ours) in [

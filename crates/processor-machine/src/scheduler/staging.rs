@@ -219,6 +219,9 @@ impl<T> Scheduler<T> {
             return self.settle(work, how.outcome(), now);
         }
         partition.advance(receipt.offset, now);
+        if let Some(tracker) = &mut partition.assigned.tracker {
+            tracker.end_deadline(receipt);
+        }
         partition.stage.rejected.remove(&receipt);
         partition.stage.first = partition.stage.first.min(receipt.number);
         self.staging.has_transactions = true;
