@@ -14,7 +14,11 @@ use tokio::time::sleep;
 
 use super::Workload;
 use super::draw::{self, Rate, one_in, one_of};
-use super::world::{GROUP, World};
+use super::world::{Clock, GROUP, World};
+
+/// A rebalance may take `max.poll.interval.ms`, so a member waits that long and 5 s more for a JoinGroup response, as in Java. That is
+/// too long for the real clock.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(305);
 
 /// A fault of one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +126,7 @@ struct State {
     budget: usize,
     /// The longest delay of a request so far.
     longest_delay: Duration,
+    silent_joins: u32,
     /// `None` once the faults have stopped.
     changes: Option<mpsc::UnboundedSender<Change>>,
 }
@@ -153,6 +158,7 @@ impl Faults {
             state: Mutex::new(State {
                 budget: plan.budget,
                 longest_delay: Duration::ZERO,
+                silent_joins: 0,
                 changes: Some(sender),
             }),
             plan,
@@ -192,7 +198,11 @@ impl Faults {
                 let Some(fault) = request_fault(world, kind, api, &mut state.longest_delay) else {
                     return;
                 };
-                let fault = fault.on(api).node(node).times(one_of([1, 1, 1, 2]));
+                let times = one_of([1, 1, 1, 2]);
+                let fault = fault.on(api).node(node).times(times);
+                if (kind, api) == (RequestFault::Silence, ApiKey::JoinGroup) {
+                    state.silent_joins += times;
+                }
                 world.note(format_args!("{fault:?}"));
                 world.broker.inject(fault);
             }
@@ -203,6 +213,11 @@ impl Faults {
             false => 1,
         };
         state.budget = state.budget.saturating_sub(cost);
+    }
+
+    /// For how long lost JoinGroup requests can stop the run, in addition to the other timeouts.
+    pub(super) fn join_timeouts(&self) -> Duration {
+        JOIN_TIMEOUT * self.state.lock().unwrap().silent_joins
     }
 
     /// Runs `work` among the faults. Returns once the cluster has recovered, and the late requests have arrived.
@@ -266,6 +281,9 @@ fn request_fault(
             error(world, api, errors_after_applying(api))?.after_applying()
         }
         RequestFault::Disconnect => at_either_stage(Fault::close()),
+        RequestFault::Silence if api == ApiKey::JoinGroup && world.clock == Clock::Real => {
+            return None;
+        }
         RequestFault::Silence => at_either_stage(Fault::silence()),
         RequestFault::Slow => at_either_stage(delay(brief)),
         RequestFault::Late => delay(timeout + brief),

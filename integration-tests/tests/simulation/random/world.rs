@@ -267,7 +267,8 @@ impl World {
 
     async fn stalled(&self) {
         loop {
-            let deadline = *self.latest_progress.lock().unwrap() + self.clock.patience();
+            let patience = self.clock.patience() + self.faults.join_timeouts();
+            let deadline = *self.latest_progress.lock().unwrap() + patience;
             if Instant::now() >= deadline {
                 return;
             }
