@@ -2,7 +2,7 @@
 //!
 //! - A record with a receipt is in the log, and the final flush or close counts each missing one that has no result.
 //! - Each admitted record has its result by its deadline.
-//! - A record fails only for a cause of its own.
+//! - A record fails only for a cause of its own, or as `Unknown` together with a rejected record in doubt.
 //! - After the faults, each partition accepts a record, and all memory is free.
 
 use std::sync::Arc;
@@ -192,6 +192,17 @@ impl Run {
     fn check_results(&self, flush_error: Option<FlushError>) -> Result<()> {
         let places = self.sends.compare(&self.outputs.read_logs(&self.world)?)?;
         let (sends, mut missing) = (self.sends.all(), 0);
+        let rejections_in_doubt = Vec::from_iter(sends.iter().filter_map(|(id, send)| {
+            let (ended, result) = send.result.as_ref()?;
+            let is_in_doubt = result.as_ref().err()?.outcome == Outcome::Unknown;
+            (is_in_doubt && self.outputs.may_be_rejected(*id)).then_some(*ended)
+        }));
+        // The broker cannot tell the records of that batch from the rejected one, if they could only take its sequence number.
+        let shares_doubt = |ended: Duration, failure: &Failure| {
+            let is_together = |other: &Duration| self.world.clock == Clock::Real || *other == ended;
+            (failure.kind, failure.outcome) == (SendErrorKind::Rejected, Outcome::Unknown)
+                && rejections_in_doubt.iter().any(is_together)
+        };
         for (id, send) in sends.iter() {
             let is_logged = places.contains_key(id);
             let Some((ended, result)) = &send.result else {
@@ -201,7 +212,7 @@ impl Run {
             match result {
                 Ok(_) => ensure!(is_logged, "record {id} is lost: {send:?}"),
                 Err(failure) => ensure!(
-                    self.has_cause(*id, send, *ended, failure),
+                    self.has_cause(*id, send, *ended, failure) || shares_doubt(*ended, failure),
                     "record {id} of {} bytes fails without a cause of its own: {send:?}",
                     self.outputs.value_bytes(*id)
                 ),
