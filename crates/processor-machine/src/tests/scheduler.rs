@@ -544,7 +544,7 @@ fn a_share_group_keeps_its_limits_and_acquires_every_record(sweep: &Sweep) {
 
 fn explore(sweep: &Sweep, feed: Feed) {
     let mut continued = 0;
-    for seed in 0..super::seeds(sweep.size(8, 150)) {
+    for seed in 0..super::seeds(sweep.size(9, 150)) {
         let mut model = Model::new(seed, feed);
         let mut steps = 0..50_000;
         while !model.is_done() {
