@@ -176,7 +176,13 @@ fn the_table_has_every_api_and_every_refusal() {
         .into_iter()
         .flat_map(|(_, values)| values)
         .collect();
-    for rule in rules() {
+    // The table has no place for two settings that exclude each other under every API.
+    let has_api = |rule: &Rule| {
+        rule.sides
+            .iter()
+            .any(|side| side.axis == of([Api::Run]).axis)
+    };
+    for rule in rules().into_iter().filter(has_api) {
         let is_shown = each(&shown).any(|value| apis.iter().any(|api| refuses(&rule, *api, value)));
         assert!(
             is_shown || rule.refusal.is_none(),
