@@ -42,7 +42,7 @@ use self::world::Clock;
 use crate::seeds;
 
 /// The seeds of `.ci/run`.
-const SAMPLE: u64 = 600;
+const SAMPLE: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Workload {
