@@ -17,7 +17,7 @@
 //!         .concurrency(64)
 //!         .handler_timeout(Duration::from_secs(10)) // A call that hangs is cancelled and retried.
 //!         .retry_for(Duration::from_secs(3600)) // Orders outlast an outage of up to an hour.
-//!         .on_full_commit_metadata(FullMetadata::Wait) // A restart repeats nothing, even in an incident.
+//!         .on_full_commit_metadata(FullMetadata::Wait) // A graceful restart in an incident repeats nothing.
 //!         .dead_letter_topic("orders.dlq")
 //!         .shutdown_on_signals()
 //!         .run(charge)
