@@ -94,54 +94,65 @@ fn commits_do_not_go_back(history: &History, findings: &mut Findings) {
     }
 }
 
-/// Whether the owner that first finished the record left more holes before it than the broker's metadata has room for.
+/// Whether an owner, between the record's first finish and its repeat, left more ranges before it than the broker's metadata holds.
 fn is_beyond_metadata(history: &History, record: &Record) -> bool {
     let scenario = history.scenario;
-    let (most_ranges, most_keys) = match scenario.cluster {
+    let (most_bytes, most_keys) = match scenario.cluster {
         _ if scenario.metadata == Metadata::Wait => return false,
-        Cluster::ShortMetadata => (2, 0),
+        Cluster::ShortMetadata => (4, 0),
         // The broker does not report its limit, and a client that finds it by halving is sure of only half of it.
-        Cluster::KeyMetadata => (12, usize::from(scenario.order == Order::Key)),
+        Cluster::KeyMetadata => (24, usize::from(scenario.order == Order::Key)),
         _ => return false,
     };
     let is_limited = scenario.api.is_processor() && !scenario.api.is_exactly_once();
     let Some((finished, _)) = record.finish.filter(|_| is_limited) else {
         return false;
     };
-    let calls = history.calls.iter();
-    let calls = calls.filter(|call| {
-        call.records
-            .iter()
-            .any(|id| history.records[*id].input == record.input)
-    });
-    let mut own = calls
-        .clone()
-        .filter(|call| call.records.contains(&record.id));
-    let owner = own
-        .rfind(|call| call.started <= finished)
+    handovers(history, record, finished)
+        .into_iter()
+        .any(|handover| {
+            let is_hole = |other: &&Record| {
+                other.committed.is_some() && other.finish.is_none_or(|(at, _)| at >= handover)
+                    || awaits_rewrite(history, other, handover)
+            };
+            let earlier =
+                (history.records_of(record.input)).filter(|other| other.offset < record.offset);
+            let holes = Vec::from_iter(earlier.filter(is_hole));
+            range_bytes(&holes, record.offset + 1) > most_bytes
+                && BTreeSet::from_iter(holes.iter().map(|hole| hole.key)).len() > most_keys
+        })
+}
+
+/// When the record's partition got each new assignment, until the record was repeated. The first call of another process shows one,
+/// and so does the first call that repeats any record.
+fn handovers(history: &History, record: &Record, finished: Duration) -> Vec<Duration> {
+    let is_of_partition = |id: &usize| history.records[*id].input == record.input;
+    let calls = (history.calls.iter()).filter(|call| call.records.iter().any(is_of_partition));
+    let mut owner = (calls.clone())
+        .rfind(|call| call.started <= finished && call.records.contains(&record.id))
         .map(|call| call.process);
-    // The partition has been handed over by the first call of another process, or the first that repeats a record.
-    let handover = calls.filter(|call| call.started > finished).find(|call| {
-        let is_repeat = |id: &usize| {
-            history.records[*id]
-                .finish
-                .is_some_and(|(at, _)| at < call.started)
-        };
-        Some(call.process) != owner || call.records.iter().any(is_repeat)
-    });
-    let Some(handover) = handover else {
-        return false;
-    };
-    let earlier = (history.records.iter())
-        .filter(|other| other.input == record.input && other.offset < record.offset);
-    let is_hole = |other: &Record| {
-        other.committed.is_some() && other.finish.is_none_or(|(at, _)| at >= handover.started)
-            || awaits_rewrite(history, other, handover.started)
-    };
-    let holes = Vec::from_iter(earlier.filter(|other| is_hole(other)));
+    let mut times = Vec::new();
+    for call in calls.filter(|call| call.started > finished) {
+        let is_repeat =
+            |id: &usize| (history.records[*id].finish).is_some_and(|(at, _)| at < call.started);
+        if Some(call.process) != owner || times.is_empty() && call.records.iter().any(is_repeat) {
+            times.push(call.started);
+            owner = Some(call.process);
+        }
+        if call.records.contains(&record.id) {
+            break;
+        }
+    }
+    times
+}
+
+/// The size of the ranges between these holes and up to `end`. Each run of holes, and each range, is a varint with its length.
+fn range_bytes(holes: &[&Record], end: i64) -> u32 {
     let runs = holes.chunk_by(|one, next| one.offset + 1 == next.offset);
-    runs.count() > most_ranges
-        && BTreeSet::from_iter(holes.iter().map(|hole| hole.key)).len() > most_keys
+    let bounds = runs.flat_map(|run| [run[0].offset, run[0].offset + run.len() as i64]);
+    let bounds = Vec::from_iter(bounds.chain([end]));
+    let varint_bytes = |pair: &[i64]| (pair[1] - pair[0]).max(1).ilog2() / 7 + 1;
+    bounds.windows(2).map(varint_bytes).sum()
 }
 
 /// Whether a sink's store has last taken the record ahead of a rejected one that it is ordered after. It is then still unfinished.
