@@ -31,6 +31,7 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// The processor's default.
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const POLLS_PER_SELDOM_COMMIT: u32 = 5;
 /// The maximum of the processors' `retry_backoff`. No other backoff or refresh interval of the members is longer.
 pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(10);
 pub(super) const LOCK_DURATION: Duration = Duration::from_secs(15);

@@ -18,7 +18,9 @@ use crate::matrix::axes::{Api, Assignment, Caller, Commits, Damage, Subscription
 use crate::matrix::history::{Input, RecordId};
 use crate::matrix::members::Process;
 use crate::matrix::traffic::id_of;
-use crate::matrix::world::{DRAIN_TIMEOUT, POLL_TIMEOUT, RETRY_DELAY, SECOND};
+use crate::matrix::world::{
+    DRAIN_TIMEOUT, POLL_TIMEOUT, POLLS_PER_SELDOM_COMMIT, RETRY_DELAY, SECOND,
+};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -96,7 +98,7 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
         };
         (records.iter()).for_each(|it| process.delivered(it.topic_partition(), it.offset()));
         polls += 1;
-        let is_due = records.is_empty() || polls % 5 == 0;
+        let is_due = records.is_empty() || polls % POLLS_PER_SELDOM_COMMIT == 0;
         let mut failed = Vec::new();
         for part in records.by_partition() {
             let Some(first) = part.iter().next().map(|record| record.offset()) else {

@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use super::explained::has_held;
 use super::{Breach, Findings};
-use crate::matrix::axes::{Api, Broker, Cluster, LastResort, Metadata, Order, Topic};
+use crate::matrix::axes::{Api, Broker, Cluster, Commits, LastResort, Metadata, Order, Topic};
 use crate::matrix::history::{Call, Effect, History, Input, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
-use crate::matrix::world::{LOCK_DURATION, REQUEST_TIMEOUT, SECOND};
+use crate::matrix::world::{
+    LOCK_DURATION, POLL_TIMEOUT, POLLS_PER_SELDOM_COMMIT, REQUEST_TIMEOUT, SECOND,
+};
 
 const AUTO_COMMIT_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -241,9 +243,10 @@ fn has_lost_its_commit(history: &History, record: &Record) -> bool {
     let cut_off = calls()
         .filter_map(|call| history.processes[call.process].cut_off())
         .min();
-    let interval = match scenario.api.is_streams() {
-        true => AUTO_COMMIT_INTERVAL,
-        false => SECOND,
+    let interval = match scenario.commits {
+        _ if scenario.api.is_streams() => AUTO_COMMIT_INTERVAL,
+        Commits::Seldom => POLLS_PER_SELDOM_COMMIT * POLL_TIMEOUT,
+        Commits::EachPoll | Commits::Automatic => SECOND,
     };
     // A commit that has timed out may still arrive, after a later one.
     let is_stored = |sample: &Sample| sample.of(record.input).committed > Some(record.offset);
