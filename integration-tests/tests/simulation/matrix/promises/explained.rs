@@ -234,8 +234,22 @@ fn has_begun_since(history: &History, input: Input, since: Duration, now: Durati
     match calls.find(|call| call.records.contains(&oldest.id)) {
         Some(first) if first.started <= now => first.started >= since,
         // A share member does not know of the records that it has failed to acquire.
-        _ => history.scenario.api.is_share() && history.requests_lost_in(since..now) > 0,
+        _ if history.scenario.api.is_share() => history.requests_lost_in(since..now) > 0,
+        // The record may be queueing for its first call.
+        _ => {
+            oldest_held(history, input, since).is_none()
+                && oldest_held(history, input, now) == Some(oldest.offset)
+        }
     }
+}
+
+/// The lowest unfinished offset that the partition's owner has in its processor.
+fn oldest_held(history: &History, input: Input, at: Duration) -> Option<i64> {
+    let sample = history.samples_in(at..Duration::MAX).first()?;
+    sample
+        .view(sample.of(input).owner?)?
+        .of(input)?
+        .oldest_unfinished
 }
 
 /// An eager rebalance ends the assignment, even if it gives the partition back at once.
