@@ -80,6 +80,8 @@ pub(super) struct Record {
     pub(super) input: Input,
     pub(super) offset: i64,
     pub(super) key: Option<u32>,
+    /// The size of its value.
+    pub(super) bytes: usize,
     pub(super) written: Duration,
     pub(super) begins_batch: bool,
     /// How long the handler needs for it without trouble.

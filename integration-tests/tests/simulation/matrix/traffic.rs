@@ -216,6 +216,7 @@ impl World {
                 input,
                 offset,
                 key,
+                bytes: shape.bytes,
                 written: self.now(),
                 begins_batch: offset == offsets.log_end_offset,
                 call_time: self.scenario.call_time(shape.is_measured),

@@ -11,6 +11,7 @@ use crate::matrix::axes::{
     Broker, Controls, Handler, LastResort, Life, Load, Member, Records, Timing, Topic, Unwritable,
     WhenFull,
 };
+use crate::matrix::handler::FAN_OUT_BYTES;
 use crate::matrix::history::{Call, End, Finish, History, Input, Pause, Record};
 use crate::matrix::world::{CONCURRENCY, DELAY, RATE, RETRY_FOR, SECOND};
 
@@ -172,11 +173,23 @@ fn is_crowded_at(history: &History, record: &Record, at: Duration) -> bool {
     let open = (history.records_of(record.input)).filter(|other| other.is_open_at(at));
     // The prefix, the checksum and the header take 40 characters, and a hole at most four.
     let holes = (scenario.cluster.metadata_bytes() * 3 / 4).saturating_sub(40) / 4;
-    let has_little_memory = matches!(
-        scenario.load,
-        Load::Large | Load::FanOut | Load::SmallBudget | Load::Flood | Load::Wide
-    );
-    has_little_memory || open.count() + 1 >= holes
+    // The shares are at least an eighth of the budget. Half of one is gone before a record is given up.
+    let partitions = match scenario.load {
+        Load::Wide => 1_000,
+        _ => Input::ALL.len(),
+    };
+    let share = scenario.budget() as usize / 8 / partitions;
+    let open = Vec::from_iter(open.chain([record]));
+    open.len() >= holes || open.into_iter().map(most_memory).sum::<usize>() >= share / 2
+}
+
+/// The memory of a record with its outputs and their overheads.
+const fn most_memory(record: &Record) -> usize {
+    const OVERHEAD: usize = 500;
+    match record.outputs {
+        0 | 1 => record.bytes + 2 * OVERHEAD,
+        outputs => record.bytes + outputs * (FAN_OUT_BYTES + OVERHEAD),
+    }
 }
 
 /// Whether the processor has only waited for a missing or denied topic, although it was set to stop or to fail the record. Other
