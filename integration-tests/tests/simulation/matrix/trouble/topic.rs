@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::matrix::axes::Topic;
+use crate::matrix::axes::{Broker, Fetches, Topic};
 use crate::matrix::director::{Stage, TROUBLE};
 use crate::matrix::history::{EXTRA, History, Input, Trouble};
 use crate::matrix::world::{GROUP, LETTERS, SECOND, TROUBLED_OUTPUTS, World};
@@ -38,6 +38,7 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             stage.read_logs().await;
             delete(world, topic);
             lasts().await;
+            until_replicas_fit(world).await;
             world.create_topic(topic);
         }
         Topic::InputDenied | Topic::OutputDenied | Topic::LettersDenied => {
@@ -75,6 +76,7 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         Topic::Mirrored => fail_over(stage).await,
         Topic::Recreated => {
             stage.triggered().await;
+            until_replicas_fit(world).await;
             delete(world, EXTRA);
             world.create_topic(EXTRA);
             world.write_few(Input::Extra);
@@ -82,6 +84,17 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         }
     }
     stage.end(trouble);
+}
+
+/// A topic with a replica on each broker cannot be created while one restarts.
+async fn until_replicas_fit(world: &World) {
+    if (world.scenario.fetches, world.scenario.broker)
+        == (Fetches::FromFollowers, Broker::Failovers)
+    {
+        let is_up = |node| world.broker.connect(node).is_ok();
+        let are_up = || world.broker.node_ids().into_iter().all(is_up);
+        world.until(10 * SECOND, SECOND / 20, are_up).await;
+    }
 }
 
 /// Stops the members, removes the batches after the committed one, and restarts them. The producers follow, as the guide advises.
