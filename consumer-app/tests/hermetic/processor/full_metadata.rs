@@ -1,7 +1,7 @@
 //! A clean restart while more records are unfinished than the commit metadata can list.
 
-use consumer_app::processor::{FullMetadata, Outage, with_state};
-use test_broker::Compression;
+use consumer_app::processor::{FullMetadata, Outage, Output, with_state};
+use test_broker::{ApiKey, Compression, Fault};
 
 use super::*;
 use crate::support::log::logged;
@@ -161,5 +161,24 @@ fn waiting_at_full_metadata_repeats_nothing_after_a_restart() {
         let mut done = done.lock().unwrap();
         done.sort_unstable();
         assert!(done.iter().copied().eq(0..4000), "{} calls", done.len());
+    });
+}
+
+/// The commit cannot list the last record, so the drain keeps starting those of the slow key before it.
+#[test]
+fn a_drain_starts_no_call_whose_outputs_would_be_acknowledged_too_late() {
+    run(async {
+        let builder = TestBroker::builder().offset_metadata_max_bytes(0);
+        let broker = pipeline::cluster(builder, 1, 0);
+        append(&broker, 0, [0; 400].into_iter().chain([1]), 1);
+        broker.inject(Fault::delay(SECOND / 2).on(ApiKey::Produce));
+        let service = pipeline::start_with(processor(&broker), async |_| {
+            sleep(SECOND / 10).await;
+            Ok(vec![Output::to("out").value("done")])
+        });
+        until(|| committed(&broker, 0) >= 20).await;
+        let calls = service.stop().await.len();
+        assert!(calls > 100, "the drain has ended after {calls} calls");
+        assert_eq!(committed(&broker, 0) + 1, calls as i64);
     });
 }

@@ -142,6 +142,11 @@ impl<T> Scheduler<T> {
             Drain::Collected if self.life == Life::Running && has_backlog => None,
             // Writes start only in the first half of a drain, which leaves time for a slow one.
             Drain::Collected => route.is_sink().then(|| (period.end - period.start) / 2),
+            // A record whose outputs are still unacknowledged at the deadline is repeated like one whose call is cancelled.
+            Drain::All if route.has_outputs => {
+                let write_time = self.partitions[id].stage.write_time.expected(now);
+                Some((route.recent_call_time() + write_time).saturating_mul(SAFETY_FACTOR))
+            }
             Drain::All => Some(Duration::ZERO),
         };
         // A shutdown can overtake a revocation. Both then drain the partition, and the earlier deadline cancels its calls.

@@ -16,6 +16,7 @@ mod gates;
 mod invariants;
 mod letters;
 mod selection;
+mod write_time;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -30,6 +31,7 @@ pub(super) use self::gates::Backpressure;
 use self::gates::ExcessMemory;
 use self::letters::AcceptedLetters;
 pub use self::selection::{Selection, Taken};
+use self::write_time::WriteTime;
 use super::changes::SWEPT;
 use super::work::CallEnd;
 use super::{Outcome, Scheduler, Wait, Work};
@@ -118,6 +120,7 @@ pub(super) struct Stage {
     is_cancelled: bool,
     /// The records that wait for acknowledgements.
     pub(super) writing: usize,
+    pub(super) write_time: WriteTime,
     /// The records of both kinds, including those in the open transaction.
     pub(super) count: usize,
     /// The memory of those records.
@@ -321,6 +324,7 @@ impl<T> Scheduler<T> {
         let (state, key) = partition.assigned.tracker.as_mut()?.state_mut(number)?;
         if let State::Writing(write) = std::mem::replace(state, State::Pending) {
             *state = State::Recalled(write);
+            partition.stage.write_time.ended(number, now);
             if write.unacknowledged > 0 {
                 self.staging.withdrawn.insert(ticket(id, number, write));
             } else if let Some(key) = key {

@@ -79,7 +79,10 @@ impl<T> Scheduler<T> {
             self.settle(work, self.abandonment(), now);
             return None;
         }
-        route.has_outputs |= !outputs.is_empty() && how == Finish::Succeeded;
+        if !outputs.is_empty() && how == Finish::Succeeded {
+            route.has_outputs = true;
+            stage.write_time.began(number, now);
+        }
         // A batch could not wait for the earlier records of each of its keys, so there the record keeps its key.
         let key = work
             .first
@@ -118,6 +121,8 @@ impl<T> Scheduler<T> {
                 write.unacknowledged -= 1;
                 if write.unacknowledged == 0 {
                     let write = *write;
+                    let stage = &mut self.partitions[id].stage;
+                    stage.write_time.ended(ticket.sequence, now);
                     if write.how == Finish::DeadLettered {
                         let route = self.partitions[id].route;
                         self.staging.letters.accepted(route, write.bytes, now);
