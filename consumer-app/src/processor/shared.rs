@@ -81,6 +81,8 @@ pub(crate) struct State {
     pub(crate) takeovers: u64,
     /// The latest rebalance has ended with an assignment, and the listeners have returned.
     pub(crate) is_assignment_settled: bool,
+    /// The end of the member's session, if that limits the producer's writes.
+    writes_end: Option<Instant>,
     pub(crate) commits: CommitState,
     /// In a share group, the finished records that the consumer has yet to acknowledge.
     pub(crate) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
@@ -140,6 +142,7 @@ impl Shared {
             assignments: BTreeMap::new(),
             takeovers: 0,
             is_assignment_settled: false,
+            writes_end: None,
             commits: CommitState::default(),
             acknowledgements: Vec::new(),
             totals: ProcessorMetrics::default(),
@@ -186,8 +189,19 @@ impl Shared {
         let start =
             || (self.consumer).producer(self.settings.writes(), self.settings.topic_policy());
         let producer = self.producer.get_or_try_init(start).await?;
+        if let Some(end) = lock(&self.state).writes_end {
+            producer.write_until(end);
+        }
         self.writes_changed.notify_one();
         Ok(producer)
+    }
+
+    /// Lets the producer send outputs and dead letters until `end`, also if it starts later.
+    pub(crate) fn write_until(&self, state: &mut State, end: Instant) {
+        state.writes_end = Some(end);
+        if let Some(producer) = self.started_producer() {
+            producer.write_until(end);
+        }
     }
 
     /// The producer, if it has been used.

@@ -94,6 +94,14 @@ impl Producer {
         });
     }
 
+    /// Sends no batch from `end` on, until a later call moves that time. The outputs wait meanwhile.
+    #[doc(hidden)]
+    pub fn write_until(&self, end: std::time::Instant) {
+        (self.shared).with_actor(&self.actor, actor_kit::now(), |intake| {
+            intake.write_until(end)
+        });
+    }
+
     /// Waits for the next results of [`write`](Self::write). Only one task may call this. Cancel-safe.
     #[doc(hidden)]
     pub async fn output_results(&self) -> OutputResults {

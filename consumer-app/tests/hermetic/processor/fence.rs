@@ -240,3 +240,58 @@ fn the_fence_follows_the_brokers_heartbeat_interval_under_kip_848(sweep: &Sweep)
         });
     }
 }
+
+/// The producer has a connection again before the member learns of its removal.
+#[test]
+fn outputs_from_before_a_removal_do_not_follow_those_of_the_next_owner() {
+    run(async {
+        let broker = pipeline::cluster(TestBroker::builder(), 1, 10);
+        let network = CuttablePipe::new(Pipe::new(&broker));
+        let builder = cooperative(&broker).connector(Arc::<CuttablePipe>::clone(&network));
+        let cut = Arc::clone(&network);
+        let _former = pipeline::start(builder.processor(["t"]), move |record| {
+            if record.offset() == 10 {
+                cut.cut_all();
+            }
+            succeed(record)
+        });
+        until(|| committed(&broker, 0) == 10).await;
+        pipeline::extend(&broker, 0, 10..20);
+        sleep(SESSION * 2).await;
+
+        pipeline::extend(&broker, 0, 20..30);
+        let next = pipeline::start(cooperative(&broker).processor(["t"]), succeed);
+        until(|| committed(&broker, 0) == 30).await;
+        next.stop().await;
+        broker.inject(Fault::delay(SECOND * 20).on(ApiKey::FindCoordinator));
+        network.cut_open();
+        sleep(SECOND * 90).await;
+        pipeline::assert_outputs(&broker, 1, 0..30);
+    });
+}
+
+/// Without idempotence, an output otherwise fails after `default.api.timeout.ms`.
+#[test]
+fn outputs_wait_for_an_unconfirmed_membership_without_expiring() {
+    for idempotence in ["true", "false"] {
+        run(async {
+            let broker = pipeline::cluster(TestBroker::builder(), 1, 5);
+            let builder = kip_848(&broker)
+                .set("session.timeout.ms", "8000")
+                .set("request.timeout.ms", "4000")
+                .set("default.api.timeout.ms", "4000")
+                .set("enable.idempotence", idempotence);
+            let service = pipeline::start(builder.processor(["t"]), async |_| {
+                sleep(SECOND * 20).await;
+                Ok(())
+            });
+            until(|| service.handle.metrics().in_flight == 5).await;
+            let silence = broker.inject(Fault::silence().on(ApiKey::ConsumerGroupHeartbeat));
+            sleep(SECOND * 30).await;
+            assert_eq!(pipeline::visible(&broker), []);
+            broker.remove_fault(silence);
+            pipeline::complete(&broker, 1, 5).await;
+            assert_eq!(service.stop().await.len(), 5);
+        });
+    }
+}

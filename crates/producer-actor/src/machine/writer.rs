@@ -12,6 +12,7 @@ mod recovery;
 mod requests;
 mod responses;
 mod results;
+mod window;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use self::lookups::Lookups;
 pub(crate) use self::memory::{Limit, Precedence, Reserved, Room};
 use self::results::Results;
 pub(crate) use self::results::{Event, Settled};
+use self::window::Window;
 use super::brokers::Broker;
 use super::chunks::Pool;
 use super::cluster::Cluster;
@@ -54,6 +56,7 @@ pub(crate) struct Writer {
     /// The failed outputs that the processor has not withdrawn yet. No batch is sent meanwhile: if the failure stops the processor,
     /// it must be able to withdraw the outputs that are ordered after it.
     pub(super) failed_outputs: BTreeSet<Ticket>,
+    pub(crate) window: Window,
     pub(super) queues: Queues,
     pub(super) brokers: BTreeMap<NodeId, Broker>,
     pub(super) identity: Identity,
@@ -93,6 +96,7 @@ impl Writer {
             announced: None,
             suspects: BTreeMap::new(),
             failed_outputs: BTreeSet::new(),
+            window: Window::default(),
             brokers: BTreeMap::new(),
             results: Results::default(),
             held: 0,

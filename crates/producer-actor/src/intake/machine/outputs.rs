@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::task::{Poll, Waker};
+use std::time::Instant;
 
 use super::Intake;
 use crate::machine::Settled;
@@ -25,6 +26,13 @@ impl Intake {
     pub(crate) fn withdraw(&mut self, tickets: &BTreeSet<Ticket>) {
         self.machine.writer.withdraw(tickets);
         self.needs_actor(Some(self.machine.writer.now));
+    }
+
+    pub(crate) fn write_until(&mut self, end: Instant) {
+        let now = self.machine.writer.now;
+        if self.machine.writer.window.set_end(end, now) {
+            self.needs_actor(Some(now));
+        }
     }
 
     pub(crate) fn poll_outputs(&mut self, task: &Waker) -> Poll<OutputResults> {

@@ -76,7 +76,10 @@ impl Writer {
             _ if pipeline.is_in_flight() => pipeline.accepts_more(self.now, mode, leader),
             Some(Lack::ProducerId) | None => true,
         };
-        may_send && self.failed_outputs.is_empty() && self.may_write(queue)
+        may_send
+            && self.failed_outputs.is_empty()
+            && self.window.is_open(self.now)
+            && self.may_write(queue)
     }
 
     /// When the broker should get the next batches of `queues`; `None` if they wait for a response, and fill meanwhile.

@@ -159,6 +159,7 @@ impl Writer {
             _ if self.identity.mode == Mode::Plain && !oldest.is_at_most_once() => oldest.admitted,
             _ => queue.ambiguous_since()?.max(oldest.admitted),
         };
+        let since = self.window.attempts_since(since, self.now)?;
         since.checked_add(self.config.delivery_timeout)
     }
 
