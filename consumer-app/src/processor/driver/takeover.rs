@@ -1,10 +1,11 @@
 //! Takes assigned partitions over from their last commit.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
 use processor_machine::{Checkpoint, Finished, Position, RouteId, Tracker};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::log_start;
@@ -13,8 +14,17 @@ use crate::processor::model::{Assignment, EntryPoint, ProcessorError};
 use crate::processor::shared::Shared;
 use crate::{OffsetAndMetadata, TopicPartition};
 
-/// For how long partitions wait for the commits of the others that were assigned with them.
+/// For how long partitions wait for the commits or the log starts of the others that were assigned with them.
 const PATIENCE: Duration = Duration::from_secs(1);
+
+/// A partition whose commit has been read.
+struct Restored {
+    name: TopicPartition,
+    route: RouteId,
+    committed: Option<OffsetAndMetadata>,
+    tracker: Tracker,
+    needs_log_start: bool,
+}
 
 pub(super) async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Duration) {
     // A former owner's open transaction delays only its own partition, unless the application's listener must be called for all.
@@ -61,7 +71,12 @@ async fn some_with_positions(
     }
 }
 
-async fn adopt(shared: &Shared, partitions: &[TopicPartition], committed: Stored, limit: Duration) {
+async fn adopt(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    mut stored: Stored,
+    limit: Duration,
+) {
     let routes = partitions
         .iter()
         .map(|name| match shared.settings.entry_point {
@@ -73,17 +88,60 @@ async fn adopt(shared: &Shared, partitions: &[TopicPartition], committed: Stored
         const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
         return shared.fail(ProcessorError::InvalidSetting(RULE));
     };
-    let mut trackers = Vec::from_iter(partitions.iter().zip(&routes).map(|(name, route)| {
-        let has_deadline = shared.settings.policy_of(*route).retry_for.is_some();
-        let committed = committed.get(name).and_then(Option::as_ref);
-        let tracker = committed.map(|next| restore(name, next, has_deadline));
-        (name.clone(), tracker.unwrap_or_default())
-    }));
+    let restored = partitions.iter().zip(routes).map(|(name, route)| {
+        let has_deadline = shared.settings.policy_of(route).retry_for.is_some();
+        let committed = stored.remove(name).flatten();
+        let tracker = match &committed {
+            Some(next) => restore(name, next, has_deadline),
+            None => Tracker::default(),
+        };
+        Restored {
+            name: name.clone(),
+            needs_log_start: log_start::is_needed(shared, &tracker),
+            route,
+            committed,
+            tracker,
+        }
+    });
+    let deadline = Instant::now() + log_start::LOOKUP_TIMEOUT.min(limit / 2);
     tokio::select! {
         biased;
-        _ = shared.stopping.wait() => return,
-        () = log_start::skip_deleted(shared, &mut trackers, limit / 2) => {}
+        _ = shared.stopping.wait() => {}
+        () = assign_at_log_starts(shared, restored.collect(), deadline) => {}
     }
+}
+
+/// Assigns the partitions together, unless the leaders of some are slow to report their log starts.
+async fn assign_at_log_starts(shared: &Shared, mut pending: Vec<Restored>, deadline: Instant) {
+    while pending.iter().any(|it| it.needs_log_start) {
+        let unknown = pending.iter().filter(|it| it.needs_log_start);
+        let names = Vec::from_iter(unknown.map(|it| it.name.clone()));
+        let mut lookup = pin!(log_start::look_up(shared, &names, deadline));
+        let starts = match timeout(PATIENCE, &mut lookup).await {
+            Ok(starts) => starts,
+            Err(_) => {
+                if !shared.settings.has_listener && names.len() < pending.len() {
+                    let ready = pending.extract_if(.., |it| !it.needs_log_start);
+                    assign(shared, ready.collect());
+                }
+                lookup.await
+            }
+        };
+        let Some(starts) = starts else { break };
+        for partition in &mut pending {
+            if let Some(&offset) = starts.get(&partition.name) {
+                partition.needs_log_start = false;
+                log_start::skip_deleted(shared, &partition.name, &mut partition.tracker, offset)
+                    .await;
+            }
+        }
+    }
+    assign(shared, pending);
+}
+
+/// Lets the scheduler take the records of these partitions.
+fn assign(shared: &Shared, partitions: Vec<Restored>) {
+    let names = Vec::from_iter(partitions.iter().map(|it| it.name.clone()));
     let times =
         (shared.settings.has_delay()).then(|| (shared.settings.wall_time(), actor_kit::now()));
     shared.with(|state| {
@@ -91,25 +149,34 @@ async fn adopt(shared: &Shared, partitions: &[TopicPartition], committed: Stored
             return;
         }
         state.takeovers += 1;
-        let restored = trackers.iter().filter(|(_, it)| it.read_ahead().is_some());
-        (state.commits.unchecked).extend(restored.map(|(name, _)| name.clone()));
+        let (mut added, mut stored) = (Vec::new(), Stored::new());
+        for partition in partitions {
+            let Restored {
+                name,
+                route,
+                tracker,
+                ..
+            } = partition;
+            if tracker.read_ahead().is_some() {
+                state.commits.unchecked.insert(name.clone());
+            }
+            let assignment = Assignment::new(name.clone(), route);
+            state.assignments.insert(name.clone(), assignment);
+            stored.insert(name.clone(), partition.committed);
+            added.push((name, route, tracker));
+        }
         let scheduler = &mut state.scheduler;
-        let added = trackers.into_iter().zip(&routes);
-        scheduler.assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
-        for (name, next) in &committed {
+        scheduler.assign(added);
+        for (name, next) in &stored {
             if let Some((next, (wall, now))) = next.as_ref().zip(times) {
                 scheduler.restore_delay(name, next.offset, &next.metadata, now, wall);
             }
         }
-        commit::restored(shared, state, committed);
-        for (partition, route) in partitions.iter().zip(&routes) {
-            let assignment = Assignment::new(partition.clone(), *route);
-            state.assignments.insert(partition.clone(), assignment);
-        }
+        commit::restored(shared, state, stored);
     });
     shared.assigned_changed.notify_one();
     // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
-    drop(shared.consumer.resume(partitions));
+    drop(shared.consumer.resume(&names));
 }
 
 fn restore(

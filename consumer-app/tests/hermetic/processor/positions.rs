@@ -122,6 +122,43 @@ fn p09_a_deleted_unfinished_record_does_not_make_a_restart_skip_others() {
     });
 }
 
+/// Partitions 0 and 1 have an unfinished record, so a new owner looks up their log starts.
+async fn with_unfinished_records() -> TestBroker {
+    let broker = keyed(3, 20, 20);
+    (0..3).for_each(|partition| broker.set_committed("g", "t", partition, 0).unwrap());
+    let service = Service::start(from_latest(&broker), |record| {
+        down_if(record.partition() < 2 && [2, 15].contains(&record.offset()))
+    });
+    until(|| service.journal.len() == 56).await;
+    service.stop().await;
+    broker
+}
+
+#[test]
+fn p09_a_partition_without_a_leader_does_not_make_another_skip_records() {
+    run(async {
+        let broker = with_unfinished_records().await;
+        broker.delete_records("t", 0, 10).unwrap();
+        append(&broker, 0, 20..22, 1);
+        broker.remove_leader("t", 1).unwrap();
+        let service = Service::start(from_latest(&broker), succeed);
+        until(|| committed(&broker, 0) == 22).await;
+        assert_eq!(service.journal.offsets(0), [15, 20, 21]);
+    });
+}
+
+#[test]
+fn partitions_start_while_the_log_start_of_another_is_looked_up() {
+    run(async {
+        let broker = with_unfinished_records().await;
+        append(&broker, 2, [0], 1);
+        broker.remove_leader("t", 1).unwrap();
+        let service = Service::start(from_latest(&broker), succeed);
+        sleep(SECOND * 2).await;
+        assert_eq!(service.journal.len(), 3);
+    });
+}
+
 #[test]
 fn p09_an_unfinished_record_of_a_deleted_topic_does_not_hold_back_its_successor() {
     run(async {
