@@ -141,7 +141,11 @@ impl Progress {
         leader_epoch: Option<i32>,
     ) {
         self.rewinds.jump(epoch, offset);
-        self.lost.jump(self.offsets.leader_epoch);
+        let from = self.offsets.given.map(|offset| CommittedOffset {
+            offset,
+            leader_epoch: self.offsets.leader_epoch,
+        });
+        self.lost.jump(from, &self.unstored);
         self.unstored.jump(self.offsets.given, offset);
         self.dates = match self.offsets.given.zip(offset) {
             Some((from, to)) if to <= from => self.dates.rewound(from, to),

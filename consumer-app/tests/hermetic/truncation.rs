@@ -141,6 +141,43 @@ fn a_record_that_a_truncation_has_removed_cannot_be_stored() {
     }
 }
 
+/// The old records at 0 to 9 have been delivered, and then the new ones at 7 to 11.
+#[test]
+fn an_offset_without_its_record_does_not_pass_a_truncation_while_it_may_be_stale() {
+    for (stored_before, stored_after, expected) in [
+        // A worker finishes the old records.
+        (5, &[6][..], 6),
+        (5, &[10], 7),
+        (5, &[8, 9, 10], 7),
+        // It continues with the new ones.
+        (5, &[10, 10], 10),
+        (5, &[9, 8, 10], 10),
+        (5, &[11], 11),
+        // It had finished them all.
+        (10, &[8], 8),
+        (10, &[10], 10),
+    ] {
+        run(async {
+            let broker = broker_of(2, 1);
+            produce_many(&broker, 0, 10, 1);
+            let keys = [("group.id", "g"), ("enable.auto.offset.store", "false")];
+            let mut consumer = reader_of(&broker, 1, &keys).await;
+            read(&mut consumer, 10).await;
+            consumer.store_next_offset(&tp(0), stored_before).unwrap();
+            elect_uncleanly(&broker, 2, 7);
+            produce_many(&broker, 0, 5, 1);
+            read(&mut consumer, 5).await;
+
+            for offset in stored_after {
+                consumer.store_next_offset(&tp(0), *offset).unwrap();
+            }
+            consumer.commit().await.unwrap();
+            let committed = broker.committed("g", "t", 0).unwrap().offset;
+            assert_eq!(committed, expected, "{stored_before}, {stored_after:?}");
+        });
+    }
+}
+
 #[test]
 fn without_a_reset_policy_a_truncation_is_reported_with_its_offsets() {
     run(async {

@@ -68,8 +68,15 @@ impl PartitionState {
 
     /// Stores `next` as the offset to commit, because the application has processed the records before it. Returns
     /// false, and changes nothing, if `next` is beyond the consumed position.
-    pub fn store(&self, next: CommittedOffset) -> bool {
+    ///
+    /// An offset without an epoch that may be from before a truncation counts only up to the divergence offset.
+    pub fn store(&self, mut next: CommittedOffset) -> bool {
         let mut progress = self.lock();
+        if let Some(divergence) = progress.lost.store(next)
+            && progress.offsets.given >= Some(next.offset)
+        {
+            next.offset = divergence;
+        }
         let is_stored = progress.store_offset(next);
         progress.has_later_store |= is_stored;
         is_stored
