@@ -369,7 +369,7 @@ impl ShareMachine {
                 .sessions
                 .values()
                 .any(|session| session.ledgers.contains_key(key)),
-            failure: route.retry.failure(),
+            failure: route.failure(),
         });
         ShareReport {
             group_id: Arc::clone(&config.group_id),

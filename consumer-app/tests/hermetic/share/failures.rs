@@ -289,3 +289,22 @@ fn a_session_that_keeps_failing_is_reported_although_it_works_in_between() {
         }
     });
 }
+
+#[test]
+fn an_election_ends_the_report_of_a_missing_leader_before_the_next_response() {
+    run(async {
+        let broker = broker(1);
+        broker.remove_leader("t", 0).unwrap();
+        let mut consumer = member(&broker, &[]).await;
+        let mut health_after_polls = async || {
+            for _ in 0..10 {
+                drop(consumer.poll(Duration::from_secs(1)).await);
+            }
+            consumer.handle().health().await.to_string()
+        };
+        assert!(health_after_polls().await.contains("LEADER_NOT_AVAILABLE"));
+        broker.inject(Fault::delay(Duration::from_secs(20)).on(ApiKey::ShareFetch));
+        broker.move_leader("t", 0, 1).unwrap();
+        assert!(!health_after_polls().await.contains("LEADER_NOT_AVAILABLE"));
+    });
+}

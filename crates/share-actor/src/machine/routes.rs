@@ -26,7 +26,9 @@ pub(super) struct Route {
     pub(super) name: TopicPartition,
     pub(super) leader: Option<NodeId>,
     leader_epoch: i32,
-    pub(super) retry: Retry,
+    retry: Retry,
+    /// Its latest failure is that the metadata had no leader.
+    has_lacked_leader: bool,
     placement: Placement,
 }
 
@@ -102,6 +104,14 @@ impl Index {
 }
 
 impl Route {
+    /// The lack of a leader ends with the metadata. Under a quota, the next ShareFetch can be a minute later.
+    pub(super) fn failure(&self) -> Option<(ShareError, Duration)> {
+        match self.has_lacked_leader && self.placement.leader.is_some() {
+            true => None,
+            false => self.retry.failure(),
+        }
+    }
+
     fn fail(&mut self, error: ErrorCode, cx: &mut Context) {
         let partition = self.name.clone();
         self.retry.fail(
@@ -169,6 +179,7 @@ impl Routes {
                 leader: None,
                 leader_epoch: -1,
                 retry: Retry::default(),
+                has_lacked_leader: false,
                 placement: Placement::default(),
             });
             match cluster.leader(topic, key.index) {
@@ -224,6 +235,7 @@ impl Routes {
             let leader = route.reachable_leader(cluster);
             if leader.is_none() && route.retry.is_due(cx) {
                 route.fail(ErrorCode::LEADER_NOT_AVAILABLE, cx);
+                route.has_lacked_leader = true;
                 self.failed.insert(key);
             }
             let backoff = route.retry.not_before().filter(|at| cx.now < *at);
@@ -262,6 +274,7 @@ impl Routes {
             && let Some(route) = self.all.get_mut(key)
         {
             route.retry.fail(error, cx.now, UNREADABLE_BACKOFF, cx);
+            route.has_lacked_leader = false;
             // The reader has reported it.
             route.retry.take_report();
             self.changed.insert(*key);
@@ -307,6 +320,7 @@ impl Routes {
             return;
         };
         self.changed.insert(key);
+        route.has_lacked_leader = false;
         let Some(failed) = response.filter(|response| !response.fetch_error.is_ok()) else {
             return route.retry.succeed();
         };
