@@ -33,7 +33,8 @@ pub struct PartitionSnapshot {
     pub broker: Option<i32>,
     /// The last offset that this consumer committed since the partition was assigned.
     pub committed: Option<i64>,
-    /// The lowest offset that a [processor](crate::processor) has received and not finished.
+    /// The lowest offset that a [processor](crate::processor) has received and not finished. In a share group, a stuck record
+    /// takes precedence.
     pub oldest_unfinished: Option<i64>,
     /// The next offset to deliver.
     pub position: Option<i64>,

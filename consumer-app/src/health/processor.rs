@@ -85,7 +85,8 @@ pub struct RouteSnapshot {
     pub is_breaker_open: bool,
 }
 
-/// The lowest unfinished record of a partition, if it is stuck or a call for it has failed.
+/// The lowest unfinished record of a partition, if it is stuck or a call for it has failed. In a share group, a stuck record takes
+/// precedence.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct BlockingRecord {
@@ -111,13 +112,18 @@ impl ProcessorSnapshot {
         let metrics = handlers.metrics.as_ref()?;
         let blocking = metrics.oldest_unfinished.iter().map(|record| {
             let unfinished = handlers.unfinished.get(&record.partition);
-            let error = record.last_error.as_ref();
+            let stuck = unfinished.filter(|record| record.is_stuck);
+            let (offset, age) = stuck.map_or((record.offset, record.age), |it| (it.offset, it.age));
+            let error = match offset == record.offset {
+                true => record.last_error.as_ref(),
+                false => None,
+            };
             BlockingRecord {
                 topic: record.partition.topic().to_owned(),
                 partition: record.partition.partition(),
-                offset: record.offset,
-                age: record.age,
-                is_stuck: unfinished.is_some_and(|record| record.is_stuck),
+                offset,
+                age,
+                is_stuck: stuck.is_some(),
                 has_failed: error.is_some(),
                 last_error: error.filter(|_| errors == ErrorText::Shown).cloned(),
             }

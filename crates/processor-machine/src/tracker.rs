@@ -395,6 +395,13 @@ impl Tracker {
         Some((reception.receipt.offset, reception.at))
     }
 
+    /// Like [`oldest`](Self::oldest), for the record that was received first. In a share group, a lower one can arrive later.
+    #[doc(hidden)]
+    pub fn longest_held(&self) -> Option<(i64, Instant)> {
+        let reception = self.unfinished.first()?.reception();
+        Some((reception.receipt.offset, reception.at))
+    }
+
     pub(crate) fn lowest(&self) -> Option<Stored<'_>> {
         match self.is_unordered {
             true => self.unfinished.from(0).min_by_key(|it| it.receipt()),

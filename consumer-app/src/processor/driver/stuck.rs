@@ -8,7 +8,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use processor_machine::Intent;
+use processor_machine::{Intent, Tracker};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -48,6 +48,15 @@ struct Standstill {
     succeeded: u64,
 }
 
+/// The offset and the age of the record to watch in the partition of `lowest`. That is `lowest` itself, except that a share group's
+/// redelivery of a lower offset must not hide a stuck record.
+fn watched(state: &State, lowest: &UnfinishedRecord, now: Instant) -> (i64, Duration) {
+    match (state.scheduler.tracker(&lowest.partition)).and_then(Tracker::longest_held) {
+        Some((offset, since)) => (offset, now.saturating_duration_since(since)),
+        None => (lowest.offset, lowest.age),
+    }
+}
+
 impl Samples {
     /// Returns when the current outage was first seen.
     fn follow_outage(&mut self, metrics: &ProcessorMetrics) -> Option<Instant> {
@@ -68,7 +77,8 @@ impl Samples {
             std::mem::take(&mut self.intervals),
             metrics.oldest_unfinished,
         );
-        records.retain(|record| {
+        records.retain_mut(|record| {
+            (record.offset, record.age) = watched(state, record, actor_kit::now());
             let id = (record.partition.clone(), record.offset);
             let intent = state.scheduler.intent(&record.partition, actor_kit::now());
             let intervals = match intent {
@@ -179,11 +189,16 @@ impl Handlers for StuckWatch {
             let unfinished = metrics.oldest_unfinished.iter().map(|record| {
                 let (name, intent) = (&record.partition, scheduler.intent(&record.partition, now));
                 // The record became the lowest one up to an interval before its first sample, and the latest can be from before a recovery.
-                let intervals = samples.intervals.get(&(name.clone(), record.offset));
-                let is_stuck = record.age >= STUCK && intervals >= Some(&(STUCK_INTERVALS - 1));
+                let (offset, age) = watched(state, record, now);
+                let intervals = samples.intervals.get(&(name.clone(), offset));
+                let is_stuck = age >= STUCK && intervals >= Some(&(STUCK_INTERVALS - 1));
+                let (offset, age) = match is_stuck {
+                    true => (offset, age),
+                    false => (record.offset, record.age),
+                };
                 let unfinished = Unfinished {
-                    offset: record.offset,
-                    age: record.age,
+                    offset,
+                    age,
                     oldest_for: Duration::ZERO,
                     is_stuck: is_stuck && intent.is_none(),
                     intent,

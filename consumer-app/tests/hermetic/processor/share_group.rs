@@ -206,3 +206,26 @@ fn a_running_handler_takes_over_the_redelivery_of_its_record() {
         assert_eq!((attempts(&broker), service.stop().await.len()), (2, 1));
     });
 }
+
+#[test]
+fn the_redelivery_of_a_lower_offset_does_not_hide_a_stuck_record() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        let hanging = |slots| {
+            let worker = worker(&broker).concurrency(slots).drain_timeout(SECOND);
+            Service::start(worker, |_| hang_if(true))
+        };
+        let first = hanging(1);
+        until(|| first.handle.metrics().in_flight == 1).await;
+        append(&broker, 0, [0], 1);
+        let second = hanging(8);
+        sleep(SECOND * 40).await;
+        first.stop().await;
+        until(|| second.handle.metrics().in_flight == 2).await;
+        let health = second.handle.consumer().await.unwrap().health().await;
+        assert!(
+            health.to_string().contains("offset 1 is unfinished"),
+            "{health}"
+        );
+    });
+}
