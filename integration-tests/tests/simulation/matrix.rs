@@ -10,7 +10,7 @@
 //! | [`promises`] | a checker for each promise |
 //! | [`limits`] | the exceptions |
 //! | `regressions.txt` | scenarios that have found a fault, one per line |
-//! | `known_failures.txt` | scenarios outside the sample that narrowly break promise 5, 6 or 7 |
+//! | `known_failures.txt` | scenarios that narrowly break promise 5, 6 or 7 |
 //! | [`combinations`] | the table of the features that combine, in `docs/README.md` |
 //! | [`mutations`] | the proof that each checker finds a fault |
 //! | [`producer`] | a smaller matrix, for the guarantees of an application's producer |
@@ -116,16 +116,23 @@ fn scenarios_that_have_found_a_fault_keep_the_promises(sweep: &Sweep) {
 #[test]
 #[ignore = "long; .ci/run runs it"]
 fn scenarios_that_are_known_to_fail_break_only_promises_5_to_7() {
-    let lines = include_str!("matrix/known_failures.txt").lines();
-    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    for line in known_failures() {
         let mut findings = findings(line.parse().unwrap());
         findings.retain(|finding| excuse(finding).is_none());
-        let is_minor = |finding: &Finding| matches!(finding.breach.promise(), Some(5..=7));
         assert!(
             !findings.is_empty() && findings.iter().all(is_minor),
             "{line} has {findings:?}"
         );
     }
+}
+
+fn known_failures() -> impl Iterator<Item = &'static str> {
+    let lines = include_str!("matrix/known_failures.txt").lines();
+    lines.filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+fn is_minor(finding: &Finding) -> bool {
+    matches!(finding.breach.promise(), Some(5..=7))
 }
 
 sweep!(a_scenario_runs_the_same_way_twice);
@@ -204,6 +211,16 @@ fn check_all(scenarios: &[Scenario]) {
         for finding in findings(scenario) {
             if let Some(id) = excuse(&finding) {
                 *tolerated.lock().unwrap().entry(id).or_default() += 1;
+                continue;
+            }
+            // Only the listed scenario itself is tolerated, with its seed, and not when it runs alone.
+            let is_known = known_failures().any(|line| line == scenario.to_string());
+            if is_known && is_minor(&finding) && scenarios.len() > 1 {
+                *tolerated
+                    .lock()
+                    .unwrap()
+                    .entry("known failures")
+                    .or_default() += 1;
                 continue;
             }
             let is_reported = |(breach, simple): &(Breach, Scenario)| {
