@@ -4,6 +4,7 @@ mod listener;
 mod preparation;
 mod rebalanced;
 mod rebalances;
+mod stored;
 
 pub(crate) use self::listener::{Callback, Callbacks};
 pub use self::listener::{RebalanceContext, RebalanceListener};

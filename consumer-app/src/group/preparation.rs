@@ -8,9 +8,10 @@ use actix::Recipient;
 use buffer_actor::messages::WakeReader;
 
 use super::listener::Callback;
+use super::stored::StoredCallback;
 
 pub(super) struct Preparation {
-    work: Callback,
+    work: StoredCallback,
     alarm: Arc<Alarm>,
 }
 
@@ -32,7 +33,7 @@ impl Preparation {
     pub(super) fn new(work: Callback, buffer: Recipient<WakeReader>) -> Self {
         let has_rung = AtomicBool::new(true);
         Self {
-            work,
+            work: StoredCallback::new(work),
             alarm: Arc::new(Alarm { has_rung, buffer }),
         }
     }
@@ -43,13 +44,13 @@ impl Preparation {
             return Poll::Pending;
         }
         let waker = Waker::from(Arc::clone(&self.alarm));
-        self.work.as_mut().poll(&mut Context::from_waker(&waker))
+        self.work.poll(&mut Context::from_waker(&waker))
     }
 
     /// Advances the work for a poll that awaits it.
     pub(super) fn poll(&mut self, task: &mut Context<'_>) -> Poll<()> {
         // The work now has the task's waker, so a later `advance` must not wait for the alarm.
         self.alarm.has_rung.store(true, Ordering::Release);
-        self.work.as_mut().poll(task)
+        self.work.poll(task)
     }
 }

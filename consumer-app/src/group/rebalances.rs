@@ -14,7 +14,8 @@ use coordinator_actor::messages::Rebalance;
 use coordinator_actor::{EventId, GroupError, PollClock, Polling, RebalanceEvent};
 
 use super::preparation::Preparation;
-use super::{Callback, Callbacks, RebalanceContext};
+use super::stored::StoredCallback;
+use super::{Callbacks, RebalanceContext};
 use crate::counters::application::Callback as Called;
 use crate::facade::GroupPort;
 use crate::handle::ConsumerHandle;
@@ -46,7 +47,7 @@ enum Step {
     Preparing(Preparation, RebalanceContext, RebalanceEvent),
     /// The preparation, if any, has ended, and the call is next.
     Prepared(RebalanceContext, RebalanceEvent),
-    Calling(Callback),
+    Calling(StoredCallback),
 }
 
 impl Running {
@@ -67,9 +68,9 @@ impl Running {
                 Step::Prepared(context, event) => {
                     poll_clock.calls(actor_kit::now());
                     let call = Arc::clone(&self.listener).call(context.clone(), event.clone());
-                    self.step = Step::Calling(call);
+                    self.step = Step::Calling(StoredCallback::new(call));
                 }
-                Step::Calling(call) => return call.as_mut().poll(task),
+                Step::Calling(call) => return call.poll(task),
             }
         }
     }

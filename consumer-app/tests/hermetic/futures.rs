@@ -1,6 +1,8 @@
 //! A handle's futures borrow nothing, and their calls take effect even if they are dropped. The compiler checks the
 //! first property.
 
+use consumer_app::{Consumer, ShareConsumer};
+
 use crate::support::{
     broker, broker_with, consumer, offsets_of, partitions, poll, produce_each, reader_of, run,
     settle, tp,
@@ -87,5 +89,20 @@ fn seek_returns_its_offset_after_later_polls() {
         let first = consumer.seek_to_beginning(&tp(0));
         assert_eq!(poll(&mut consumer).await.len(), 5);
         assert_eq!(first.await.unwrap(), 0);
+    });
+}
+
+#[test]
+fn spawned_task_can_borrow_its_consumer_across_an_await() {
+    const fn is_sync<T: Sync>() {}
+    async fn count_partitions(consumer: &Consumer) -> usize {
+        consumer.partitions_for("t").await.unwrap().len()
+    }
+    is_sync::<ShareConsumer>();
+    run(async {
+        let broker = broker(2);
+        let consumer = consumer(&broker);
+        let task = tokio::spawn(async move { count_partitions(&consumer).await });
+        assert_eq!(task.await.unwrap(), 2);
     });
 }
