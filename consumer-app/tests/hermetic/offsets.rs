@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use consumer_app::{Error, ErrorCode, ListedOffset, OffsetSpec, TopicPartition};
+use consumer_app::{Consumer, Error, ErrorCode, ListedOffset, OffsetSpec, TopicPartition};
 use test_broker::{ApiKey, BatchBuilder, Fault, ProducerRecord, ResponseError, TestBroker};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::support::pipes::{FarPipe, Pipe};
 use crate::support::traffic::count;
@@ -314,4 +314,64 @@ fn the_first_use_of_a_topic_waits_for_no_backoff_even_beside_a_missing_topic() {
             );
         });
     }
+}
+
+/// Returns a consumer whose lookup has just failed, because the topic was deleted.
+async fn after_deletion(broker: &TestBroker) -> Consumer {
+    let consumer = configured(broker, &[("allow.auto.create.topics", "false")]);
+    consumer.end_offsets([&tp(0)]).await.unwrap();
+    broker.delete_topic("t").unwrap();
+    consumer.end_offsets([&tp(0)]).await.unwrap_err();
+    consumer
+}
+
+#[test]
+fn later_lookups_of_a_deleted_topic_fail_after_one_metadata_request() {
+    run(async {
+        let broker = broker(24);
+        let consumer = after_deletion(&broker).await;
+        broker.clear_requests();
+        let begun = Instant::now();
+        for partition in partitions(24) {
+            let error = consumer.end_offsets([&partition]).await.unwrap_err();
+            assert!(
+                error.to_string().contains("UNKNOWN_TOPIC_OR_PARTITION"),
+                "{error}"
+            );
+        }
+        assert_eq!(count(&broker, broker.node_ids()[0], ApiKey::Metadata), 24);
+        // No backoff has advanced the paused clock.
+        assert!(begun.elapsed() < Duration::from_millis(100));
+    });
+}
+
+#[test]
+fn response_from_before_a_topics_creation_fails_no_later_lookup() {
+    run(async {
+        let broker = broker(1);
+        let consumer = after_deletion(&broker).await;
+        let delay = Fault::delay(Duration::from_secs(1)).on(ApiKey::Metadata);
+        broker.inject(delay.after_applying().times(1));
+        // The cached metadata has no leader for this partition.
+        let earlier = tokio::spawn(consumer.end_offsets([&tp(1)]));
+        sleep(ROUND_TRIP).await;
+        broker.create_topic("t", 2).unwrap();
+        assert_eq!(consumer.end_offsets([&tp(1)]).await.unwrap()[&tp(1)], 0);
+        earlier.await.unwrap().unwrap_err();
+    });
+}
+
+#[test]
+fn topic_that_has_existed_again_gets_a_new_grace_period() {
+    run(async {
+        let broker = broker(1);
+        let consumer = after_deletion(&broker).await;
+        broker.create_topic("t", 2).unwrap();
+        consumer.end_offsets([&tp(1)]).await.unwrap();
+        broker.delete_topic("t").unwrap();
+        let lookup = tokio::spawn(consumer.end_offsets([&tp(1)]));
+        sleep(Duration::from_secs(1)).await;
+        broker.create_topic("t", 2).unwrap();
+        lookup.await.unwrap().unwrap();
+    });
 }

@@ -14,6 +14,7 @@ mod lookup_queue;
 mod lookups;
 mod machine;
 pub mod messages;
+mod missing_topics;
 mod model;
 mod partition_counts;
 mod queries;

@@ -41,8 +41,9 @@ use kafka_wire::WireError;
 pub use self::report::MetadataReport;
 use super::listing::{ListingResult, Listings};
 use super::lookups::{Api, Lookups, PartitionLookup};
+use super::missing_topics::MissingTopics;
 use super::partition_counts::{PartitionCounts, PartitionsUnknown};
-use super::queries::{Ended, Listed, OffsetsUnknown, Queries, QueryId};
+use super::queries::{Listed, OffsetsUnknown, Queries, QueryId};
 use super::refresh::Refresh;
 use super::request_queue::{Kind, RequestQueue, Topics};
 use super::topic_ids::{Assigned, TopicIds};
@@ -156,6 +157,7 @@ pub(super) struct MetadataMachine {
     refresh: Refresh,
     lookups: Lookups,
     queries: Queries,
+    missing_topics: MissingTopics,
     listings: Listings,
     refreshed: Option<Instant>,
     /// The start of the current wait for a Metadata response, or `None` if there is no such wait. After
@@ -180,6 +182,7 @@ impl MetadataMachine {
             refresh: Refresh::new(config.retry, config.reconnect, config.request_timeout, seed),
             lookups: Lookups::new(config.retry, config.api_timeout, seed),
             queries: Queries::default(),
+            missing_topics: MissingTopics::default(),
             listings: Listings::default(),
             config,
             snapshot: Arc::default(),
@@ -387,13 +390,6 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    fn end_queries(&mut self, ended: impl IntoIterator<Item = Ended>, effects: &mut Vec<Effect>) {
-        for (id, result) in ended {
-            self.lookups.remove_query(id);
-            effects.push(Effect::Listed(id, result));
-        }
-    }
-
     /// Handles the result of the Metadata request in flight.
     pub(super) fn refreshed(
         &mut self,
@@ -555,6 +551,7 @@ impl MetadataMachine {
     fn next_topics(&mut self) -> Topics {
         match self.requests.begin() {
             Kind::Names => {
+                self.missing_topics.request_sent();
                 self.requested_names = self.names();
                 Topics::Names(self.requested_names.clone())
             }
