@@ -170,16 +170,30 @@ impl Consumer {
     ///
     /// # Errors
     /// As [`poll`](Self::poll). With `enable.partition.eof=true`, [`Error::PartitionEof`] follows a partition's last record.
+    /// With [`ConsumerConfig::librdkafka`], an empty [`assign`](ConsumerHandle::assign) is no error, and the call waits.
     pub async fn recv(&mut self) -> Result<Message> {
         if let Some(message) = self.reader.continue_turn() {
             return Ok(message);
         }
         loop {
-            self.check_pollable(STREAM_WAIT).await?;
+            match self.check_pollable(STREAM_WAIT).await {
+                Err(Error::NothingAssigned) if self.waits_without_partitions() => {
+                    self.backoff.reset()
+                }
+                checked => checked?,
+            }
             if let Some(message) = self.reader.poll_one(STREAM_WAIT).await? {
                 return Ok(message);
             }
         }
+    }
+
+    /// librdkafka waits after an empty `assign`, as a spare worker needs. Java fails.
+    fn waits_without_partitions(&self) -> bool {
+        let status = &self.ports.status;
+        consumer_config::internal::is_librdkafka(self.config())
+            && status.has_chosen()
+            && !status.has_failed()
     }
 
     /// Like [`poll`](Self::poll), but returns whole batches, still compressed, for decoding on other threads. `max.poll.records`

@@ -47,6 +47,8 @@ struct Usage {
     /// The time at which the mode last left [`Mode::Idle`].
     active_since: Option<Instant>,
     inputs: Option<Arc<Inputs>>,
+    /// `assign` or `subscribe` was called, and `unsubscribe` has not followed.
+    has_chosen: bool,
 }
 
 /// A subscription, and the topics in it that the application has named. A router merges its names into its pattern.
@@ -113,6 +115,7 @@ impl Status {
             return Err(Error::MixedUse);
         }
         usage.mode = if any { Mode::Assigned } else { Mode::Idle };
+        usage.has_chosen = true;
         usage.active_since = any.then(|| usage.active_since.unwrap_or_else(actor_kit::now));
         Ok(notify())
     }
@@ -134,6 +137,7 @@ impl Status {
             mode: Mode::Subscribed,
             active_since: Some(usage.active_since.unwrap_or_else(actor_kit::now)),
             inputs: Some(inputs),
+            has_chosen: true,
         };
         Ok(notify())
     }
@@ -147,6 +151,11 @@ impl Status {
 
     pub(crate) fn mode(&self) -> Mode {
         self.usage().mode
+    }
+
+    /// Whether the application has chosen what to read, even if that is an empty assignment.
+    pub(crate) fn has_chosen(&self) -> bool {
+        self.usage().has_chosen
     }
 
     pub(crate) fn active_since(&self) -> Option<Instant> {

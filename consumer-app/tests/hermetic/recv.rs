@@ -5,7 +5,7 @@ mod group;
 use std::time::Duration;
 
 use actor_kit::{Sweep, sweep};
-use consumer_app::{Consumer, Error, Message, Metrics, TimestampType};
+use consumer_app::{Consumer, ConsumerConfig, Error, Message, Metrics, TimestampType};
 use futures_util::FutureExt;
 use record_batch::Compression;
 use test_broker::{ApiKey, BatchBuilder, Fault, ProducerRecord, ResponseError, TestBroker};
@@ -13,7 +13,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::support::serving::CODECS;
 use crate::support::{
-    broker, broker_with, partitions, poll, produce, produce_many, read, reader_of, run, settle, tp,
+    broker, broker_with, builder, partitions, poll, produce, produce_many, read, reader_of, run,
+    settle, tp,
 };
 
 /// Longer than `auto.commit.interval.ms` and than a rebalance.
@@ -457,4 +458,36 @@ fn a_resumed_partition_returns_its_records_before_its_end() {
             assert_eq!((offsets, end(&mut consumer).await), (vec![0, 1, 2], (0, 3)));
         });
     }
+}
+
+/// librdkafka 2.16 returns no error to a worker that has assigned an empty list.
+#[test]
+fn empty_assignment_waits_in_the_librdkafka_dialect() {
+    run(async {
+        let broker = broker_with(&[10]);
+        let builder = builder(&broker).config(&ConsumerConfig::librdkafka());
+        let mut consumer = builder.group_id("g").spawn_local().unwrap();
+        let handle = consumer.handle();
+        for _ in 0..2 {
+            handle.assign(partitions(0)).await.unwrap();
+            assert_nothing_arrives(&mut consumer).await;
+            let (offsets, ()) = tokio::join!(take(&mut consumer, 1), async {
+                settle().await;
+                handle.assign_at([(tp(0), 3)]).await.unwrap();
+            });
+            assert_eq!(offsets, [3]);
+        }
+        handle.unsubscribe().await.unwrap();
+        assert!(matches!(
+            result(&mut consumer).await,
+            Err(Error::NothingAssigned)
+        ));
+        handle.assign(partitions(0)).await.unwrap();
+        let (received, closed) = tokio::join!(result(&mut consumer), async {
+            settle().await;
+            handle.close(WHILE).await
+        });
+        closed.unwrap();
+        assert!(matches!(received, Err(Error::Closed)), "{received:?}");
+    });
 }
