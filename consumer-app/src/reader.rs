@@ -85,6 +85,8 @@ pub(crate) struct Reader {
     turns_left: usize,
     /// The turn that the next `recv` may continue.
     turn: Option<Turn>,
+    /// A `recv` was dropped while it yielded to the runtime.
+    is_yield_cancelled: bool,
     /// The value of the shared change counter when the reader last applied changes.
     seen_changes: u64,
     /// Batches from `poll_batches` that failed to decode, on any thread.
@@ -158,6 +160,7 @@ impl Reader {
             spare_part: None,
             turns_left: 0,
             turn: None,
+            is_yield_cancelled: false,
             seen_changes: 0,
             failures: Failures::default(),
             kept: KeptWatch::default(),

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use buffer_actor::EndWatch;
+use tokio::task::coop;
 
 use super::{Leased, Polled, Reader};
 use crate::error::{Error, Result};
@@ -35,10 +36,23 @@ impl Reader {
     /// Polls for one record. Returns `None` at the timeout, or if a position has advanced without a record. Cancel-safe.
     pub(crate) async fn poll_one(&mut self, timeout: Duration) -> Result<Option<Message>> {
         self.turn = None;
+        self.cooperate().await;
         let mut message = None;
         self.poll_with(timeout, &mut message, Self::gather_one)
             .await?;
         Ok(message)
+    }
+
+    /// Counts a turn against the task's budget in tokio, so that a loop with a backlog lets timers and other tasks run.
+    /// A task that waits elsewhere renews its budget, and so does not yield here. Other runtimes have no budget.
+    async fn cooperate(&mut self) {
+        // A task that only calls `now_or_never` never renews its budget, and must still receive records.
+        if self.is_yield_cancelled && !coop::has_budget_remaining() {
+            return;
+        }
+        self.is_yield_cancelled = true;
+        coop::consume_budget().await;
+        self.is_yield_cancelled = false;
     }
 
     fn gather_one(&mut self, message: &mut Option<Message>, now: Instant) -> Option<Result<()>> {

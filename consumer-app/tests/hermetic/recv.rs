@@ -491,3 +491,37 @@ fn empty_assignment_waits_in_the_librdkafka_dialect() {
         assert!(matches!(received, Err(Error::Closed)), "{received:?}");
     });
 }
+
+/// Returns a consumer with prefetched records from offset 1 on. Each takes a whole turn, as when the application is slow.
+async fn with_backlog(broker: &TestBroker) -> Consumer {
+    let mut consumer = reader_of(broker, 1, &[("max.poll.records", "1")]).await;
+    next(&mut consumer).await;
+    settle().await;
+    consumer
+}
+
+#[test]
+fn loop_with_a_backlog_lets_other_tasks_run() {
+    run(async {
+        let broker = broker_with(&[1000]);
+        let mut consumer = with_backlog(&broker).await;
+        for _ in 0..3 {
+            let other = tokio::spawn(async {});
+            for _ in 0..300 {
+                consumer.recv().await.unwrap();
+            }
+            assert!(other.is_finished());
+        }
+    });
+}
+
+#[test]
+fn caller_that_cancels_a_yield_receives_every_record() {
+    run(async {
+        let broker = broker_with(&[1000]);
+        let mut consumer = with_backlog(&broker).await;
+        let received = (0..1000).filter_map(|_| consumer.recv().now_or_never());
+        let offsets: Vec<_> = received.map(|message| message.unwrap().offset()).collect();
+        assert_eq!(offsets, Vec::from_iter(1..1000));
+    });
+}
