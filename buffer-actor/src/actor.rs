@@ -154,6 +154,12 @@ impl BufferActor {
         self.machine.reset_safely();
     }
 
+    /// Applies `isolation.level=read_committed`.
+    #[doc(hidden)]
+    pub const fn read_committed(&mut self) {
+        self.machine.reads_committed = true;
+    }
+
     /// Makes `max.partition.fetch.bytes` a starting size instead of a limit, because the application has not set it.
     #[doc(hidden)]
     pub fn size_fetches_automatically(&mut self) {

@@ -217,6 +217,8 @@ pub struct BufferMachine<D> {
     counters: BufferCounters,
     /// The evicted bytes that later responses have not yet made up for. Only the processor's pauses depend on it.
     eviction_debt: Derived<u64>,
+    /// Whether `isolation.level` is `read_committed`.
+    pub(crate) reads_committed: bool,
     #[cfg(feature = "mutants")]
     mutant: Option<Mutant>,
 }
@@ -254,6 +256,7 @@ impl<D> BufferMachine<D> {
             replies: 0,
             counters: BufferCounters::default(),
             eviction_debt: Derived(0),
+            reads_committed: false,
             #[cfg(feature = "mutants")]
             mutant: None,
         }

@@ -212,11 +212,26 @@ impl<D> BufferMachine<D> {
             Some(fetched) if fetched.bytes > 0 => {
                 self.data(now, id, offset, live, fetched, effects);
             }
-            _ if reply.preferred_replica.is_none() => partition.failures = 0,
+            _ if reply.preferred_replica.is_none() => {
+                partition.failures = 0;
+                if self.reads_committed && (0..offset).contains(&reply.last_stable_offset) {
+                    self.await_stable_offset(now, id);
+                }
+            }
             _ => {}
         }
         if let Some(replica) = reply.preferred_replica {
             self.redirected(now, id, live.node, replica, effects);
+        }
+    }
+
+    /// Backs off a partition whose position is beyond the last stable offset. A broker responds to such a Fetch at once,
+    /// which would also end the long polls of the other partitions. It is no failure, so the backoff does not grow.
+    #[cold]
+    fn await_stable_offset(&mut self, now: Instant, id: PartitionId) {
+        self.back_off(now, id, BackoffKind::Exponential);
+        if let Some(partition) = self.partitions.get_mut(id) {
+            partition.failures = 0;
         }
     }
 

@@ -108,6 +108,7 @@ pub(super) struct Partition<D> {
     pub(super) asked: bool,
     /// The partition got a Fetch error and has had no successful response since. Only lane 2 fetches it, because a
     /// broker responds to an error at once, which would cut short lane 1's long poll for the healthy partitions.
+    /// The same applies to a position beyond the last stable offset.
     pub(super) is_recovering: bool,
     /// The partition's queue may hold a temporary error, such as a missing leader, which is removed undelivered if a
     /// fetch succeeds first.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use actix::{Actor, Addr, Context, Handler, Message, Recipient};
 use actor_kit::Vital;
-use buffer_actor::{BufferActor, Lane};
+use buffer_actor::{BufferActor, Lane, ReadLimit};
 use coordinator_actor::assign::AssignError;
 use coordinator_actor::{CoordinatorActor, GroupConfig, LinkOptions};
 use fetch_actor::{FetchActor, LaneReports, OpenLane};
@@ -105,6 +105,9 @@ impl<R: Route> Wiring<R> {
         }
         if !consumer_config::internal::is_set(&self.plan.config, "max.partition.fetch.bytes") {
             actor.size_fetches_automatically();
+        }
+        if settings::read_limit(&self.plan.config) == ReadLimit::LastStableOffset {
+            actor.read_committed();
         }
         if let Some(ends) = &ports.ends {
             actor = actor.reporting_ends(ends.clone());

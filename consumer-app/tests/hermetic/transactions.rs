@@ -383,3 +383,44 @@ fn fetches_that_one_poll_delivers_together_keep_their_aborted_transactions() {
         assert_eq!(consumer.position(&tp(0)), Some(10));
     });
 }
+
+/// Under `read_committed`, Kafka responds at once to a Fetch beyond the last stable offset.
+#[test]
+fn position_beyond_the_last_stable_offset_causes_no_busy_loop() {
+    // Ten seconds hold 100 backoffs, and 20 long polls. A seek adds a few short polls.
+    for (level, most) in [("read_committed", 150), ("read_uncommitted", 50)] {
+        for (partitions, seeks) in [(1, false), (1, true), (2, false), (2, true)] {
+            run(async {
+                let broker = broker(partitions);
+                Log::at(0).data(1, &["open"]).append_to(&broker);
+                // Without latency, a busy loop would stop the paused clock.
+                broker.inject(Fault::delay(Duration::from_millis(5)).on(ApiKey::Fetch));
+                let mut consumer =
+                    reader_of(&broker, partitions, &[("isolation.level", level)]).await;
+                if seeks {
+                    consumer.poll(Duration::from_secs(1)).await.unwrap();
+                }
+                consumer.seek(&tp(0), 1).await.unwrap();
+                broker.clear_requests();
+                assert!(
+                    consumer
+                        .poll(Duration::from_secs(10))
+                        .await
+                        .unwrap()
+                        .is_empty()
+                );
+                let requests = fetches(&broker).len();
+                assert!(
+                    requests <= most,
+                    "{level}, {partitions}, {seeks}: {requests} requests"
+                );
+                Log::at(1)
+                    .data(2, &["next"])
+                    .end(2, true)
+                    .end(1, true)
+                    .append_to(&broker);
+                assert_eq!(read(&mut consumer, 1).await, [1]);
+            });
+        }
+    }
+}
