@@ -9,6 +9,7 @@ mod full_buffer;
 mod handover;
 mod large;
 mod leader_epochs;
+mod leaving;
 mod librdkafka_mock;
 mod listener;
 mod membership;

@@ -45,6 +45,7 @@ mod finder;
 mod group_inputs;
 mod health;
 mod known_identity;
+mod leave;
 mod membership;
 mod offset_inputs;
 mod offsets;

@@ -31,6 +31,7 @@ use self::restart::Restart;
 use self::topics::Topics;
 use super::context::{Context, Retry};
 use super::finder::rejection_error;
+use super::leave::Leave;
 use super::membership::{Membership, poll_deadline};
 use super::ownership::Ownership;
 use crate::assign::{AssignError, Assignments, Assignor, RebalanceProtocol, common_protocol};
@@ -110,7 +111,7 @@ enum Leaving {
         until: Instant,
         join: LastJoin,
     },
-    InFlight(RequestId),
+    Sent(Leave),
 }
 
 impl Classic {
@@ -264,7 +265,7 @@ impl Membership for Classic {
         };
         match self.leaving {
             // The application subscribes again after LeaveGroup has been sent, so the consumer joins as a new member.
-            Some(Leaving::InFlight(_)) => self.finish_leaving(context),
+            Some(Leaving::Sent(_)) => self.finish_leaving(context),
             // The application unsubscribed and subscribed again during a join. The JoinGroup request still lists as
             // owned the partitions that the unsubscribe revoked, so the member abandons that join and starts a new one.
             Some(Leaving::Wanted { .. })
@@ -291,7 +292,7 @@ impl Membership for Classic {
             self.rejoin = None;
             self.ownership.revoke_for_unsubscribe(context);
         }
-        if !matches!(self.leaving, Some(Leaving::InFlight(_))) {
+        if !matches!(self.leaving, Some(Leaving::Sent(_))) {
             self.leaving = Some(Leaving::Wanted {
                 option,
                 until: context.now + self.session_timeout,
@@ -350,7 +351,7 @@ impl Membership for Classic {
         match self.leaving {
             // While LeaveGroup is in flight, commits wait. Afterwards the consumer is outside the group, and sends them
             // without a member id.
-            Some(Leaving::InFlight(_)) => true,
+            Some(Leaving::Sent(_)) => true,
             Some(Leaving::Wanted { join, .. }) => self.is_joining() || join.is_due(),
             // A cooperative member keeps its partitions while it rejoins, so its commits wait and are then sent in the
             // new generation.
@@ -476,6 +477,7 @@ impl Membership for Classic {
                 Some(join.next_timer(context.now))
             }
             Some(Leaving::Wanted { until, .. }) if !has_coordinator => Some(until),
+            Some(Leaving::Sent(ref leave)) => leave.due(),
             _ => None,
         };
         let leave = leave.filter(|until| *until > context.now);
@@ -500,7 +502,7 @@ impl Membership for Classic {
         };
         sent || self.heartbeat.awaits(id)
             || self.restart.awaits(id)
-            || matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id)
+            || matches!(&self.leaving, Some(Leaving::Sent(leave)) if leave.awaits(id))
     }
 
     fn handle_response(
@@ -509,10 +511,12 @@ impl Membership for Classic {
         response: Result<Response, WireError>,
         context: &mut Context<'_>,
     ) {
-        if matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id) {
-            // The outcome of LeaveGroup is ignored: if the request failed, the coordinator removes the member when its
-            // session expires.
-            self.finish_leaving(context);
+        if let Some(Leaving::Sent(leave)) = &mut self.leaving
+            && leave.awaits(id)
+        {
+            if leave.handle_response(&response, context).is_ready() {
+                self.finish_leaving(context);
+            }
             return;
         }
         if self.restart.awaits(id) {

@@ -5,6 +5,7 @@
 //! ConsumerGroupHeartbeat requests, and the assignments and revocations that go through [`Ownership`]. A reconciliation
 //! revokes first, then assigns, then acknowledges.
 
+mod leaving;
 mod names;
 mod reconcile;
 mod recreation;
@@ -21,12 +22,14 @@ use kafka_wire::WireError;
 use metadata_actor::messages::WatchTopics;
 use uuid::Uuid;
 
+use self::leaving::leave_epoch;
 use self::names::TopicNames;
 use self::recreation::IdCheck;
 use self::sent_fields::SentFields;
 use self::session::Session;
 use super::context::{Context, Retry};
 use super::finder::rejection_error;
+use super::leave::Leave;
 use super::membership::{Membership, poll_deadline};
 use super::ownership::Ownership;
 use crate::config::GroupConfig;
@@ -105,7 +108,7 @@ enum Leaving {
         option: LeaveOption,
         until: Instant,
     },
-    InFlight(RequestId),
+    Sent(Leave),
 }
 
 impl Consumer {
@@ -231,36 +234,6 @@ impl Consumer {
         }
     }
 
-    fn leave(&mut self, context: &mut Context<'_>) {
-        let Some(Leaving::Wanted { option, until }) = self.leaving else {
-            return;
-        };
-        if self.ownership.is_handing_over() || !context.may_leave {
-            if self.epoch > JOIN {
-                self.beat(context);
-            }
-            return;
-        }
-        let is_forgotten = context.coordinator.is_none() && until <= context.now;
-        let epoch = leave_epoch(option, context.config);
-        let epoch = epoch.filter(|_| self.may_be_known && !is_forgotten);
-        let Some(epoch) = epoch else {
-            self.finish_leaving(context);
-            return;
-        };
-        let leave = SentFields::empty_heartbeat(&self.member_id, epoch);
-        if let Some(id) = context.send(Request::ConsumerHeartbeat(leave)) {
-            self.leaving = Some(Leaving::InFlight(id));
-            self.heartbeat = None;
-        }
-    }
-
-    fn finish_leaving(&mut self, context: &mut Context<'_>) {
-        self.leaving = None;
-        self.fenced(context);
-        self.needs_heartbeat = false;
-    }
-
     fn handle_heartbeat(&mut self, response: ConsumerHeartbeatResponse, context: &mut Context<'_>) {
         let interval = response.interval.max(SHORTEST_INTERVAL);
         if response.epoch <= JOIN {
@@ -323,7 +296,7 @@ impl Membership for Consumer {
         named: BTreeSet<Arc<str>>,
         context: &mut Context<'_>,
     ) -> Result<(), GroupError> {
-        if let Some(Leaving::InFlight(_)) = self.leaving {
+        if let Some(Leaving::Sent(_)) = self.leaving {
             // The heartbeat that leaves the group has already been sent, so the new subscription has to join the group
             // again.
             self.finish_leaving(context);
@@ -347,7 +320,7 @@ impl Membership for Consumer {
             self.reconciliation = Reconciliation::None;
             self.ownership.revoke_for_unsubscribe(context);
         }
-        if !matches!(self.leaving, Some(Leaving::InFlight(_))) {
+        if !matches!(self.leaving, Some(Leaving::Sent(_))) {
             self.leaving = Some(Leaving::Wanted {
                 option,
                 until: context.now + context.config.api_timeout,
@@ -400,7 +373,7 @@ impl Membership for Consumer {
     fn is_identity_pending(&self) -> bool {
         // While the heartbeat that leaves the group is in flight, commits wait. Afterwards the consumer is outside the
         // group, and sends them without a member id.
-        matches!(self.leaving, Some(Leaving::InFlight(_)))
+        matches!(self.leaving, Some(Leaving::Sent(_)))
     }
 
     fn session_timeout(&self) -> Duration {
@@ -462,7 +435,7 @@ impl Membership for Consumer {
         let waits = self.heartbeat.is_none()
             && !self.is_late
             && context.coordinator.is_some()
-            && !matches!(self.leaving, Some(Leaving::InFlight(_)));
+            && !matches!(self.leaving, Some(Leaving::Sent(_)));
         let retry = self.retry.at(context.now);
         let heartbeat = self
             .next_heartbeat
@@ -472,6 +445,7 @@ impl Membership for Consumer {
         let poll = self.poll_due(context);
         let leave = match self.leaving {
             Some(Leaving::Wanted { until, .. }) if context.coordinator.is_none() => Some(until),
+            Some(Leaving::Sent(ref leave)) => leave.due(),
             _ => None,
         };
         let leave = leave.filter(|until| *until > context.now);
@@ -484,7 +458,7 @@ impl Membership for Consumer {
     fn awaits(&self, id: RequestId) -> bool {
         self.heartbeat == Some(id)
             || self.id_check == IdCheck::InFlight(id)
-            || matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id)
+            || matches!(&self.leaving, Some(Leaving::Sent(leave)) if leave.awaits(id))
     }
 
     fn handle_response(
@@ -493,10 +467,12 @@ impl Membership for Consumer {
         response: Result<Response, WireError>,
         context: &mut Context<'_>,
     ) {
-        if matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id) {
-            // The outcome of the leave heartbeat is ignored: if the request failed, the coordinator removes the member
-            // when its session expires.
-            self.finish_leaving(context);
+        if let Some(Leaving::Sent(leave)) = &mut self.leaving
+            && leave.awaits(id)
+        {
+            if leave.handle_response(&response, context).is_ready() {
+                self.finish_leaving(context);
+            }
             return;
         }
         if self.id_check == IdCheck::InFlight(id) {
@@ -595,18 +571,5 @@ impl Membership for Consumer {
                 }
             },
         }
-    }
-}
-
-/// The member epoch to send in the heartbeat that leaves the group: -1 to leave permanently, or -2 for a static
-/// member's temporary leave. `None` for a dynamic member that is closed with `RemainInGroup`, which sends no such
-/// heartbeat (KIP-1092).
-fn leave_epoch(option: LeaveOption, config: &GroupConfig) -> Option<i32> {
-    let is_static = config.instance_id.is_some();
-    match option {
-        LeaveOption::LeaveGroup => Some(LEAVE),
-        LeaveOption::Default if !is_static => Some(LEAVE),
-        LeaveOption::Default => Some(LEAVE_STATIC),
-        LeaveOption::RemainInGroup => is_static.then_some(LEAVE_STATIC),
     }
 }

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::super::context::Context;
+use super::super::leave::Leave;
 use super::{Assigned, Classic, Leaving, Restart, State};
 use crate::model::{LeaveOption, Request};
 
@@ -97,6 +98,11 @@ impl Classic {
     }
 
     pub(super) fn leave(&mut self, context: &mut Context<'_>) {
+        if let Some(Leaving::Sent(leave)) = &mut self.leaving
+            && leave.retry(context).is_ready()
+        {
+            self.finish_leaving(context);
+        }
         let Some(Leaving::Wanted {
             option,
             until,
@@ -138,11 +144,12 @@ impl Classic {
             self.finish_leaving(context);
             return;
         }
-        if let Some(id) = context.send(Request::LeaveGroup {
+        let request = Request::LeaveGroup {
             member_id: Arc::clone(&self.member_id),
             reason: "the consumer unsubscribed or was closed",
-        }) {
-            self.leaving = Some(Leaving::InFlight(id));
+        };
+        if let Some(leave) = Leave::send(request, until, context) {
+            self.leaving = Some(Leaving::Sent(leave));
             self.heartbeat.end();
         } else {
             self.beat(context);

@@ -314,7 +314,14 @@ fn fenced_instance_id_is_the_only_heartbeat_error_that_stops_a_subscribed_member
             }
             let continues =
                 world.count("ConsumerHeartbeat") > sent || world.is_in_flight("ConsumerHeartbeat");
-            assert_eq!(continues, !is_fatal && position != "leaving", "{what}");
+            let is_moving = matches!(
+                code,
+                ErrorCode::NOT_COORDINATOR
+                    | ErrorCode::COORDINATOR_NOT_AVAILABLE
+                    | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+            );
+            let has_left = position == "leaving" && !is_moving;
+            assert_eq!(continues, !is_fatal && !has_left, "{what}");
             if is_fatal {
                 assert!(world.assigned.is_empty(), "{what}");
             }
