@@ -1,3 +1,4 @@
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, ListGroupsResponse};
 use kafka_protocol::protocol::StrBytes;
@@ -25,6 +26,9 @@ pub(super) fn handle(
         filter.len() == 0 || filter.any(|wanted| wanted.eq_ignore_ascii_case(name))
     };
     let coordinators = &cluster.groups.coordinators;
+    if coordinators.is_loading(context.node) {
+        return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());
+    }
     let own = cluster.groups.iter();
     let own = own.filter(|(id, _)| coordinators.check(id, context.node).is_ok());
     let listed = own.filter_map(|(id, group)| {

@@ -51,6 +51,12 @@ impl Coordinators {
         }
     }
 
+    /// Whether `node` is still loading any of its groups.
+    pub(crate) fn is_loading(&self, node: i32) -> bool {
+        let mut places = self.partitions.iter();
+        places.any(|place| place.node == Some(node) && place.loading)
+    }
+
     /// Moves a `__consumer_offsets` partition, with all its groups, to `node`.
     pub(crate) fn set_node(&mut self, partition: usize, node: i32) {
         if let Some(place) = self.partitions.get_mut(partition) {

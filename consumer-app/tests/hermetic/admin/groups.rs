@@ -247,3 +247,16 @@ fn a_group_that_only_stores_offsets_is_listed_and_described() {
         );
     });
 }
+
+#[test]
+fn a_listing_waits_for_a_coordinator_that_loads() {
+    run(async {
+        let broker = broker(1);
+        broker.set_committed("g", "t", 0, 0).unwrap();
+        broker.set_coordinator_loading("g", true);
+        let listed = start(&broker).list_groups();
+        sleep(3 * SECOND).await;
+        broker.set_coordinator_loading("g", false);
+        assert!(listed.await.unwrap().contains_key("g"));
+    });
+}
