@@ -3,6 +3,7 @@
 
 mod client;
 mod error;
+mod round;
 mod topics;
 
 pub use self::client::{Broker, ClusterClient, ClusterConfig, ClusterDescription, Connection};

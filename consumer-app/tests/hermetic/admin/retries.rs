@@ -256,7 +256,7 @@ fn a_frozen_broker_is_passed_over_even_if_it_outlasts_a_call() {
     run(async {
         let broker = cluster();
         broker.freeze_node(1).unwrap();
-        let admin = builder(&broker).set("default.api.timeout.ms", "2000");
+        let admin = builder(&broker).set("default.api.timeout.ms", "1000");
         let admin = admin.spawn_admin_local().unwrap();
         let error = admin.cluster().await.unwrap_err().to_string();
         assert!(error.ends_with("within default.api.timeout.ms"), "{error}");
@@ -274,5 +274,51 @@ fn an_outdated_broker_list_leads_back_to_the_bootstrap_servers() {
         let fault = broker.inject(Fault::error(rebootstrap).on(ApiKey::Metadata).times(1));
         assert_eq!(admin.cluster().await.unwrap().brokers.len(), 3);
         assert_eq!(broker.fault_hits(fault), 1);
+    });
+}
+
+/// A client with the timeout of the example of `build_admin`.
+fn impatient(broker: &TestBroker) -> Admin {
+    let builder = builder(broker).set("default.api.timeout.ms", "10000");
+    builder.spawn_admin_local().unwrap()
+}
+
+fn proxy_error() -> Fault {
+    Fault::answer_raw("HTTP/1.1 503 Service Unavailable\r\n\r\n")
+}
+
+#[test]
+fn one_working_address_of_three_suffices() {
+    for fault in [Fault::silence(), proxy_error()] {
+        for knows_brokers in [false, true] {
+            run(async {
+                let broker = cluster();
+                let admin = impatient(&broker);
+                if knows_brokers {
+                    admin.cluster().await.unwrap();
+                }
+                let faults = [1, 2].map(|node| broker.inject(fault.clone().node(node)));
+                for _ in 0..3 {
+                    admin.topic_config("t").await.unwrap();
+                }
+                assert_eq!(faults.map(|fault| broker.fault_hits(fault)), [1, 1]);
+            });
+        }
+    }
+}
+
+#[test]
+fn an_unusable_address_fails_a_call_only_if_no_other_may_recover() {
+    run(async {
+        let broker = cluster();
+        for node in [1, 3] {
+            broker.inject(proxy_error().node(node));
+        }
+        broker.inject(Fault::close().node(2).times(2));
+        start(&broker).cluster().await.unwrap();
+        let last = broker.inject(proxy_error().node(2));
+        let error = start(&broker).cluster().await.unwrap_err();
+        assert!(error.to_string().contains("HTTP"), "{error}");
+        assert_eq!(broker.fault_hits(last), 1);
     });
 }

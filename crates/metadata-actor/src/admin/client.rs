@@ -15,6 +15,7 @@ use kafka_wire::WireError;
 use kafka_wire::control::{ControlClient, LinkOptions, Pool, find_coordinator};
 use tokio::time::{sleep, timeout};
 
+use super::round::first_response;
 use super::{RequestError, text};
 use crate::unavailable::report_after;
 
@@ -125,6 +126,14 @@ impl ClusterClient {
         peers.make_contiguous().sort_by_key(|it| it.node.is_none());
     }
 
+    /// Gives the turn to the known broker at this address, if there is one.
+    fn prefer(&self, address: &Address) {
+        let is_there = |peer: &Peer| peer.node.is_some() && peer.address == *address;
+        let position = self.peers.borrow().iter().position(is_there);
+        self.peers.borrow_mut().rotate_left(position.unwrap_or(0));
+        self.prefer_brokers();
+    }
+
     /// Gives the next broker its turn, unless a concurrent call has done so.
     fn pass_over(&self, peer: Option<&Peer>) {
         let mut peers = self.peers.borrow_mut();
@@ -195,15 +204,13 @@ impl ClusterClient {
     }
 
     async fn connect_first(&self) -> Result<Connection, RequestError> {
-        let none = RequestError::rejected(ApiKey::Metadata, ErrorCode::BROKER_NOT_AVAILABLE);
-        self.connect(self.first().ok_or(none)?).await
+        self.connect(self.first().ok_or(RequestError::NO_BROKER)?)
+            .await
     }
 
-    /// Connects to any broker.
+    /// Connects to a broker that has just responded, since a request to a silent one may take the call's whole timeout.
     pub async fn any_broker(&self) -> Result<Connection, RequestError> {
-        if self.first().is_none_or(|peer| peer.node.is_none()) {
-            self.describe().await?;
-        }
+        self.describe().await?;
         self.connect_first().await
     }
 
@@ -255,8 +262,17 @@ impl ClusterClient {
     ) -> Result<Metadata, RequestError> {
         // A name that is too long fails without a connection.
         topic.map(text).transpose()?;
-        let broker = self.connect_first().await?;
-        self.metadata_from(&broker, topic, auto_create).await
+        // A broker that is merely slow is no reason to use the bootstrap servers, which may belong to another cluster by now.
+        let brokers_first = self.first().is_some_and(|peer| peer.node.is_some());
+        let (first, second) = (self.peers.borrow().iter().cloned())
+            .partition(|peer| peer.node.is_some() == brokers_first);
+        let request = |peer: Peer| async move {
+            let broker = self.connect(peer.clone()).await?;
+            let metadata = self.metadata_from(&broker, topic, auto_create).await?;
+            self.prefer(&peer.address);
+            Ok(metadata)
+        };
+        first_response([first, second], request).await
     }
 
     pub(super) async fn metadata_from(
@@ -287,7 +303,7 @@ impl ClusterClient {
         };
         // A broker that is starting lists no brokers, which must not pass for a cluster without groups.
         if cluster.brokers.is_empty() {
-            return Err(RequestError::rejected(api, ErrorCode::BROKER_NOT_AVAILABLE));
+            return Err(RequestError::NO_BROKER);
         }
         if let Some(check) = self.options.cluster_check() {
             check.learn(cluster.id.as_deref());

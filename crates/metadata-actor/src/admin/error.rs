@@ -39,6 +39,9 @@ pub enum RequestError {
 }
 
 impl RequestError {
+    pub(super) const NO_BROKER: Self =
+        Self::rejected(ApiKey::Metadata, ErrorCode::BROKER_NOT_AVAILABLE);
+
     /// Whether another attempt may succeed without an operator's action.
     pub fn is_retriable(&self) -> bool {
         use ApiKey::{CreateTopics, DeleteTopics, IncrementalAlterConfigs};

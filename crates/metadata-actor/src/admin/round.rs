@@ -1,0 +1,73 @@
+//! One pass over the addresses that can serve a Metadata request.
+//!
+//! As for a consumer, a silent address delays the next only briefly, and an error is final only when every address has failed.
+//! A call has a deadline, however, so a slow request continues beside the next one instead of being repeated later.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Poll;
+use std::time::Duration;
+
+use kafka_types::{ErrorCode, Peer};
+use kafka_wire::WireError;
+use tokio::time::timeout;
+use tracing::warn;
+
+use super::RequestError;
+
+/// How long a Metadata request waits before another address is tried.
+const FIRST_LIMIT: Duration = Duration::from_secs(2);
+
+/// Returns the first successful response. The second list is tried only after all of the first have failed.
+pub(super) async fn first_response<T, F: Future<Output = Result<T, RequestError>>>(
+    lists: [Vec<Peer>; 2],
+    request: impl Fn(Peer) -> F,
+) -> Result<T, RequestError> {
+    let mut failure: Option<RequestError> = None;
+    for peers in lists {
+        let (mut untried, mut pending) = (peers.into_iter(), Vec::new());
+        loop {
+            pending.extend(untried.next().map(|peer| Box::pin(request(peer))));
+            if pending.is_empty() {
+                break;
+            }
+            let error = match timeout(FIRST_LIMIT, next_result(&mut pending)).await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(error)) if concerns_every_address(&error) => return Err(error),
+                Ok(Err(error)) => error,
+                Err(_) => continue,
+            };
+            if !error.is_retriable() {
+                // The call may succeed, or return the error of another address.
+                warn!(%error, "address unusable");
+            }
+            // The call is retried if any address may recover.
+            if !failure.as_ref().is_some_and(RequestError::is_retriable) {
+                failure = Some(error);
+            }
+        }
+    }
+    Err(failure.unwrap_or(RequestError::NO_BROKER))
+}
+
+fn concerns_every_address(error: &RequestError) -> bool {
+    match error {
+        RequestError::Connection(WireError::Authentication { .. }) => !error.is_retriable(),
+        _ => error.code() == Some(ErrorCode::REBOOTSTRAP_REQUIRED),
+    }
+}
+
+/// Waits for any of the futures, and removes it.
+async fn next_result<F: Future>(pending: &mut Vec<Pin<Box<F>>>) -> F::Output {
+    let (index, result) = poll_fn(|context| {
+        for (index, future) in pending.iter_mut().enumerate() {
+            if let Poll::Ready(result) = future.as_mut().poll(context) {
+                return Poll::Ready((index, result));
+            }
+        }
+        Poll::Pending
+    })
+    .await;
+    drop(pending.remove(index));
+    result
+}
