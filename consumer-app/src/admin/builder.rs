@@ -4,6 +4,7 @@ use std::panic::catch_unwind;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use consumer_config::internal::is_set;
 use kafka_wire::connect::TcpConnect;
 use metadata_actor::admin::ClusterClient;
 use tokio::sync::mpsc;
@@ -82,10 +83,12 @@ impl ConsumerBuilder {
 
 /// Runs the calls until the last handle is dropped, which cancels those that no caller awaits.
 async fn serve(plan: Plan, mut calls: mpsc::UnboundedReceiver<Call>) {
-    let client = Rc::new(ClusterClient::new(
-        plan.cluster_config(),
-        plan.link_options(),
-    ));
+    let mut config = plan.cluster_config();
+    // As in Java's admin client, the default does not cut a longer request short.
+    if !is_set(&plan.config, "default.api.timeout.ms") {
+        config.api_timeout = config.api_timeout.max(config.request_timeout);
+    }
+    let client = Rc::new(ClusterClient::new(config, plan.link_options()));
     let mut running = JoinSet::new();
     while let Some(call) = calls.recv().await {
         while running.try_join_next().is_some() {}

@@ -322,3 +322,21 @@ fn an_unusable_address_fails_a_call_only_if_no_other_may_recover() {
         assert_eq!(broker.fault_hits(last), 1);
     });
 }
+
+#[test]
+fn a_slow_response_within_both_timeouts_is_accepted() {
+    for (key, value, delay) in [
+        ("default.api.timeout.ms", "10000", 6),
+        ("request.timeout.ms", "120000", 70),
+    ] {
+        for api in APIS {
+            run(async {
+                let broker = cluster();
+                broker.inject(Fault::delay(delay * SECOND).after_applying().on(api));
+                let admin = builder(&broker).set(key, value).spawn_admin_local();
+                let result = call(&admin.unwrap(), api).await;
+                assert!(result.is_ok(), "{key}, {api:?}: {result:?}");
+            });
+        }
+    }
+}

@@ -79,7 +79,8 @@ pub struct ClusterClient {
 #[derive(Debug)]
 pub struct Connection {
     client: ControlClient,
-    pub(super) limit: Duration,
+    limit: Duration,
+    api_timeout: Duration,
 }
 
 /// The parts of a Metadata response.
@@ -198,8 +199,8 @@ impl ClusterClient {
         let client = timeout(patience, link.client()).await.map_err(stalled)??;
         Ok(Connection {
             client: client.clone(),
-            // A silent broker leaves time for another attempt.
-            limit: (self.config.request_timeout).min(self.config.api_timeout / 2),
+            limit: self.config.request_timeout,
+            api_timeout: self.config.api_timeout,
         })
     }
 
@@ -325,6 +326,12 @@ fn bootstrap_peers(config: &ClusterConfig) -> impl Iterator<Item = Peer> {
 }
 
 impl Connection {
+    /// For how long the broker may work on a request.
+    pub fn timeout_ms(&self) -> i32 {
+        let limit = self.limit.min(self.api_timeout);
+        limit.as_millis().try_into().unwrap_or(i32::MAX)
+    }
+
     /// The newest of our versions that the broker supports.
     pub fn version(&self, api: ApiKey, ours: VersionRange) -> Result<i16, RequestError> {
         Ok(self.client.versions().choose(api, ours)?)

@@ -80,7 +80,7 @@ impl ClusterClient {
             let controller = self.controller(&self.metadata(None, false).await?).await?;
             let request = CreateTopicsRequest::default()
                 .with_topics(vec![entry.clone()])
-                .with_timeout_ms(timeout_ms(&controller));
+                .with_timeout_ms(controller.timeout_ms());
             let version = controller.version(api, CREATE_TOPICS)?;
             let response = controller.call_version(version, request).await?;
             let result = RequestError::only(api, response.topics)?;
@@ -159,7 +159,7 @@ async fn request_deletion(
 ) -> Result<(), RequestError> {
     let api = ApiKey::DeleteTopics;
     let version = controller.version(api, DeleteTopicsRequest::VERSIONS)?;
-    let request = DeleteTopicsRequest::default().with_timeout_ms(timeout_ms(controller));
+    let request = DeleteTopicsRequest::default().with_timeout_ms(controller.timeout_ms());
     let entry = DeleteTopicState::default();
     let request = match id {
         _ if version < DELETE_BY_ID => request.with_topic_names(vec![name.clone()]),
@@ -169,9 +169,4 @@ async fn request_deletion(
     let response = controller.call_version(version, request).await?;
     let result = RequestError::only(api, response.responses)?;
     RequestError::check(api, result.error_code, result.error_message.as_ref())
-}
-
-/// For how long the controller may work on a request.
-fn timeout_ms(controller: &Connection) -> i32 {
-    controller.limit.as_millis().try_into().unwrap_or(i32::MAX)
 }
