@@ -14,6 +14,8 @@ mod tests;
 mod txn_offset_commit;
 
 pub use self::coordinator::{find_coordinator, find_transaction_coordinator};
+#[doc(hidden)]
+pub use self::coordinator::{found_coordinator, group_coordinator_request};
 pub use self::pool::{Link, LinkOptions, Pool};
 use super::connect::Connect;
 use super::connection::Connection;
@@ -192,12 +194,27 @@ impl ControlClient {
         request: &R,
         limit: Duration,
     ) -> impl Future<Output = Result<R::Response, WireError>> + use<R> {
+        self.pipeline_throttled(version, request, limit, |_| Duration::ZERO)
+    }
+
+    /// Like [`pipeline`](Self::pipeline). The response's `throttle` does not count against the `limit` of later requests.
+    #[doc(hidden)]
+    pub fn pipeline_throttled<R: Request<Response: Send + 'static>>(
+        &self,
+        version: i16,
+        request: &R,
+        limit: Duration,
+        throttle: fn(&R::Response) -> Duration,
+    ) -> impl Future<Output = Result<R::Response, WireError>> + use<R> {
         let write = |out: &mut BytesMut| {
             request
                 .encode(out, version)
                 .map_err(|error| error.to_string())
         };
-        let call = Outgoing::new(version, limit, task::Timing::SinceProgress);
+        let call = Outgoing {
+            throttle,
+            ..Outgoing::new(version, limit, task::Timing::SinceProgress)
+        };
         self.response(self.queue::<R, _>(call, write))
     }
 

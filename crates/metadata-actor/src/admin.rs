@@ -4,10 +4,12 @@
 mod client;
 mod error;
 mod round;
+mod throttle;
 mod topics;
 
 pub use self::client::{Broker, ClusterClient, ClusterConfig, ClusterDescription, Connection};
 pub use self::error::RequestError;
+pub use self::throttle::Throttled;
 pub use self::topics::NewTopic;
 
 use kafka_protocol::protocol::StrBytes;

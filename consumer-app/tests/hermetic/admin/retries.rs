@@ -340,3 +340,20 @@ fn a_slow_response_within_both_timeouts_is_accepted() {
         }
     }
 }
+
+#[test]
+fn a_throttle_longer_than_the_request_timeout_keeps_the_connection() {
+    for api in APIS {
+        run(async {
+            let broker = broker(1);
+            broker.set_committed("g", "t", 0, 0).unwrap();
+            broker.inject(Fault::throttle(40 * SECOND).on(api).times(1));
+            let admin = start(&broker);
+            call(&admin, api).await.unwrap();
+            assert!(admin.create_topic(NewTopic::new("next", 1)).await.unwrap());
+            assert_eq!(broker.counters().connections_accepted, 1, "{api:?}");
+            // With an older version, the controller lets a client exceed its quota (KIP-599).
+            assert!(broker.requests_of(ApiKey::CreateTopics)[0].api_version >= 6);
+        });
+    }
+}

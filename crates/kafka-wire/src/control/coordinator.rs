@@ -40,18 +40,31 @@ async fn find(
     limit: Duration,
 ) -> Result<Result<Peer, ErrorCode>, WireError> {
     let version = client.version::<FindCoordinatorRequest>()?;
+    let request = request(key_type, key, version);
+    let response = client.call_version(version, &request, limit).await?;
+    Ok(found_coordinator(response, version))
+}
+
+/// The request of [`find_coordinator`], for a caller that sends it itself.
+pub fn group_coordinator_request(group_id: &str, version: i16) -> FindCoordinatorRequest {
+    request(GROUP_KEY, group_id, version)
+}
+
+fn request(key_type: i8, key: &str, version: i16) -> FindCoordinatorRequest {
     let key = StrBytes::from_string(key.to_owned());
     let request = FindCoordinatorRequest::default().with_key_type(key_type);
-    let request = if version < BATCHED_FIND {
+    if version < BATCHED_FIND {
         request.with_key(key)
     } else {
         request.with_coordinator_keys(vec![key])
-    };
-    let response = client.call_version(version, &request, limit).await?;
-    Ok(coordinator(response, version))
+    }
 }
 
-fn coordinator(response: FindCoordinatorResponse, version: i16) -> Result<Peer, ErrorCode> {
+/// The coordinator that a response names, or its error.
+pub fn found_coordinator(
+    response: FindCoordinatorResponse,
+    version: i16,
+) -> Result<Peer, ErrorCode> {
     let (error, node, host, port) = if version < BATCHED_FIND {
         let FindCoordinatorResponse {
             error_code,

@@ -2,10 +2,10 @@
 
 use super::schema::{BOOLEAN, Field, INT8, INT16, INT32, Kind, Schema, UUID};
 
-/// CreateTopicsResponse, v2 to v4.
+/// CreateTopicsResponse, v2 to v7.
 pub(super) static CREATE_TOPICS: Schema = Schema {
     name: "CreateTopicsResponse",
-    versions: (2, 4),
+    versions: (2, 7),
     flexible_since: 5,
     fields: &[
         Field::new("throttle_time_ms", INT32),
@@ -13,12 +13,29 @@ pub(super) static CREATE_TOPICS: Schema = Schema {
             "topics",
             Kind::Array(&Kind::Struct(&[
                 Field::new("name", Kind::String),
+                Field::new("topic_id", UUID).since(7),
                 Field::new("error_code", INT16),
                 Field::new("error_message", Kind::String).nullable_since(2),
+                Field::new("num_partitions", INT32).since(5),
+                Field::new("replication_factor", INT16).since(5),
+                Field::new("configs", Kind::Array(&CREATED_CONFIG))
+                    .since(5)
+                    .nullable_since(5),
+                Field::new("topic_config_error_code", INT16)
+                    .since(5)
+                    .tagged(0),
             ])),
         ),
     ],
 };
+
+const CREATED_CONFIG: Kind = Kind::Struct(&[
+    Field::new("name", Kind::String),
+    nullable("value"),
+    Field::new("read_only", BOOLEAN),
+    Field::new("config_source", INT8),
+    Field::new("is_sensitive", BOOLEAN),
+]);
 
 /// DeleteTopicsResponse, v1 to v6.
 pub(super) static DELETE_TOPICS: Schema = Schema {

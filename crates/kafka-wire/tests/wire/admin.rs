@@ -19,8 +19,9 @@ macro_rules! case {
     };
 }
 
-pub(crate) fn cases() -> [Case; 5] {
+pub(crate) fn cases() -> [Case; 6] {
     [
+        case!(CreateTopics, CreateTopicsResponse, create_topics),
         case!(DeleteTopics, DeleteTopicsResponse, delete_topics),
         case!(DescribeConfigs, DescribeConfigsResponse, describe_configs),
         case!(
@@ -35,6 +36,23 @@ pub(crate) fn cases() -> [Case; 5] {
         ),
         case!(ShareGroupDescribe, ShareGroupDescribeResponse, share_groups),
     ]
+}
+
+fn create_topics(random: &mut Random) -> CreateTopicsResponse {
+    use create_topics_response::*;
+    let config = |random: &mut Random| {
+        CreatableTopicConfigs::default()
+            .with_name(random.text())
+            .with_value(random.maybe(Random::text))
+    };
+    CreateTopicsResponse::default().with_topics(random.list(|random| {
+        CreatableTopicResult::default()
+            .with_name(random.text().into())
+            .with_error_code(random.i16())
+            .with_error_message(random.maybe(Random::text))
+            .with_configs(random.maybe(|random| random.list(config)))
+            .with_topic_config_error_code(random.i16())
+    }))
 }
 
 fn delete_topics(random: &mut Random) -> DeleteTopicsResponse {

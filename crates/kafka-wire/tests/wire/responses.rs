@@ -42,28 +42,10 @@ macro_rules! case {
 pub(crate) use case;
 
 pub(crate) fn cases() -> impl Iterator<Item = Case> {
-    let create_topics = Case {
-        schema: guard::response(ApiKey::CreateTopics).expect("a schema"),
-        versions: VersionRange { min: 2, max: 4 },
-        encode: |random, version| encoded(&create_topics(random), version),
-        decode: decoded::<CreateTopicsResponse>,
-    };
     CASES
         .into_iter()
         .chain(crate::telemetry::cases())
-        .chain([create_topics])
         .chain(crate::admin::cases())
-}
-
-fn create_topics(random: &mut Random) -> CreateTopicsResponse {
-    CreateTopicsResponse::default()
-        .with_throttle_time_ms(random.i32())
-        .with_topics(random.list(|random| {
-            create_topics_response::CreatableTopicResult::default()
-                .with_name(random.text().into())
-                .with_error_code(random.i16())
-                .with_error_message(random.maybe(Random::text))
-        }))
 }
 
 const CASES: [Case; 27] = [

@@ -8,15 +8,19 @@ use actor_kit::{Backoff, now};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
-use kafka_protocol::messages::{ApiKey, ListGroupsRequest, MetadataRequest, TopicName};
+use kafka_protocol::messages::{
+    ApiKey, FindCoordinatorRequest, ListGroupsRequest, MetadataRequest, TopicName,
+};
 use kafka_protocol::protocol::{Request, VersionRange};
 use kafka_types::{Address, ErrorCode, Peer};
 use kafka_wire::WireError;
-use kafka_wire::control::{ControlClient, LinkOptions, Pool, find_coordinator};
+use kafka_wire::control::{
+    ControlClient, LinkOptions, Pool, found_coordinator, group_coordinator_request,
+};
 use tokio::time::{sleep, timeout};
 
 use super::round::first_response;
-use super::{RequestError, text};
+use super::{RequestError, Throttled, text};
 use crate::unavailable::report_after;
 
 /// Older versions always create a missing topic.
@@ -227,7 +231,9 @@ impl ClusterClient {
     /// Looks up a group's coordinator, and connects to it.
     pub async fn coordinator(&self, group: &str) -> Result<Connection, RequestError> {
         let broker = self.any_broker().await?;
-        let found = find_coordinator(&broker.client, group, broker.limit).await?;
+        let version = broker.client.version::<FindCoordinatorRequest>()?;
+        let request = group_coordinator_request(group, version);
+        let found = found_coordinator(broker.call_version(version, request).await?, version);
         self.prefer_brokers();
         let peer = found.map_err(|code| RequestError::rejected(ApiKey::FindCoordinator, code))?;
         self.connect(peer).await
@@ -338,7 +344,7 @@ impl Connection {
     }
 
     /// Sends a request in the newest version that both sides support.
-    pub async fn call<R: Request<Response: Send + 'static>>(
+    pub async fn call<R: Request<Response: Throttled>>(
         &self,
         request: R,
     ) -> Result<R::Response, RequestError> {
@@ -346,12 +352,14 @@ impl Connection {
             .await
     }
 
-    /// Sends a request. Its timeout does not count the wait behind the requests of other calls, while those advance.
-    pub async fn call_version<R: Request<Response: Send + 'static>>(
+    /// Sends a request. Its timeout counts neither a throttle nor the wait behind other requests that advance.
+    pub async fn call_version<R: Request<Response: Throttled>>(
         &self,
         version: i16,
         request: R,
     ) -> Result<R::Response, RequestError> {
-        Ok(self.client.pipeline(version, &request, self.limit).await?)
+        let response =
+            (self.client).pipeline_throttled(version, &request, self.limit, Throttled::throttle);
+        Ok(response.await?)
     }
 }

@@ -119,6 +119,9 @@ const fn remedy(api: ApiKey, code: ErrorCode) -> &'static str {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => "; create the topic, or check its name",
         ErrorCode::GROUP_ID_NOT_FOUND => "; no classic, consumer or share group has this id",
         ErrorCode::TOPIC_DELETION_DISABLED => "; set delete.topic.enable=true on the brokers",
+        ErrorCode::THROTTLING_QUOTA_EXCEEDED => {
+            "; raise default.api.timeout.ms, or the quota controller_mutation_rate"
+        }
         _ => "",
     }
 }

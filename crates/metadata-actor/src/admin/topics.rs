@@ -5,14 +5,12 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, DeleteTopicsRequest, TopicName};
-use kafka_protocol::protocol::{Message, VersionRange};
+use kafka_protocol::protocol::Message;
 use kafka_types::ErrorCode;
 use uuid::Uuid;
 
 use super::{ClusterClient, Connection, RequestError, text};
 
-/// Later versions only add details to the response.
-const CREATE_TOPICS: VersionRange = VersionRange { min: 2, max: 4 };
 /// The first version of DeleteTopics that accepts topic ids (KIP-516).
 const DELETE_BY_ID: i16 = 6;
 
@@ -81,8 +79,7 @@ impl ClusterClient {
             let request = CreateTopicsRequest::default()
                 .with_topics(vec![entry.clone()])
                 .with_timeout_ms(controller.timeout_ms());
-            let version = controller.version(api, CREATE_TOPICS)?;
-            let response = controller.call_version(version, request).await?;
+            let response = controller.call(request).await?;
             let result = RequestError::only(api, response.topics)?;
             if ErrorCode(result.error_code) == ErrorCode::TOPIC_ALREADY_EXISTS {
                 return Ok(false);
