@@ -304,3 +304,33 @@ fn no_call_recreates_a_deleted_topic() {
         assert!(broker.topic_id("t").is_err());
     });
 }
+
+#[test]
+fn a_topic_that_is_being_deleted_is_created_afterwards() {
+    use kafka_protocol::messages::CreateTopicsResponse;
+    use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
+
+    // The metadata lists only `t`.
+    for (topic, message) in [
+        ("t", "Topic 't' is marked for deletion."),
+        ("u", "Topic 'u' already exists."),
+    ] {
+        run(async {
+            let broker = broker(1);
+            let result = CreatableTopicResult::default()
+                .with_error_code(ErrorCode::TOPIC_ALREADY_EXISTS.0)
+                .with_error_message(Some(message.into()));
+            let response = CreateTopicsResponse::default().with_topics(vec![result]);
+            let fault =
+                broker.inject(Fault::answer_body(body(&response, 7)).on(ApiKey::CreateTopics));
+            let create = || start(&broker).create_topic(NewTopic::new(topic, 1));
+            let error = create().await.unwrap_err().to_string();
+            assert!(error.contains("wait for its deletion"), "{error}");
+            let created = create();
+            sleep(2 * SECOND).await;
+            broker.delete_topic("t").unwrap();
+            broker.remove_fault(fault);
+            assert!(created.await.unwrap());
+        });
+    }
+}

@@ -52,6 +52,12 @@ impl RequestError {
                 code: ErrorCode::POLICY_VIOLATION,
                 ..
             } => false,
+            // This is an error only while the topic is being deleted.
+            Self::Rejected {
+                api: CreateTopics,
+                code: ErrorCode::TOPIC_ALREADY_EXISTS,
+                ..
+            } => true,
             Self::Rejected { code, .. } => {
                 code.is_retried() || *code == ErrorCode::REBOOTSTRAP_REQUIRED
             }
@@ -121,6 +127,9 @@ const fn remedy(api: ApiKey, code: ErrorCode) -> &'static str {
         ErrorCode::TOPIC_DELETION_DISABLED => "; set delete.topic.enable=true on the brokers",
         ErrorCode::THROTTLING_QUOTA_EXCEEDED => {
             "; raise default.api.timeout.ms, or the quota controller_mutation_rate"
+        }
+        ErrorCode::TOPIC_ALREADY_EXISTS => {
+            "; wait for its deletion, which needs all of its replicas online"
         }
         _ => "",
     }

@@ -81,13 +81,33 @@ impl ClusterClient {
                 .with_timeout_ms(controller.timeout_ms());
             let response = controller.call(request).await?;
             let result = RequestError::only(api, response.topics)?;
-            if ErrorCode(result.error_code) == ErrorCode::TOPIC_ALREADY_EXISTS {
+            if ErrorCode(result.error_code) == ErrorCode::TOPIC_ALREADY_EXISTS
+                && !self
+                    .is_being_deleted(&controller, &topic.name, result.error_message.as_deref())
+                    .await?
+            {
                 return Ok(false);
             }
             RequestError::check(api, result.error_code, result.error_message.as_ref())?;
             Ok(true)
         })
         .await
+    }
+
+    /// With ZooKeeper, TOPIC_ALREADY_EXISTS also stands for an unfinished deletion. Not every release has a `message` for that
+    /// case, but such a topic is missing from the metadata. So is a very new one, which a retry then finds.
+    async fn is_being_deleted(
+        &self,
+        controller: &Connection,
+        topic: &str,
+        message: Option<&str>,
+    ) -> Result<bool, RequestError> {
+        if message.is_some_and(|message| message.contains("marked for deletion")) {
+            return Ok(true);
+        }
+        let metadata = self.metadata_from(controller, Some(topic), false).await?;
+        let found = RequestError::only(ApiKey::Metadata, metadata.topics)?;
+        Ok(ErrorCode(found.error_code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
     /// Deletes a topic. Returns `false` if it does not exist.
