@@ -42,6 +42,8 @@ pub struct GroupDescription {
     pub protocol: GroupProtocol,
     /// See [`GroupListing::protocol_type`].
     pub protocol_type: String,
+    /// The assignor's name, such as `range`; rdkafka's `protocol`. A classic group has one only while it is stable.
+    pub assignor: Option<String>,
     /// The members, sorted by id.
     pub members: Vec<GroupMember>,
 }
@@ -197,6 +199,7 @@ async fn consumer_group(coordinator: &Connection, id: &GroupId) -> Outcome<Group
         state: state(&group.group_state),
         protocol: GroupProtocol::Consumer,
         protocol_type: CONSUMER.to_owned(),
+        assignor: assignor(&group.assignor_name),
         members: members.collect(),
     })
 }
@@ -232,6 +235,7 @@ async fn classic_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupD
         state,
         protocol: GroupProtocol::Classic,
         protocol_type: group.protocol_type.to_string(),
+        assignor: assignor(&group.protocol_data),
         members: members.collect(),
     })
 }
@@ -254,8 +258,13 @@ async fn share_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupDes
         state: state(&group.group_state),
         protocol: GroupProtocol::Share,
         protocol_type: SHARE.to_owned(),
+        assignor: assignor(&group.assignor_name),
         members: members.collect(),
     })
+}
+
+fn assignor(name: &str) -> Option<String> {
+    (!name.is_empty()).then(|| name.to_owned())
 }
 
 fn partitions(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {

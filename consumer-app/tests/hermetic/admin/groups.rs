@@ -66,6 +66,8 @@ fn groups_of_each_type_are_listed_and_described() {
                 (group.state, group.protocol, &*group.protocol_type),
                 expected
             );
+            assert!(group.assignor.is_some());
+            assert_eq!(group.assignor, broker.group(name).unwrap().assignor);
             let mut members = broker.group(name).unwrap().members;
             members.sort_by(|a, b| a.member_id.cmp(&b.member_id));
             assert_eq!(group.members.len(), 2);
