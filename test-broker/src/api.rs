@@ -4,8 +4,11 @@ mod api_versions;
 mod configs;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
+mod create_partitions;
 mod create_topics;
 mod delayed_group;
+mod delete_groups;
+mod delete_records;
 mod delete_topics;
 mod describe_groups;
 mod fetch;
@@ -95,15 +98,23 @@ impl RequestContext {
         &self,
         apply: impl FnOnce() -> Result<T, ResponseError>,
     ) -> Result<T, ResponseError> {
-        let Some(forced) = self.forced_at_top() else {
-            return apply();
-        };
-        if forced.after_applying {
-            // The injected error replaces the result.
-            let _ = apply();
-        }
-        Err(forced.error)
+        apply_unless(self.forced_at_top(), apply)
     }
+}
+
+/// Applies a request or one of its entries, unless the injected error prevents that.
+fn apply_unless<T, E: From<ResponseError>>(
+    forced: Option<&ForcedError>,
+    apply: impl FnOnce() -> Result<T, E>,
+) -> Result<T, E> {
+    let Some(forced) = forced else {
+        return apply();
+    };
+    if forced.after_applying {
+        // The injected error replaces the result.
+        drop(apply());
+    }
+    Err(forced.error.into())
 }
 
 /// The result of handling a request.
@@ -147,6 +158,16 @@ pub(crate) fn handle(
         }
         Request::DeleteTopics(request) => {
             respond(context, &delete_topics::handle(cluster, context, &request))
+        }
+        Request::CreatePartitions(request) => respond(
+            context,
+            &create_partitions::handle(cluster, context, &request),
+        ),
+        Request::DeleteRecords(request) => {
+            respond(context, &delete_records::handle(cluster, context, &request))
+        }
+        Request::DeleteGroups(request) => {
+            respond(context, &delete_groups::handle(cluster, context, &request))
         }
         Request::DescribeConfigs(request) => {
             respond(context, &configs::describe(cluster, context, &request))

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fastrand::Rng;
+use kafka_protocol::ResponseError;
 use record_batch::{DecodeOptions, Decoder};
 use uuid::Uuid;
 
@@ -123,6 +124,19 @@ impl Cluster {
             self.purgatory.wake((topic.id, partition as i32));
         }
         Some(topic)
+    }
+
+    /// Deletes an empty group with its offsets or, for a share group, its record states.
+    pub(crate) fn delete_group(&mut self, id: &str) -> Result<(), ResponseError> {
+        let group = self.groups.get(id).ok_or(ResponseError::GroupIdNotFound)?;
+        if !group.describe(&self.topics).members.is_empty() {
+            return Err(ResponseError::NonEmptyGroup);
+        }
+        self.groups.delete(id);
+        self.shares
+            .partitions
+            .retain(|(group, _), _| **group != *id);
+        Ok(())
     }
 
     /// Returns a partition, the decoder needed to change its log, and its id. After a change, the caller must wake the

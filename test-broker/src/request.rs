@@ -10,14 +10,14 @@ mod txn_offset_commit;
 use bytes::Bytes;
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, ApiKey, ConsumerGroupDescribeRequest,
-    ConsumerGroupHeartbeatRequest, CreateTopicsRequest, DeleteTopicsRequest,
-    DescribeConfigsRequest, DescribeGroupsRequest, EndTxnRequest, FetchRequest,
-    FindCoordinatorRequest, GetTelemetrySubscriptionsRequest, HeartbeatRequest,
-    IncrementalAlterConfigsRequest, InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest,
-    ListGroupsRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest,
-    OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest,
-    SaslAuthenticateRequest, SaslHandshakeRequest, ShareGroupDescribeRequest,
-    ShareGroupHeartbeatRequest, SyncGroupRequest,
+    ConsumerGroupHeartbeatRequest, CreatePartitionsRequest, CreateTopicsRequest,
+    DeleteGroupsRequest, DeleteRecordsRequest, DeleteTopicsRequest, DescribeConfigsRequest,
+    DescribeGroupsRequest, EndTxnRequest, FetchRequest, FindCoordinatorRequest,
+    GetTelemetrySubscriptionsRequest, HeartbeatRequest, IncrementalAlterConfigsRequest,
+    InitProducerIdRequest, JoinGroupRequest, LeaveGroupRequest, ListGroupsRequest,
+    ListOffsetsRequest, MetadataRequest, OffsetCommitRequest, OffsetFetchRequest,
+    OffsetForLeaderEpochRequest, ProduceRequest, PushTelemetryRequest, SaslAuthenticateRequest,
+    SaslHandshakeRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::Decodable;
 
@@ -37,6 +37,9 @@ pub(crate) enum Request {
     Metadata(MetadataRequest),
     CreateTopics(CreateTopicsRequest),
     DeleteTopics(DeleteTopicsRequest),
+    CreatePartitions(CreatePartitionsRequest),
+    DeleteRecords(DeleteRecordsRequest),
+    DeleteGroups(DeleteGroupsRequest),
     DescribeConfigs(DescribeConfigsRequest),
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest),
     InitProducerId(InitProducerIdRequest),
@@ -82,6 +85,9 @@ impl Request {
             ApiKey::Metadata => Self::Metadata(decoded(body, version)?),
             ApiKey::CreateTopics => Self::CreateTopics(decoded(body, version)?),
             ApiKey::DeleteTopics => Self::DeleteTopics(decoded(body, version)?),
+            ApiKey::CreatePartitions => Self::CreatePartitions(decoded(body, version)?),
+            ApiKey::DeleteRecords => Self::DeleteRecords(decoded(body, version)?),
+            ApiKey::DeleteGroups => Self::DeleteGroups(decoded(body, version)?),
             ApiKey::DescribeConfigs => Self::DescribeConfigs(decoded(body, version)?),
             ApiKey::IncrementalAlterConfigs => {
                 Self::IncrementalAlterConfigs(decoded(body, version)?)
@@ -145,6 +151,7 @@ impl Request {
             | Self::EndTxn(_)
             | Self::FindCoordinator(_)
             | Self::ListGroups(_)
+            | Self::DeleteGroups(_)
             | Self::DescribeGroups(_)
             | Self::ConsumerGroupHeartbeat(_)
             | Self::ConsumerGroupDescribe(_)
@@ -178,6 +185,12 @@ impl Request {
                         None => Some(own.topic_id) == id,
                     })
             }
+            Self::CreatePartitions(request) => {
+                request.topics.iter().any(|own| own.name.as_str() == topic)
+            }
+            Self::DeleteRecords(request) => request.topics.iter().any(|own| {
+                own.name.as_str() == topic && own.partitions.iter().any(|p| is(p.partition_index))
+            }),
             Self::DescribeConfigs(request) => {
                 let mut resources = request.resources.iter();
                 resources.any(|own| own.resource_name.as_str() == topic)

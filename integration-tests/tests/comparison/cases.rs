@@ -1,6 +1,7 @@
 //! The comparison cases, grouped into subjects. Each subject runs as one test.
 
 mod acls;
+mod administration;
 mod api_versions;
 mod configs;
 mod deletion;
@@ -116,6 +117,8 @@ pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
         subject(totals, "read_replicas", Two, read_replicas::run),
         subject(totals, "waiting", Two, waiting::run),
         subject(totals, "deletion", Two, deletion::run),
+        subject(totals, "administration", Two, administration::run),
+        subject(totals, "group_deletion", Two, groups::deletion::run),
         subject(totals, "configs", Two, configs::run),
         subject(totals, "nodes", Two, nodes::run),
         subject(totals, "leader_epochs", Two, leader_epochs::run),

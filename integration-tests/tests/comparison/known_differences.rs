@@ -5,7 +5,7 @@ use crate::engine::{ABSENT, Known};
 const ANY: std::ops::RangeInclusive<i16> = i16::MIN..=i16::MAX;
 
 /// Each of these differences must occur, and any other difference is a failure.
-pub(crate) const KNOWN_DIFFERENCES: [Known; 19] = [
+pub(crate) const KNOWN_DIFFERENCES: [Known; 20] = [
     Known {
         subject: "share_acquisition",
         case: "share-retention: * the log start",
@@ -23,6 +23,15 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 19] = [
         real: "11",
         ours: "10",
         reason: "the protocol crate does not have the newest version of ListOffsets",
+    },
+    Known {
+        subject: "api_versions",
+        case: "*",
+        versions: ANY,
+        field: "api_keys[42].max_version",
+        real: "3",
+        ours: "2",
+        reason: "the protocol crate does not have the newest version of DeleteGroups",
     },
     Known {
         subject: "api_versions",

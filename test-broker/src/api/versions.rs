@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use kafka_protocol::messages::ApiKey;
 
 /// The APIs that are served, with the versions of Apache Kafka 4.4 that the broker can decode.
-const SERVED: [(ApiKey, RangeInclusive<i16>); 32] = [
+const SERVED: [(ApiKey, RangeInclusive<i16>); 35] = [
     (ApiKey::Produce, 3..=13),
     (ApiKey::Fetch, 4..=18),
     (ApiKey::ListOffsets, 1..=10),
@@ -28,6 +28,9 @@ const SERVED: [(ApiKey, RangeInclusive<i16>); 32] = [
     (ApiKey::ApiVersions, 0..=5),
     (ApiKey::CreateTopics, 2..=7),
     (ApiKey::DeleteTopics, 1..=6),
+    (ApiKey::CreatePartitions, 0..=3),
+    (ApiKey::DeleteRecords, 0..=2),
+    (ApiKey::DeleteGroups, 0..=2),
     (ApiKey::DescribeConfigs, 1..=4),
     (ApiKey::IncrementalAlterConfigs, 0..=1),
     (ApiKey::InitProducerId, 0..=5),

@@ -128,14 +128,7 @@ impl TestBroker {
     /// # }
     /// ```
     pub fn delete_group(&self, group: &str) -> bool {
-        let mut cluster = self.current_cluster();
-        let found = cluster.groups.get(group);
-        let is_empty =
-            found.is_some_and(|found| found.describe(&cluster.topics).members.is_empty());
-        if is_empty {
-            cluster.groups.delete(group);
-        }
-        is_empty
+        self.current_cluster().delete_group(group).is_ok()
     }
 
     /// The node that coordinates a group; `None` if no node is up.

@@ -113,8 +113,10 @@ impl TestBroker {
             });
         }
         let live: Vec<i32> = cluster.live_nodes().map(|node| node.id).collect();
-        let grown = cluster.topics.grow(name, total, &live);
-        grown.map_err(|error| topic_error(name, error))
+        let planned = cluster.topics.plan_growth(name, total, None, &live);
+        let replicas = planned.map_err(|error| topic_error(name, error))?;
+        cluster.topics.grow(name, replicas);
+        Ok(())
     }
 
     /// Adds an ACL that denies every client all operations on a topic, which need not exist.

@@ -59,6 +59,12 @@ impl TopicError {
     }
 }
 
+impl From<ResponseError> for TopicError {
+    fn from(error: ResponseError) -> Self {
+        Self::new(error, "")
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Topics {
     by_name: BTreeMap<Arc<str>, Topic>,
@@ -227,34 +233,50 @@ impl Topics {
         Ok(self.by_name.entry(name).or_insert(created))
     }
 
-    /// Grows a topic to `partitions`, placing the new ones as if the topic had been created with that count.
-    pub(crate) fn grow(
-        &mut self,
+    /// Validates a topic's growth to `total` partitions, and returns the replicas of the new ones. Without an `assignment`, they
+    /// are placed as if the topic had been created with that count.
+    pub(crate) fn plan_growth(
+        &self,
         name: &str,
-        partitions: i32,
+        total: i32,
+        assignment: Option<&[Vec<i32>]>,
         live: &[i32],
-    ) -> Result<(), TopicError> {
-        let Some(topic) = self.by_name.get_mut(name) else {
-            let message = format!("The topic '{name}' does not exist.");
-            return Err(TopicError::new(
-                ResponseError::UnknownTopicOrPartition,
-                message,
-            ));
-        };
+    ) -> Result<Vec<Vec<i32>>, TopicError> {
+        let topic = self
+            .get(name)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
+        let existing = topic.partitions.len();
+        let added = usize::try_from(total).unwrap_or(0).saturating_sub(existing);
+        if added == 0 {
+            let message = format!("it has {existing} partitions already");
+            return Err(TopicError::new(ResponseError::InvalidPartitions, message));
+        }
         let replicas = topic.partitions.first().map_or(1, |p| p.replicas.len());
+        if let Some(assignment) = assignment {
+            if assignment.len() != added || assignment.iter().any(|it| it.len() != replicas) {
+                let message = format!("Assign {added} partitions with {replicas} replicas each.");
+                return Err(TopicError::new(
+                    ResponseError::InvalidReplicaAssignment,
+                    message,
+                ));
+            }
+            return check_assignment(assignment, live);
+        }
         let grown = NewTopic {
-            partitions,
+            partitions: total,
             replication_factor: i16::try_from(replicas).unwrap_or(1),
             ..NewTopic::default()
         };
-        let replicas = assign(&grown, live)?;
-        if replicas.len() <= topic.partitions.len() {
-            let message = format!("it has {} partitions already", topic.partitions.len());
-            return Err(TopicError::new(ResponseError::InvalidPartitions, message));
+        Ok(assign(&grown, live)?.split_off(existing))
+    }
+
+    /// Adds partitions with these replicas.
+    pub(crate) fn grow(&mut self, name: &str, replicas: Vec<Vec<i32>>) {
+        if let Some(topic) = self.get_mut(name) {
+            topic
+                .partitions
+                .extend(replicas.into_iter().map(Partition::new));
         }
-        let new = replicas.into_iter().skip(topic.partitions.len());
-        topic.partitions.extend(new.map(Partition::new));
-        Ok(())
     }
 }
 

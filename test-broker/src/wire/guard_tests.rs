@@ -99,6 +99,25 @@ fn samples() -> Vec<Sample> {
         }
     });
     all(&mut samples, |_| {
+        let assignment = create_partitions_request::CreatePartitionsAssignment::default()
+            .with_broker_ids(vec![BrokerId(1), BrokerId(2)]);
+        let topic = create_partitions_request::CreatePartitionsTopic::default()
+            .with_name(name("a"))
+            .with_assignments(Some(vec![assignment; 2]));
+        CreatePartitionsRequest::default()
+            .with_topics(vec![topic.clone(), topic.with_assignments(None)])
+    });
+    all(&mut samples, |_| {
+        let partition = delete_records_request::DeleteRecordsPartition::default();
+        let topic = delete_records_request::DeleteRecordsTopic::default()
+            .with_name(name("a"))
+            .with_partitions(vec![partition; 2]);
+        DeleteRecordsRequest::default().with_topics(vec![topic; 2])
+    });
+    all(&mut samples, |_| {
+        DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("a")); 2])
+    });
+    all(&mut samples, |_| {
         let resource = describe_configs_request::DescribeConfigsResource::default()
             .with_resource_name(text("a"))
             .with_configuration_keys(Some(vec![text("b"), text("c")]));

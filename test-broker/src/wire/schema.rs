@@ -1,5 +1,6 @@
 //! The layouts of the supported requests, in enough detail to validate them without decoding.
 
+mod admin;
 mod configs;
 pub(super) mod share;
 mod transactions;
@@ -267,6 +268,9 @@ pub(super) fn layout_of(api: ApiKey) -> Option<&'static Layout> {
         ApiKey::Metadata => &METADATA,
         ApiKey::CreateTopics => &CREATE_TOPICS,
         ApiKey::DeleteTopics => &DELETE_TOPICS,
+        ApiKey::CreatePartitions => &admin::CREATE_PARTITIONS,
+        ApiKey::DeleteRecords => &admin::DELETE_RECORDS,
+        ApiKey::DeleteGroups => &admin::DELETE_GROUPS,
         ApiKey::DescribeConfigs => &configs::DESCRIBE,
         ApiKey::IncrementalAlterConfigs => &configs::ALTER,
         ApiKey::InitProducerId => &INIT_PRODUCER_ID,

@@ -28,7 +28,7 @@ async fn query(builder: Builder, version: i16) -> ApiVersionsResponse {
 }
 
 /// The versions that Apache Kafka 4.4.0 advertises, limited to those that this broker can decode and serve.
-const OFFERED: [(i16, i16, i16); 32] = [
+const OFFERED: [(i16, i16, i16); 35] = [
     (0, 0, 13),
     (1, 4, 18),
     (2, 1, 10),
@@ -46,6 +46,7 @@ const OFFERED: [(i16, i16, i16); 32] = [
     (18, 0, 5),
     (19, 2, 7),
     (20, 1, 6),
+    (21, 0, 2),
     (22, 0, 5),
     (23, 2, 4),
     (24, 0, 3),
@@ -54,6 +55,8 @@ const OFFERED: [(i16, i16, i16); 32] = [
     (28, 0, 6),
     (32, 1, 4),
     (36, 0, 2),
+    (37, 0, 3),
+    (42, 0, 2),
     (44, 0, 1),
     (68, 0, 1),
     (69, 0, 1),

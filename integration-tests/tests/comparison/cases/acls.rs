@@ -14,6 +14,7 @@ use kafka_protocol::messages::{
 };
 use tokio::time::{Instant, sleep};
 
+use super::administration::{create_partitions, delete_records};
 use super::transactional_producer::Sender::Current;
 use super::transactional_producer::{Protocol, Step, TransactionalProducer};
 use super::{share, versions};
@@ -136,6 +137,10 @@ async fn administration(pair: &mut Pair) -> Result<()> {
         pair.compare(topic, 4, |_| configs::describe(topic)).await?;
         let change = [("retention.ms", configs::SET, Some("1"))];
         pair.compare(topic, 1, |_| configs::alter(topic, &change))
+            .await?;
+        pair.compare(topic, 3, |_| create_partitions(topic, 2))
+            .await?;
+        pair.compare(topic, 2, |_| delete_records(topic, &[(0, 1)]))
             .await?;
         let create = create_topic(topic, &[&[1]], &[]).with_validate_only(true);
         pair.compare(topic, 4, |_| create.clone()).await?;

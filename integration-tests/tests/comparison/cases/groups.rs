@@ -10,6 +10,7 @@ pub(super) mod consumer_static;
 pub(super) mod consumer_subscriptions;
 pub(super) mod consumer_walks;
 pub(super) mod coordinators;
+pub(super) mod deletion;
 pub(super) mod lists;
 pub(super) mod protocols_mixed;
 pub(super) mod rebalances;

@@ -9,7 +9,8 @@ use std::fmt::Debug;
 use std::time::Duration;
 
 use kafka_protocol::messages::{
-    ApiKey, ApiVersionsRequest, ApiVersionsResponse, CreateTopicsRequest, CreateTopicsResponse,
+    ApiKey, ApiVersionsRequest, ApiVersionsResponse, CreatePartitionsRequest, CreateTopicsRequest,
+    CreateTopicsResponse, DeleteGroupsRequest, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, FetchRequest, FetchResponse, InitProducerIdRequest,
     ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, MetadataResponse,
     OffsetForLeaderEpochRequest, ProduceRequest, ProduceResponse, TopicName,
@@ -82,6 +83,27 @@ impl Compared for DeleteTopicsRequest {
         sorted
             .responses
             .sort_by_cached_key(|topic| sort_key(&topic.name, topic.topic_id, names));
+        Fields::of(&sorted)
+    }
+}
+
+impl Compared for CreatePartitionsRequest {
+    const API: ApiKey = ApiKey::CreatePartitions;
+}
+
+impl Compared for DeleteGroupsRequest {
+    const API: ApiKey = ApiKey::DeleteGroups;
+}
+
+impl Compared for DeleteRecordsRequest {
+    const API: ApiKey = ApiKey::DeleteRecords;
+
+    /// Sorts partitions, whose order is unspecified.
+    fn fields(response: &DeleteRecordsResponse, _names: &Names) -> Fields {
+        let mut sorted = response.clone();
+        for topic in &mut sorted.topics {
+            topic.partitions.sort_by_key(|it| it.partition_index);
+        }
         Fields::of(&sorted)
     }
 }
