@@ -3,7 +3,7 @@ use crate::error::WireError;
 use crate::scripted_broker::{ScriptedBroker, peer};
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
-    ApiVersionsRequest, DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse,
+    ApiVersionsRequest, DeleteAclsRequest, ListOffsetsRequest, ListOffsetsResponse,
     MetadataRequest, MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
@@ -26,7 +26,7 @@ async fn with_client<F: Future<Output = ()>>(
             (METADATA, 0, 12),
             (LIST_OFFSETS, 1, 9),
             (18, 0, 4),
-            (21, 0, 2),
+            (31, 0, 2),
         ];
         let connecting = ControlClient::connect(&pipe, peer(), "tests", MAX_RESPONSE_BYTES, LIMIT);
         let (client, _) = tokio::join!(connecting, broker.accept_api_versions(&apis));
@@ -336,7 +336,7 @@ async fn a_truncated_response_reports_the_missing_bytes() {
 async fn an_unsendable_request_leaves_the_connection_usable() {
     with_client(1 << 16, |client, mut broker| async move {
         // The guard has no schema for this response.
-        let error = client.call(&DeleteRecordsRequest::default(), LIMIT).await;
+        let error = client.call(&DeleteAclsRequest::default(), LIMIT).await;
         assert!(matches!(error, Err(WireError::Unguarded { .. })));
         // ApiVersions has no v5.
         let request = ApiVersionsRequest::default()

@@ -1,6 +1,6 @@
 //! The schemas of the responses about topics, their configurations and the members of groups.
 
-use super::schema::{BOOLEAN, Field, INT8, INT16, INT32, Kind, Schema, UUID};
+use super::schema::{BOOLEAN, Field, INT8, INT16, INT32, INT64, Kind, Schema, UUID};
 
 /// CreateTopicsResponse, v2 to v7.
 pub(super) static CREATE_TOPICS: Schema = Schema {
@@ -51,6 +51,65 @@ pub(super) static DELETE_TOPICS: Schema = Schema {
                 Field::new("topic_id", UUID).since(6),
                 Field::new("error_code", INT16),
                 nullable("error_message").since(5),
+            ])),
+        ),
+    ],
+};
+
+/// CreatePartitionsResponse, v0 to v3.
+pub(super) static CREATE_PARTITIONS: Schema = Schema {
+    name: "CreatePartitionsResponse",
+    versions: (0, 3),
+    flexible_since: 2,
+    fields: &[
+        Field::new("throttle_time_ms", INT32),
+        Field::new(
+            "results",
+            Kind::Array(&Kind::Struct(&[
+                Field::new("name", Kind::String),
+                Field::new("error_code", INT16),
+                nullable("error_message"),
+            ])),
+        ),
+    ],
+};
+
+/// DeleteRecordsResponse, v0 to v2.
+pub(super) static DELETE_RECORDS: Schema = Schema {
+    name: "DeleteRecordsResponse",
+    versions: (0, 2),
+    flexible_since: 2,
+    fields: &[
+        Field::new("throttle_time_ms", INT32),
+        Field::new(
+            "topics",
+            Kind::Array(&Kind::Struct(&[
+                Field::new("name", Kind::String),
+                Field::new(
+                    "partitions",
+                    Kind::Array(&Kind::Struct(&[
+                        Field::new("partition_index", INT32),
+                        Field::new("low_watermark", INT64),
+                        Field::new("error_code", INT16),
+                    ])),
+                ),
+            ])),
+        ),
+    ],
+};
+
+/// DeleteGroupsResponse, v0 to v2.
+pub(super) static DELETE_GROUPS: Schema = Schema {
+    name: "DeleteGroupsResponse",
+    versions: (0, 2),
+    flexible_since: 2,
+    fields: &[
+        Field::new("throttle_time_ms", INT32),
+        Field::new(
+            "results",
+            Kind::Array(&Kind::Struct(&[
+                Field::new("group_id", Kind::String),
+                Field::new("error_code", INT16),
             ])),
         ),
     ],

@@ -19,10 +19,17 @@ macro_rules! case {
     };
 }
 
-pub(crate) fn cases() -> [Case; 6] {
+pub(crate) fn cases() -> [Case; 9] {
     [
         case!(CreateTopics, CreateTopicsResponse, create_topics),
         case!(DeleteTopics, DeleteTopicsResponse, delete_topics),
+        case!(
+            CreatePartitions,
+            CreatePartitionsResponse,
+            create_partitions
+        ),
+        case!(DeleteRecords, DeleteRecordsResponse, delete_records),
+        case!(DeleteGroups, DeleteGroupsResponse, delete_groups),
         case!(DescribeConfigs, DescribeConfigsResponse, describe_configs),
         case!(
             IncrementalAlterConfigs,
@@ -61,6 +68,38 @@ fn delete_topics(random: &mut Random) -> DeleteTopicsResponse {
             .with_name(Some(random.text().into()))
             .with_error_code(random.i16())
             .with_error_message(random.maybe(Random::text))
+            .with_unknown_tagged_fields(random.tags())
+    }))
+}
+
+fn create_partitions(random: &mut Random) -> CreatePartitionsResponse {
+    CreatePartitionsResponse::default().with_results(random.list(|random| {
+        create_partitions_response::CreatePartitionsTopicResult::default()
+            .with_name(random.text().into())
+            .with_error_message(random.maybe(Random::text))
+            .with_unknown_tagged_fields(random.tags())
+    }))
+}
+
+fn delete_records(random: &mut Random) -> DeleteRecordsResponse {
+    use delete_records_response::*;
+    let partition = |random: &mut Random| {
+        DeleteRecordsPartitionResult::default()
+            .with_low_watermark(random.i64())
+            .with_unknown_tagged_fields(random.tags())
+    };
+    DeleteRecordsResponse::default().with_topics(random.list(|random| {
+        DeleteRecordsTopicResult::default()
+            .with_name(random.text().into())
+            .with_partitions(random.list(partition))
+    }))
+}
+
+fn delete_groups(random: &mut Random) -> DeleteGroupsResponse {
+    DeleteGroupsResponse::default().with_results(random.list(|random| {
+        delete_groups_response::DeletableGroupResult::default()
+            .with_group_id(random.text().into())
+            .with_error_code(random.i16())
             .with_unknown_tagged_fields(random.tags())
     }))
 }
