@@ -34,7 +34,7 @@ pub use self::configs::{ConfigEntry, ConfigSource};
 pub use self::groups::{GroupDescription, GroupListing, GroupMember, GroupProtocol, GroupState};
 pub use crate::error::Operation;
 use crate::topic_name::check_subscribed_name;
-use crate::{Error, Result};
+use crate::{Error, Result, TopicInfo};
 
 /// A call, which runs where the client's connections are.
 type Call = Box<dyn FnOnce(Rc<ClusterClient>) -> LocalBoxFuture<'static, ()> + Send>;
@@ -94,6 +94,24 @@ impl Admin {
         topic: &str,
     ) -> impl Future<Output = Result<bool>> + Send + 'static + use<> {
         self.run_for_topic(topic, Operation::DeleteTopic, ClusterClient::delete_topic)
+    }
+
+    /// Returns all topics that the client may describe, including the internal ones; Java's `listTopics` and `describeTopics`.
+    ///
+    /// ```
+    /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
+    /// for (name, topic) in admin.list_topics().await? {
+    ///     println!("{name} has {} partitions", topic.partitions.len());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Admin`].
+    pub fn list_topics(
+        &self,
+    ) -> impl Future<Output = Result<BTreeMap<Arc<str>, TopicInfo>>> + Send + 'static + use<> {
+        self.run(Operation::ListTopics, ClusterClient::list_topics)
     }
 
     /// Returns all settings of a topic, including the defaults; Java's `describeConfigs`. A broker may learn of a change a moment

@@ -19,6 +19,8 @@ pub enum Operation {
     DescribeGroup(Arc<str>),
     /// `cluster`.
     Cluster,
+    /// `list_topics`.
+    ListTopics,
 }
 
 impl fmt::Display for Operation {
@@ -33,6 +35,7 @@ impl fmt::Display for Operation {
                 let shown = &group[..group.floor_char_boundary(250)];
                 write!(f, "describe the group {shown:?}")
             }
+            Self::ListTopics => f.write_str("list the topics"),
             Self::Cluster => f.write_str("describe the cluster"),
         }
     }

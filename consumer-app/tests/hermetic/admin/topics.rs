@@ -334,3 +334,18 @@ fn a_topic_that_is_being_deleted_is_created_afterwards() {
         });
     }
 }
+
+#[test]
+fn the_permitted_topics_are_listed_as_by_a_consumer() {
+    run(async {
+        let broker = broker_of(3, 4);
+        broker.create_topic("secret", 1).unwrap();
+        broker.deny_topic("secret");
+        broker.remove_leader("t", 2).unwrap();
+        let listed = start(&broker).list_topics().await.unwrap();
+        assert_eq!((listed.len(), listed["t"].partitions.len()), (1, 4));
+        assert_eq!(listed["t"].partitions[&2].leader, None);
+        let consumer = builder(&broker).spawn_local().unwrap();
+        assert_eq!(listed, consumer.list_topics().await.unwrap());
+    });
+}

@@ -24,7 +24,7 @@ use super::{RequestError, Throttled, text};
 use crate::unavailable::report_after;
 
 /// Older versions always create a missing topic.
-const METADATA: VersionRange = VersionRange { min: 4, max: 13 };
+pub(super) const METADATA: VersionRange = VersionRange { min: 4, max: 13 };
 
 /// A cluster's id and its live brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,12 +4,18 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
-use kafka_protocol::messages::{ApiKey, CreateTopicsRequest, DeleteTopicsRequest, TopicName};
+use kafka_protocol::messages::{
+    ApiKey, CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, TopicName,
+};
 use kafka_protocol::protocol::Message;
 use kafka_types::ErrorCode;
 use uuid::Uuid;
 
+use super::client::METADATA;
 use super::{ClusterClient, Connection, RequestError, text};
+use crate::codec;
+use crate::listing::{self, TopicList};
+use crate::request_queue::Topics;
 
 /// The first version of DeleteTopics that accepts topic ids (KIP-516).
 const DELETE_BY_ID: i16 = 6;
@@ -148,6 +154,27 @@ impl ClusterClient {
                     }
                 }
             }
+        })
+        .await
+    }
+
+    /// Requests all topics that the client may describe.
+    pub async fn list_topics(&self) -> Result<TopicList, RequestError> {
+        let api = ApiKey::Metadata;
+        self.retry(async || {
+            let broker = self.any_broker().await?;
+            let version = broker.version(api, METADATA)?;
+            let request = MetadataRequest::default()
+                .with_topics(None)
+                .with_allow_auto_topic_creation(false);
+            let response = broker.call_version(version, request).await?;
+            let view = codec::view(response, &Topics::All, version)
+                .map_err(|code| RequestError::rejected(api, code))?;
+            // A broker that is starting knows no topics yet.
+            if view.brokers.is_empty() {
+                return Err(RequestError::NO_BROKER);
+            }
+            Ok(listing::list(&view.topics).topics)
         })
         .await
     }
