@@ -114,6 +114,29 @@ impl Admin {
         self.run(Operation::ListTopics, ClusterClient::list_topics)
     }
 
+    /// Grows a topic to `total` partitions; Java's `createPartitions`. Returns `false` if it has exactly that many. A retry after a
+    /// lost response also finds that. Producers then send most keys to other partitions than before.
+    ///
+    /// ```
+    /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<bool> {
+    /// admin.create_partitions("orders", 24).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`topic_config`](Self::topic_config). The [code](RequestError::code) is `INVALID_PARTITIONS` if the topic has more.
+    pub fn create_partitions(
+        &self,
+        topic: &str,
+        total: i32,
+    ) -> impl Future<Output = Result<bool>> + Send + 'static + use<> {
+        self.run_for_topic(
+            topic,
+            Operation::CreatePartitions,
+            async move |client, topic| client.create_partitions(topic, total).await,
+        )
+    }
+
     /// Returns all settings of a topic, including the defaults; Java's `describeConfigs`. A broker may learn of a change a moment
     /// after [`set_topic_config`](Self::set_topic_config) has returned.
     ///

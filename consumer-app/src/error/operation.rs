@@ -21,6 +21,8 @@ pub enum Operation {
     Cluster,
     /// `list_topics`.
     ListTopics,
+    /// `create_partitions`.
+    CreatePartitions(Arc<str>),
 }
 
 impl fmt::Display for Operation {
@@ -36,6 +38,7 @@ impl fmt::Display for Operation {
                 write!(f, "describe the group {shown:?}")
             }
             Self::ListTopics => f.write_str("list the topics"),
+            Self::CreatePartitions(topic) => write!(f, "add partitions to the topic {topic}"),
             Self::Cluster => f.write_str("describe the cluster"),
         }
     }

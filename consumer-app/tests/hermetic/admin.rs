@@ -1,6 +1,7 @@
 //! The admin client. The suite `comparison` checks the same calls against Kafka and Java's `Admin`.
 
 mod groups;
+mod partitions;
 mod retries;
 mod topics;
 
@@ -9,7 +10,7 @@ use std::time::Duration;
 use consumer_app::admin::{Admin, NewTopic};
 use consumer_app::{Consumer, Error, ErrorCode};
 use futures_util::future::try_join_all;
-use test_broker::{ApiKey, Link, TestBroker};
+use test_broker::{ApiKey, Fault, Link, TestBroker};
 use tokio::time::{Instant, sleep};
 
 use crate::support::{broker, broker_of, builder, run};
@@ -25,6 +26,18 @@ fn code(error: &Error) -> Option<ErrorCode> {
         Error::Admin { source, .. } | Error::TopicNotCreated { source, .. } => source.code(),
         other => panic!("{other}"),
     }
+}
+
+/// Asserts that a call has failed, with a message that contains all of `parts`.
+#[track_caller]
+fn assert_fails<T: std::fmt::Debug>(result: consumer_app::Result<T>, parts: &[&str]) {
+    let error = result.unwrap_err().to_string();
+    assert!(parts.iter().all(|part| error.contains(part)), "{error}");
+}
+
+/// Applies the next request of an API, and never responds to it.
+fn lose_response(broker: &TestBroker, api: ApiKey) {
+    broker.inject(Fault::silence().on(api).after_applying().times(1));
 }
 
 /// The nodes that have received the requests of an API, in order.

@@ -3,12 +3,14 @@
 
 mod client;
 mod error;
+mod partitions;
 mod round;
 mod throttle;
 mod topics;
 
 pub use self::client::{Broker, ClusterClient, ClusterConfig, ClusterDescription, Connection};
 pub use self::error::RequestError;
+pub use self::partitions::PinnedTopic;
 pub use self::throttle::Throttled;
 pub use self::topics::NewTopic;
 

@@ -9,6 +9,7 @@ async fn call(admin: &Admin, api: ApiKey) -> consumer_app::Result<()> {
     match api {
         ApiKey::CreateTopics => assert!(admin.create_topic(NewTopic::new("new", 1)).await?),
         ApiKey::DeleteTopics => assert!(admin.delete_topic("t").await?),
+        ApiKey::CreatePartitions => assert!(admin.create_partitions("t", 2).await?),
         ApiKey::DescribeConfigs => assert!(!admin.topic_config("t").await?.is_empty()),
         ApiKey::IncrementalAlterConfigs => {
             admin.set_topic_config("t", [("segment.ms", "9")]).await?
@@ -20,7 +21,8 @@ async fn call(admin: &Admin, api: ApiKey) -> consumer_app::Result<()> {
     Ok(())
 }
 
-const APIS: [ApiKey; 9] = [
+const APIS: [ApiKey; 10] = [
+    ApiKey::CreatePartitions,
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::DescribeConfigs,

@@ -72,7 +72,7 @@ pub struct ClusterConfig {
 
 /// Runs any number of concurrent calls in a `LocalSet`, with at most one connection per address.
 pub struct ClusterClient {
-    config: ClusterConfig,
+    pub(super) config: ClusterConfig,
     options: LinkOptions,
     pool: RefCell<Pool>,
     /// The known brokers and the bootstrap servers. The first gets the requests that any broker can serve, until a call fails.

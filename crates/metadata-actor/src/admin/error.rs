@@ -36,6 +36,11 @@ pub enum RequestError {
     /// The client's task has panicked, or its `LocalSet` was dropped.
     #[error("the client has stopped; create a new one")]
     Stopped,
+    /// Another topic has taken the name since the call's first attempt.
+    #[error(
+        "the topic was recreated during the call; repeat the call if it applies to the new topic"
+    )]
+    TopicRecreated,
 }
 
 impl RequestError {
@@ -44,11 +49,11 @@ impl RequestError {
 
     /// Whether another attempt may succeed without an operator's action.
     pub fn is_retriable(&self) -> bool {
-        use ApiKey::{CreateTopics, DeleteTopics, IncrementalAlterConfigs};
+        use ApiKey::{CreatePartitions, CreateTopics, DeleteTopics, IncrementalAlterConfigs};
         match self {
             // For these requests, the code is the decision of the cluster's policy about the topic.
             Self::Rejected {
-                api: CreateTopics | DeleteTopics | IncrementalAlterConfigs,
+                api: CreateTopics | CreatePartitions | DeleteTopics | IncrementalAlterConfigs,
                 code: ErrorCode::POLICY_VIOLATION,
                 ..
             } => false,
@@ -63,7 +68,7 @@ impl RequestError {
             }
             Self::Connection(source) => source.is_retriable(),
             Self::TimedOut => true,
-            Self::TooLong { .. } | Self::Stopped => false,
+            Self::TooLong { .. } | Self::Stopped | Self::TopicRecreated => false,
         }
     }
 
@@ -113,6 +118,7 @@ const fn remedy(api: ApiKey, code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => match api {
             ApiKey::CreateTopics => "; grant the Create ACL on the topic or the cluster",
+            ApiKey::CreatePartitions => "; grant the Alter ACL on the topic",
             ApiKey::DeleteTopics => "; grant the Delete ACL on the topic",
             ApiKey::DescribeConfigs => "; grant the DescribeConfigs ACL on the topic",
             ApiKey::IncrementalAlterConfigs => "; grant the AlterConfigs ACL on the topic",

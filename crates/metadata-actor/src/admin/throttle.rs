@@ -22,6 +22,7 @@ macro_rules! throttled {
 
 throttled! {
     ConsumerGroupDescribeResponse,
+    CreatePartitionsResponse,
     CreateTopicsResponse,
     DeleteTopicsResponse,
     DescribeConfigsResponse,

@@ -1,0 +1,101 @@
+//! Adds partitions to a topic, and finds their leaders.
+
+use std::cmp::Ordering;
+use std::time::Duration;
+
+use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
+use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
+use kafka_protocol::messages::{ApiKey, CreatePartitionsRequest, TopicName};
+use kafka_types::ErrorCode;
+use tokio::time::{Instant, sleep};
+use uuid::Uuid;
+
+use super::client::Metadata;
+use super::{ClusterClient, Connection, RequestError, text};
+use crate::unavailable::report_after;
+
+/// The interval of lookups while a change has yet to reach a broker.
+const PROPAGATION_POLL: Duration = Duration::from_millis(200);
+
+/// The topic that a call has found first. CreatePartitions and DeleteRecords have only its name, so the client must keep a retry
+/// from changing a new topic of that name.
+#[derive(Debug)]
+pub struct PinnedTopic<'a> {
+    name: &'a str,
+    id: Option<Uuid>,
+}
+
+impl<'a> PinnedTopic<'a> {
+    /// A topic that has not been looked up yet.
+    pub const fn new(name: &'a str) -> Self {
+        Self { name, id: None }
+    }
+
+    fn partitions(
+        &mut self,
+        metadata: Metadata,
+    ) -> Result<Vec<MetadataResponsePartition>, RequestError> {
+        let topic = RequestError::only(ApiKey::Metadata, metadata.topics)?;
+        RequestError::check(ApiKey::Metadata, topic.error_code, None)?;
+        // Brokers before Kafka 2.8 have no ids.
+        if !topic.topic_id.is_nil() && *self.id.get_or_insert(topic.topic_id) != topic.topic_id {
+            return Err(RequestError::TopicRecreated);
+        }
+        Ok(topic.partitions)
+    }
+}
+
+impl ClusterClient {
+    /// Grows a topic to `total` partitions. Returns `false` if it has exactly that many.
+    pub async fn create_partitions(&self, topic: &str, total: i32) -> Result<bool, RequestError> {
+        let entry = CreatePartitionsTopic::default()
+            .with_name(TopicName(text(topic)?))
+            .with_count(total)
+            .with_assignments(None);
+        let (api, mut topic) = (ApiKey::CreatePartitions, PinnedTopic::new(topic));
+        self.retry(async || {
+            let controller = self.controller(&self.metadata(None, false).await?).await?;
+            // This fails for a recreated topic, and leaves a stalled broker with no change to apply later.
+            self.count_at(&controller, &mut topic).await?;
+            let request = CreatePartitionsRequest::default()
+                .with_topics(vec![entry.clone()])
+                .with_timeout_ms(controller.timeout_ms());
+            let result = RequestError::only(api, controller.call(request).await?.results)?;
+            if ErrorCode(result.error_code) == ErrorCode::INVALID_PARTITIONS
+                && self.has_exactly(&controller, &mut topic, total).await?
+            {
+                return Ok(false);
+            }
+            RequestError::check(api, result.error_code, result.error_message.as_ref())?;
+            Ok(true)
+        })
+        .await
+    }
+
+    /// INVALID_PARTITIONS stands for both as many partitions as the topic has, and fewer. If the broker lists fewer than `total`,
+    /// it has yet to learn of the latest change.
+    async fn has_exactly(
+        &self,
+        broker: &Connection,
+        topic: &mut PinnedTopic<'_>,
+        total: i32,
+    ) -> Result<bool, RequestError> {
+        let deadline = Instant::now() + report_after(self.config.api_timeout);
+        loop {
+            match self.count_at(broker, topic).await?.cmp(&total) {
+                Ordering::Less if Instant::now() < deadline => sleep(PROPAGATION_POLL).await,
+                order => return Ok(order.is_eq()),
+            }
+        }
+    }
+
+    async fn count_at(
+        &self,
+        broker: &Connection,
+        topic: &mut PinnedTopic<'_>,
+    ) -> Result<i32, RequestError> {
+        let metadata = self.metadata_from(broker, Some(topic.name), false).await?;
+        let count = topic.partitions(metadata)?.len();
+        Ok(count.try_into().unwrap_or(i32::MAX))
+    }
+}
