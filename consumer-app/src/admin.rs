@@ -19,6 +19,7 @@
 mod builder;
 mod configs;
 mod groups;
+mod records;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,6 +33,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use self::configs::{ConfigEntry, ConfigSource};
 pub use self::groups::{GroupDescription, GroupListing, GroupMember, GroupProtocol, GroupState};
+pub use self::records::DeleteBefore;
 pub use crate::error::Operation;
 use crate::topic_name::check_subscribed_name;
 use crate::{Error, Result, TopicInfo};
@@ -134,6 +136,46 @@ impl Admin {
             topic,
             Operation::CreatePartitions,
             async move |client, topic| client.create_partitions(topic, total).await,
+        )
+    }
+
+    /// Deletes the records before an offset in each listed partition; Java's `deleteRecords`. Returns the first offset that each
+    /// of those partitions now has.
+    ///
+    /// ```
+    /// # use consumer_app::admin::{Admin, DeleteBefore};
+    /// # async fn example(admin: Admin) -> consumer_app::Result<()> {
+    /// admin.delete_records("orders", [(0, 1500), (1, 1320)]).await?;
+    /// admin.delete_records("orders.test", [(0, DeleteBefore::End)]).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`topic_config`](Self::topic_config). A negative offset, or a partition that is missing or listed twice, fails before
+    /// anything is deleted. After another error, records of any listed partition may have been deleted.
+    pub fn delete_records<I, O>(
+        &self,
+        topic: &str,
+        offsets: I,
+    ) -> impl Future<Output = Result<BTreeMap<i32, i64>>> + Send + 'static + use<I, O>
+    where
+        I: IntoIterator<Item = (i32, O)>,
+        O: Into<DeleteBefore>,
+    {
+        let owned = |(partition, offset): (i32, O)| (partition, offset.into());
+        self.delete_owned(topic, offsets.into_iter().map(owned).collect())
+    }
+
+    /// Keeps the caller's types, which may borrow, out of the future.
+    fn delete_owned(
+        &self,
+        topic: &str,
+        offsets: Vec<(i32, DeleteBefore)>,
+    ) -> impl Future<Output = Result<BTreeMap<i32, i64>>> + Send + 'static + use<> {
+        self.run_for_topic(
+            topic,
+            Operation::DeleteRecords,
+            async move |client, topic| records::delete(client, topic, offsets).await,
         )
     }
 

@@ -23,6 +23,8 @@ pub enum Operation {
     ListTopics,
     /// `create_partitions`.
     CreatePartitions(Arc<str>),
+    /// `delete_records`.
+    DeleteRecords(Arc<str>),
 }
 
 impl fmt::Display for Operation {
@@ -39,6 +41,7 @@ impl fmt::Display for Operation {
             }
             Self::ListTopics => f.write_str("list the topics"),
             Self::CreatePartitions(topic) => write!(f, "add partitions to the topic {topic}"),
+            Self::DeleteRecords(topic) => write!(f, "delete records of the topic {topic}"),
             Self::Cluster => f.write_str("describe the cluster"),
         }
     }

@@ -2,12 +2,13 @@
 
 mod groups;
 mod partitions;
+mod records;
 mod retries;
 mod topics;
 
 use std::time::Duration;
 
-use consumer_app::admin::{Admin, NewTopic};
+use consumer_app::admin::{Admin, DeleteBefore, NewTopic};
 use consumer_app::{Consumer, Error, ErrorCode};
 use futures_util::future::try_join_all;
 use test_broker::{ApiKey, Fault, Link, TestBroker};

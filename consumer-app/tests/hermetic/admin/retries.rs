@@ -10,6 +10,9 @@ async fn call(admin: &Admin, api: ApiKey) -> consumer_app::Result<()> {
         ApiKey::CreateTopics => assert!(admin.create_topic(NewTopic::new("new", 1)).await?),
         ApiKey::DeleteTopics => assert!(admin.delete_topic("t").await?),
         ApiKey::CreatePartitions => assert!(admin.create_partitions("t", 2).await?),
+        ApiKey::DeleteRecords | ApiKey::ListOffsets => {
+            admin.delete_records("t", [(0, DeleteBefore::End)]).await?;
+        }
         ApiKey::DescribeConfigs => assert!(!admin.topic_config("t").await?.is_empty()),
         ApiKey::IncrementalAlterConfigs => {
             admin.set_topic_config("t", [("segment.ms", "9")]).await?
@@ -21,7 +24,9 @@ async fn call(admin: &Admin, api: ApiKey) -> consumer_app::Result<()> {
     Ok(())
 }
 
-const APIS: [ApiKey; 10] = [
+const APIS: [ApiKey; 12] = [
+    ApiKey::DeleteRecords,
+    ApiKey::ListOffsets,
     ApiKey::CreatePartitions,
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
@@ -35,7 +40,8 @@ const APIS: [ApiKey; 10] = [
 ];
 
 fn cluster() -> TestBroker {
-    let broker = broker_of(3, 1);
+    let broker = TestBroker::builder().nodes(3).replication_factor(2);
+    let broker = broker.topic("t", 1).start_in_memory().unwrap();
     broker.set_committed("g", "t", 0, 0).unwrap();
     broker
 }

@@ -47,7 +47,7 @@ pub struct Broker {
 }
 
 impl ClusterDescription {
-    fn peers(&self) -> impl Iterator<Item = Peer> {
+    pub(super) fn peers(&self) -> impl Iterator<Item = Peer> {
         self.brokers.iter().map(|(id, broker)| Peer {
             node: Some(*id),
             address: broker.address.clone(),
@@ -89,7 +89,7 @@ pub struct Connection {
 
 /// The parts of a Metadata response.
 pub(super) struct Metadata {
-    cluster: ClusterDescription,
+    pub(super) cluster: ClusterDescription,
     controller: i32,
     pub(super) topics: Vec<MetadataResponseTopic>,
 }
@@ -186,7 +186,8 @@ impl ClusterClient {
         result
     }
 
-    async fn connect(&self, peer: Peer) -> Result<Connection, RequestError> {
+    /// Connects to a broker, or shares the open connection.
+    pub async fn connect(&self, peer: Peer) -> Result<Connection, RequestError> {
         let link = {
             let mut pool = self.pool.borrow_mut();
             pool.close_idle(now(), self.config.max_idle);

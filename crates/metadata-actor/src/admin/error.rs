@@ -41,6 +41,21 @@ pub enum RequestError {
         "the topic was recreated during the call; repeat the call if it applies to the new topic"
     )]
     TopicRecreated,
+    /// The call has failed for this partition, and possibly for others.
+    #[error("partition {partition}: {cause}")]
+    #[non_exhaustive]
+    Partition {
+        /// The partition's index.
+        partition: i32,
+        /// Its failure.
+        cause: Box<Self>,
+    },
+    /// The call has a negative offset.
+    #[error("the offset is negative; to delete all records, pass DeleteBefore::End")]
+    NegativeOffset,
+    /// The call lists a partition more than once.
+    #[error("it is listed twice; pass one offset for each partition")]
+    DuplicatePartition,
 }
 
 impl RequestError {
@@ -49,11 +64,18 @@ impl RequestError {
 
     /// Whether another attempt may succeed without an operator's action.
     pub fn is_retriable(&self) -> bool {
-        use ApiKey::{CreatePartitions, CreateTopics, DeleteTopics, IncrementalAlterConfigs};
+        use ApiKey::{
+            CreatePartitions, CreateTopics, DeleteRecords, DeleteTopics, IncrementalAlterConfigs,
+        };
         match self {
             // For these requests, the code is the decision of the cluster's policy about the topic.
             Self::Rejected {
-                api: CreateTopics | CreatePartitions | DeleteTopics | IncrementalAlterConfigs,
+                api:
+                    CreateTopics
+                    | CreatePartitions
+                    | DeleteRecords
+                    | DeleteTopics
+                    | IncrementalAlterConfigs,
                 code: ErrorCode::POLICY_VIOLATION,
                 ..
             } => false,
@@ -67,8 +89,13 @@ impl RequestError {
                 code.is_retried() || *code == ErrorCode::REBOOTSTRAP_REQUIRED
             }
             Self::Connection(source) => source.is_retriable(),
+            Self::Partition { cause, .. } => cause.is_retriable(),
             Self::TimedOut => true,
-            Self::TooLong { .. } | Self::Stopped | Self::TopicRecreated => false,
+            Self::TooLong { .. }
+            | Self::Stopped
+            | Self::TopicRecreated
+            | Self::NegativeOffset
+            | Self::DuplicatePartition => false,
         }
     }
 
@@ -78,6 +105,7 @@ impl RequestError {
             Self::Rejected { code, .. } | Self::Connection(WireError::Rejected { code, .. }) => {
                 Some(*code)
             }
+            Self::Partition { cause, .. } => cause.code(),
             _ => None,
         }
     }
@@ -87,6 +115,14 @@ impl RequestError {
     pub const fn rejected(api: ApiKey, code: ErrorCode) -> Self {
         let reason = None;
         Self::Rejected { api, code, reason }
+    }
+
+    /// Attributes the error to a partition.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_partition(self, partition: i32) -> Self {
+        let cause = Box::new(self);
+        Self::Partition { partition, cause }
     }
 
     /// Converts the error code and the message of a response.
@@ -119,7 +155,7 @@ const fn remedy(api: ApiKey, code: ErrorCode) -> &'static str {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => match api {
             ApiKey::CreateTopics => "; grant the Create ACL on the topic or the cluster",
             ApiKey::CreatePartitions => "; grant the Alter ACL on the topic",
-            ApiKey::DeleteTopics => "; grant the Delete ACL on the topic",
+            ApiKey::DeleteTopics | ApiKey::DeleteRecords => "; grant the Delete ACL on the topic",
             ApiKey::DescribeConfigs => "; grant the DescribeConfigs ACL on the topic",
             ApiKey::IncrementalAlterConfigs => "; grant the AlterConfigs ACL on the topic",
             ApiKey::ConsumerGroupDescribe | ApiKey::ShareGroupDescribe => {
@@ -128,6 +164,13 @@ const fn remedy(api: ApiKey, code: ErrorCode) -> &'static str {
             _ => "; grant the Describe ACL on the topic",
         },
         ErrorCode::GROUP_AUTHORIZATION_FAILED => "; grant the Describe ACL on the group",
+        ErrorCode::OFFSET_OUT_OF_RANGE => "; pass an offset up to the partition's high watermark",
+        ErrorCode::POLICY_VIOLATION if matches!(api, ApiKey::DeleteRecords) => {
+            "; the topic's cleanup.policy must include delete"
+        }
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if matches!(api, ApiKey::DeleteRecords) => {
+            "; check the topic's number of partitions"
+        }
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => "; create the topic, or check its name",
         ErrorCode::GROUP_ID_NOT_FOUND => "; no classic, consumer or share group has this id",
         ErrorCode::TOPIC_DELETION_DISABLED => "; set delete.topic.enable=true on the brokers",

@@ -1,12 +1,13 @@
 //! Adds partitions to a topic, and finds their leaders.
 
 use std::cmp::Ordering;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use kafka_protocol::messages::metadata_response::MetadataResponsePartition;
 use kafka_protocol::messages::{ApiKey, CreatePartitionsRequest, TopicName};
-use kafka_types::ErrorCode;
+use kafka_types::{ErrorCode, Peer};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
@@ -46,6 +47,20 @@ impl<'a> PinnedTopic<'a> {
 }
 
 impl ClusterClient {
+    /// Requests a topic's partitions, once, each with its leader if it has one.
+    pub async fn leaders(
+        &self,
+        topic: &mut PinnedTopic<'_>,
+    ) -> Result<BTreeMap<i32, Option<Peer>>, RequestError> {
+        let metadata = self.metadata(Some(topic.name), false).await?;
+        let brokers = BTreeMap::from_iter(metadata.cluster.peers().map(|peer| (peer.node, peer)));
+        let leaders = topic.partitions(metadata)?.into_iter().map(|partition| {
+            let leader = brokers.get(&Some(partition.leader_id.0));
+            (partition.partition_index, leader.cloned())
+        });
+        Ok(leaders.collect())
+    }
+
     /// Grows a topic to `total` partitions. Returns `false` if it has exactly that many.
     pub async fn create_partitions(&self, topic: &str, total: i32) -> Result<bool, RequestError> {
         let entry = CreatePartitionsTopic::default()

@@ -1,0 +1,194 @@
+//! Deletes the oldest records of a topic's partitions, with one request to each leader.
+
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use kafka_protocol::messages::delete_records_request::{
+    DeleteRecordsPartition, DeleteRecordsTopic,
+};
+use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::{
+    ApiKey, BrokerId, DeleteRecordsRequest, ListOffsetsRequest, TopicName,
+};
+use kafka_protocol::protocol::VersionRange;
+use kafka_types::{ErrorCode, Peer};
+use metadata_actor::admin::{ClusterClient, Connection, PinnedTopic, RequestError, text};
+
+use super::Outcome;
+
+/// Later versions only add other kinds of offsets.
+const LIST_OFFSETS: VersionRange = VersionRange { min: 1, max: 6 };
+/// The timestamp that selects the high watermark.
+const LATEST: i64 = -1;
+/// The replica id of a client.
+const CLIENT: BrokerId = BrokerId(-1);
+
+/// Where a partition starts after [`delete_records`](super::Admin::delete_records). An `i64` converts to `Offset`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum DeleteBefore {
+    /// The first offset to keep, from 0 to the high watermark.
+    Offset(i64),
+    /// The high watermark. The call looks it up once, so a retry keeps the records that were written since.
+    End,
+}
+
+impl From<i64> for DeleteBefore {
+    fn from(offset: i64) -> Self {
+        Self::Offset(offset)
+    }
+}
+
+/// The progress of one partition, which outlasts an attempt.
+struct Deletion {
+    before: Cell<DeleteBefore>,
+    /// The partition's first offset, once its leader has confirmed the deletion.
+    start: Cell<Option<i64>>,
+}
+
+/// The unfinished partitions of one leader.
+type Pending<'a> = BTreeMap<i32, &'a Deletion>;
+
+pub(super) async fn delete(
+    client: &ClusterClient,
+    topic: &str,
+    offsets: Vec<(i32, DeleteBefore)>,
+) -> Outcome<BTreeMap<i32, i64>> {
+    let deletions = validate(offsets)?;
+    let (name, mut topic) = (TopicName(text(topic)?), PinnedTopic::new(topic));
+    let attempt = async || {
+        let leaders = client.leaders(&mut topic).await?;
+        let requests = by_leader(&deletions, &leaders)?
+            .map(|(leader, pending)| delete_at(client, leader, &name, pending));
+        worst(join_all(requests).await)?;
+        let starts = deletions.iter().map(|(&index, deletion)| {
+            let omitted = || rejected(index, ErrorCode::UNKNOWN_SERVER_ERROR);
+            Ok((index, deletion.start.get().ok_or_else(omitted)?))
+        });
+        starts.collect()
+    };
+    client.retry(attempt).await
+}
+
+fn validate(offsets: Vec<(i32, DeleteBefore)>) -> Outcome<BTreeMap<i32, Deletion>> {
+    let mut deletions = BTreeMap::new();
+    for (index, before) in offsets {
+        // Kafka deletes everything for -1, which is also a common placeholder for an unknown offset.
+        if matches!(before, DeleteBefore::Offset(..0)) {
+            return Err(RequestError::NegativeOffset.in_partition(index));
+        }
+        let deletion = Deletion {
+            before: Cell::new(before),
+            start: Cell::new(None),
+        };
+        if deletions.insert(index, deletion).is_some() {
+            return Err(RequestError::DuplicatePartition.in_partition(index));
+        }
+    }
+    Ok(deletions)
+}
+
+/// Groups the unfinished partitions. One that does not exist fails the attempt before anything is deleted.
+fn by_leader<'a>(
+    deletions: &'a BTreeMap<i32, Deletion>,
+    leaders: &'a BTreeMap<i32, Option<Peer>>,
+) -> Outcome<impl Iterator<Item = (Option<&'a Peer>, Pending<'a>)>> {
+    let mut groups = BTreeMap::new();
+    for (&index, deletion) in deletions.iter().filter(|(_, it)| it.start.get().is_none()) {
+        let missing = || rejected(index, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        let leader = leaders.get(&index).ok_or_else(missing)?.as_ref();
+        let group = groups.entry(leader.and_then(|peer| peer.node));
+        let (_, pending) = group.or_insert_with(|| (leader, Pending::new()));
+        pending.insert(index, deletion);
+    }
+    Ok(groups.into_values())
+}
+
+async fn delete_at(
+    client: &ClusterClient,
+    leader: Option<&Peer>,
+    topic: &TopicName,
+    pending: Pending<'_>,
+) -> Outcome<()> {
+    let Some(leader) = leader else {
+        let leaderless = |index| Err(rejected(index, ErrorCode::LEADER_NOT_AVAILABLE));
+        return pending.into_keys().try_for_each(leaderless);
+    };
+    let leader = client.connect(leader.clone()).await?;
+    look_up_ends(&leader, topic, &pending).await?;
+    let partitions = pending
+        .iter()
+        .map(|(&index, deletion)| match deletion.before.get() {
+            DeleteBefore::Offset(offset) => Ok(DeleteRecordsPartition::default()
+                .with_partition_index(index)
+                .with_offset(offset)),
+            DeleteBefore::End => Err(rejected(index, ErrorCode::OFFSET_NOT_AVAILABLE)),
+        });
+    let entry = DeleteRecordsTopic::default()
+        .with_name(topic.clone())
+        .with_partitions(partitions.collect::<Outcome<_>>()?);
+    let request = DeleteRecordsRequest::default()
+        .with_topics(vec![entry])
+        .with_timeout_ms(leader.timeout_ms());
+    let api = ApiKey::DeleteRecords;
+    let results = RequestError::only(api, leader.call(request).await?.topics)?;
+    worst(results.partitions.iter().map(|result| {
+        check(api, result.partition_index, result.error_code)?;
+        if let Some(deletion) = pending.get(&result.partition_index) {
+            deletion.start.set(Some(result.low_watermark));
+        }
+        Ok(())
+    }))
+}
+
+/// Replaces each `End` with an offset. Kafka could do that itself, but a request that is retried or arrives late would then
+/// delete newer records.
+async fn look_up_ends(
+    leader: &Connection,
+    topic: &TopicName,
+    pending: &Pending<'_>,
+) -> Outcome<()> {
+    let mut unknown = pending.clone();
+    unknown.retain(|_, deletion| deletion.before.get() == DeleteBefore::End);
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let partitions = unknown.keys().map(|&index| {
+        ListOffsetsPartition::default()
+            .with_partition_index(index)
+            .with_timestamp(LATEST)
+    });
+    let entry = ListOffsetsTopic::default()
+        .with_name(topic.clone())
+        .with_partitions(partitions.collect());
+    let request = ListOffsetsRequest::default()
+        .with_replica_id(CLIENT)
+        .with_topics(vec![entry]);
+    let api = ApiKey::ListOffsets;
+    let version = leader.version(api, LIST_OFFSETS)?;
+    let results = RequestError::only(api, leader.call_version(version, request).await?.topics)?;
+    worst(results.partitions.iter().map(|result| {
+        check(api, result.partition_index, result.error_code)?;
+        if let (Some(deletion), 0..) = (unknown.get(&result.partition_index), result.offset) {
+            deletion.before.set(DeleteBefore::Offset(result.offset));
+        }
+        Ok(())
+    }))
+}
+
+/// Consumes all results, and returns the first final error, or else the first retriable one.
+fn worst(results: impl IntoIterator<Item = Outcome<()>>) -> Outcome<()> {
+    let errors = results.into_iter().filter_map(Result::err);
+    errors
+        .min_by_key(RequestError::is_retriable)
+        .map_or(Ok(()), Err)
+}
+
+fn check(api: ApiKey, partition: i32, code: i16) -> Outcome<()> {
+    RequestError::check(api, code, None).map_err(|error| error.in_partition(partition))
+}
+
+fn rejected(partition: i32, code: ErrorCode) -> RequestError {
+    RequestError::rejected(ApiKey::DeleteRecords, code).in_partition(partition)
+}

@@ -1,0 +1,125 @@
+//! `delete_records`.
+
+use DeleteBefore::{End, Offset};
+
+use super::*;
+use crate::support::{broker_with, older_broker, produce, produce_each};
+
+const API: ApiKey = ApiKey::DeleteRecords;
+
+fn log_start(broker: &TestBroker, partition: i32) -> i64 {
+    broker.offsets("t", partition).unwrap().log_start_offset
+}
+
+#[test]
+fn only_the_listed_records_are_deleted_in_every_version() {
+    for version in 0..=2 {
+        run(async {
+            let broker = older_broker(3, API, version..=version);
+            produce_each(&broker, 0..3, 10);
+            let admin = start(&broker);
+            let starts = admin.delete_records("t", [(0, Offset(4)), (2, End)]).await;
+            assert_eq!(starts.unwrap(), [(0, 4), (2, 10)].into());
+            assert_eq!(admin.delete_records("t", [(0, 1)]).await.unwrap()[&0], 4);
+            assert!(
+                admin
+                    .delete_records("t", [(0, End); 0])
+                    .await
+                    .unwrap()
+                    .is_empty()
+            );
+            assert_eq!([0, 1, 2].map(|index| log_start(&broker, index)), [4, 0, 10]);
+        });
+    }
+}
+
+#[test]
+fn a_thousand_partitions_take_two_requests_per_leader() {
+    run(async {
+        let broker = broker_of(3, 1000);
+        let deleted = start(&broker).delete_records("t", (0..1000).map(|index| (index, End)));
+        assert_eq!(deleted.await.unwrap().len(), 1000);
+        let apis = [ApiKey::Metadata, ApiKey::ListOffsets, API];
+        assert_eq!(apis.map(|api| receivers(&broker, api).len()), [1, 3, 3]);
+    });
+}
+
+#[test]
+fn an_invalid_list_deletes_nothing() {
+    run(async {
+        let broker = broker_with(&[10, 10]);
+        for (entry, cause) in [
+            ((1, -1), "negative"),
+            ((0, 6), "twice"),
+            ((2, 0), "number of partitions"),
+            ((-1, 0), "number of partitions"),
+        ] {
+            let result = start(&broker).delete_records("t", [(0, 5), entry]).await;
+            assert_fails(result, &[&format!("topic t: partition {}", entry.0), cause]);
+        }
+        assert!(receivers(&broker, API).is_empty());
+    });
+}
+
+#[test]
+fn a_final_rejection_is_not_retried_with_a_leaderless_partition() {
+    run(async {
+        let broker = broker_with(&[10, 10]);
+        broker.remove_leader("t", 0).unwrap();
+        let admin = start(&broker);
+        let delete = || admin.delete_records("t", [(0, 1), (1, 11)]);
+        assert_fails(delete().await, &["partition 1", "OFFSET_OUT_OF_RANGE"]);
+        admin
+            .set_topic_config("t", [("cleanup.policy", "compact")])
+            .await
+            .unwrap();
+        assert_fails(delete().await, &["POLICY_VIOLATION", "cleanup.policy"]);
+        assert_eq!(receivers(&broker, API).len(), 2);
+    });
+}
+
+#[test]
+fn only_the_partition_that_awaits_a_leader_is_retried() {
+    run(async {
+        let broker = broker_of(3, 2);
+        produce_each(&broker, 0..2, 10);
+        broker.remove_leader("t", 1).unwrap();
+        let deleted = start(&broker).delete_records("t", [(0, End), (1, End)]);
+        sleep(10 * SECOND).await;
+        produce(&broker, 0, 5);
+        broker.move_leader("t", 1, 3).unwrap();
+        assert_eq!(deleted.await.unwrap(), [(0, 10), (1, 10)].into());
+        assert_eq!(receivers(&broker, API), [1, 3]);
+    });
+}
+
+#[test]
+fn a_retried_or_late_deletion_up_to_the_end_keeps_newer_records() {
+    for fault in [Fault::silence().after_applying(), Fault::delay(35 * SECOND)] {
+        run(async {
+            let broker = broker_with(&[10]);
+            broker.inject(fault.on(API).times(1));
+            let deleted = start(&broker).delete_records("t", [(0, End)]);
+            sleep(SECOND).await;
+            produce(&broker, 0, 5);
+            assert_eq!(deleted.await.unwrap()[&0], 10);
+            sleep(10 * SECOND).await;
+            assert_eq!(receivers(&broker, API).len(), 2);
+            assert_eq!(log_start(&broker, 0), 10);
+        });
+    }
+}
+
+#[test]
+fn a_retry_spares_a_new_topic_of_the_same_name() {
+    run(async {
+        let broker = broker_with(&[10]);
+        lose_response(&broker, API);
+        let deleted = start(&broker).delete_records("t", [(0, 5)]);
+        sleep(SECOND).await;
+        broker.recreate_topic("t").unwrap();
+        produce(&broker, 0, 10);
+        assert_fails(deleted.await, &["topic t", "recreated"]);
+        assert_eq!(log_start(&broker, 0), 0);
+    });
+}
