@@ -1,4 +1,4 @@
-//! Manages topics, and describes groups and the cluster.
+//! Manages topics and groups, and describes the cluster.
 //!
 //! ```no_run
 //! use consumer_app::Consumer;
@@ -18,6 +18,7 @@
 
 mod builder;
 mod configs;
+mod group_deletion;
 mod groups;
 mod records;
 
@@ -274,6 +275,28 @@ impl Admin {
         let operation = Operation::DescribeGroup(Arc::clone(&group));
         self.run(operation, async move |client| {
             groups::describe(client, &group).await
+        })
+    }
+
+    /// Deletes a group that has no members, with its offsets; Java's `deleteConsumerGroups` and `deleteShareGroups`.
+    ///
+    /// ```
+    /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
+    /// admin.delete_group("billing.test").await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Admin`]. Its [code](RequestError::code) is `GROUP_ID_NOT_FOUND` if there is no such group, and `NON_EMPTY_GROUP`
+    /// if it has members. Its source is [`RequestError::DeletionUnconfirmed`] if a retry might delete a new group of that id.
+    pub fn delete_group(
+        &self,
+        group: &str,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
+        let group = Arc::<str>::from(group);
+        let operation = Operation::DeleteGroup(Arc::clone(&group));
+        self.run(operation, async move |client| {
+            group_deletion::delete(client, &group).await
         })
     }
 

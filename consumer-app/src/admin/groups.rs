@@ -145,22 +145,29 @@ pub(super) async fn describe(client: &ClusterClient, group: &str) -> Outcome<Gro
     let id = GroupId(text(group)?);
     let attempt = async || {
         let coordinator = client.coordinator(group).await?;
-        let mut described = consumer_group(&coordinator, &id).await;
-        if is_other_type(&described) {
-            described = classic_group(&coordinator, &id).await;
-        }
-        if is_other_type(&described) {
-            described = share_group(&coordinator, &id).await;
-        }
-        match is_other_type(&described) {
-            true => Err(not_found()),
-            false => described,
-        }
+        describe_at(&coordinator, &id).await
     };
     let mut described = client.retry(attempt).await?;
     described.members.sort_by(|a, b| a.id.cmp(&b.id));
     (described.members.iter_mut()).for_each(|member| member.partitions.sort_unstable());
     Ok(described)
+}
+
+pub(super) async fn describe_at(
+    coordinator: &Connection,
+    id: &GroupId,
+) -> Outcome<GroupDescription> {
+    let mut described = consumer_group(coordinator, id).await;
+    if is_other_type(&described) {
+        described = classic_group(coordinator, id).await;
+    }
+    if is_other_type(&described) {
+        described = share_group(coordinator, id).await;
+    }
+    match is_other_type(&described) {
+        true => Err(not_found()),
+        false => described,
+    }
 }
 
 /// Whether the broker has no such group of this type, or has no groups of this type at all.

@@ -25,6 +25,8 @@ pub enum Operation {
     CreatePartitions(Arc<str>),
     /// `delete_records`.
     DeleteRecords(Arc<str>),
+    /// `delete_group`.
+    DeleteGroup(Arc<str>),
 }
 
 impl fmt::Display for Operation {
@@ -34,15 +36,17 @@ impl fmt::Display for Operation {
             Self::TopicConfig(topic) => write!(f, "read the settings of the topic {topic}"),
             Self::SetTopicConfig(topic) => write!(f, "change the settings of the topic {topic}"),
             Self::ListGroups => f.write_str("list the groups"),
-            // A group id may have any characters and any length.
-            Self::DescribeGroup(group) => {
-                let shown = &group[..group.floor_char_boundary(250)];
-                write!(f, "describe the group {shown:?}")
-            }
+            Self::DescribeGroup(group) => write!(f, "describe the group {:?}", shown(group)),
             Self::ListTopics => f.write_str("list the topics"),
             Self::CreatePartitions(topic) => write!(f, "add partitions to the topic {topic}"),
             Self::DeleteRecords(topic) => write!(f, "delete records of the topic {topic}"),
+            Self::DeleteGroup(group) => write!(f, "delete the group {:?}", shown(group)),
             Self::Cluster => f.write_str("describe the cluster"),
         }
     }
+}
+
+/// A group id may have any characters and any length.
+fn shown(group: &str) -> String {
+    group.chars().take(250).collect()
 }

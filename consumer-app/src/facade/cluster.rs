@@ -5,17 +5,12 @@ use std::collections::BTreeMap;
 use actix::{Context, Handler, ResponseFuture};
 use futures_util::future::try_join_all;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
-use kafka_protocol::messages::{ApiKey, GroupId, OffsetFetchRequest};
-use kafka_protocol::protocol::VersionRange;
 use kafka_types::{ErrorCode, Peer, TopicPartition};
-use metadata_actor::admin::{ClusterClient, Connection, RequestError};
+use metadata_actor::admin::{ClusterClient, Connection, RequestError, offsets_of};
 use tracing::warn;
 
 use super::FacadeActor;
 use crate::error::Error;
-
-/// The versions that request all partitions of a single group.
-const OFFSET_FETCH: VersionRange = VersionRange { min: 2, max: 7 };
 
 pub(crate) type GroupOffsets = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
 
@@ -98,28 +93,4 @@ async fn offsets_at(
         }
     });
     Ok(try_join_all(lookups).await?.into_iter().flatten().collect())
-}
-
-async fn offsets_of(
-    broker: &Connection,
-    group: GroupId,
-) -> Result<BTreeMap<TopicPartition, i64>, RequestError> {
-    let api = ApiKey::OffsetFetch;
-    let version = broker.version(api, OFFSET_FETCH)?;
-    let request = OffsetFetchRequest::default()
-        .with_group_id(group)
-        .with_topics(None);
-    let response = broker.call_version(version, request).await?;
-    RequestError::check(api, response.error_code, None)?;
-    let mut offsets = BTreeMap::new();
-    for topic in response.topics {
-        for partition in topic.partitions {
-            RequestError::check(api, partition.error_code, None)?;
-            if partition.committed_offset >= 0 {
-                let name = TopicPartition::new(topic.name.as_str(), partition.partition_index);
-                offsets.insert(name, partition.committed_offset);
-            }
-        }
-    }
-    Ok(offsets)
 }

@@ -3,6 +3,7 @@
 
 mod client;
 mod error;
+mod offsets;
 mod partitions;
 mod round;
 mod throttle;
@@ -10,6 +11,7 @@ mod topics;
 
 pub use self::client::{Broker, ClusterClient, ClusterConfig, ClusterDescription, Connection};
 pub use self::error::RequestError;
+pub use self::offsets::offsets_of;
 pub use self::partitions::PinnedTopic;
 pub use self::throttle::Throttled;
 pub use self::topics::NewTopic;

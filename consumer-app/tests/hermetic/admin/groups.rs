@@ -10,7 +10,7 @@ use test_broker::{Fault, ResponseError};
 use super::*;
 use crate::support::crafted::body;
 use crate::support::log::logged;
-use crate::support::partitions;
+use crate::support::{older_broker, partitions};
 
 /// Joins the group that has the protocol's name, and polls in the background. The member stays after an error.
 fn join(broker: &TestBroker, protocol: &str, client: &str) {
@@ -261,4 +261,66 @@ fn a_listing_waits_for_a_coordinator_that_loads() {
         broker.set_coordinator_loading("g", false);
         assert!(listed.await.unwrap().contains_key("g"));
     });
+}
+
+#[test]
+fn an_empty_group_is_deleted_once_in_every_version() {
+    for version in 0..=2 {
+        run(async {
+            let broker = older_broker(1, ApiKey::DeleteGroups, version..=version);
+            broker.set_committed("g", "t", 0, 0).unwrap();
+            let admin = start(&broker);
+            admin.delete_group("g").await.unwrap();
+            assert!(broker.groups().is_empty());
+            assert_fails(
+                admin.delete_group("g").await,
+                &["group \"g\"", "GROUP_ID_NOT_FOUND"],
+            );
+        });
+    }
+}
+
+#[test]
+fn a_group_with_members_is_not_deleted() {
+    for group in ["classic", "consumer", "share"] {
+        run(async {
+            let broker = broker(1);
+            join(&broker, group, "a");
+            sleep(10 * SECOND).await;
+            assert_fails(
+                start(&broker).delete_group(group).await,
+                &[group, "NON_EMPTY_GROUP", "has members"],
+            );
+        });
+    }
+}
+
+#[test]
+fn a_deletion_whose_response_is_lost_succeeds_without_another() {
+    run(async {
+        let broker = broker(1);
+        broker.set_committed("g", "t", 0, 0).unwrap();
+        lose_response(&broker, ApiKey::DeleteGroups);
+        start(&broker).delete_group("g").await.unwrap();
+        assert_eq!(receivers(&broker, ApiKey::DeleteGroups).len(), 1);
+    });
+}
+
+#[test]
+fn a_retried_deletion_spares_a_new_group_of_the_same_id() {
+    for hides_offsets in [false, true] {
+        run(async {
+            let broker = broker(1);
+            if hides_offsets {
+                broker.deny_topic("t");
+            }
+            broker.set_committed("g", "t", 0, 3).unwrap();
+            lose_response(&broker, ApiKey::DeleteGroups);
+            let deleted = start(&broker).delete_group("g");
+            sleep(SECOND).await;
+            broker.set_committed("g", "t", 0, 7).unwrap();
+            assert_fails(deleted.await, &["group \"g\"", "recreated"]);
+            assert!(broker.committed("g", "t", 0).is_some());
+        });
+    }
 }

@@ -13,6 +13,7 @@ async fn call(admin: &Admin, api: ApiKey) -> consumer_app::Result<()> {
         ApiKey::DeleteRecords | ApiKey::ListOffsets => {
             admin.delete_records("t", [(0, DeleteBefore::End)]).await?;
         }
+        ApiKey::DeleteGroups | ApiKey::OffsetFetch => admin.delete_group("g").await?,
         ApiKey::DescribeConfigs => assert!(!admin.topic_config("t").await?.is_empty()),
         ApiKey::IncrementalAlterConfigs => {
             admin.set_topic_config("t", [("segment.ms", "9")]).await?
@@ -24,7 +25,9 @@ async fn call(admin: &Admin, api: ApiKey) -> consumer_app::Result<()> {
     Ok(())
 }
 
-const APIS: [ApiKey; 12] = [
+const APIS: [ApiKey; 14] = [
+    ApiKey::DeleteGroups,
+    ApiKey::OffsetFetch,
     ApiKey::DeleteRecords,
     ApiKey::ListOffsets,
     ApiKey::CreatePartitions,

@@ -56,6 +56,11 @@ pub enum RequestError {
     /// The call lists a partition more than once.
     #[error("it is listed twice; pass one offset for each partition")]
     DuplicatePartition,
+    /// A request may have deleted the group, and the group that has its id now may be a new one.
+    #[error(
+        "DeleteGroups was not confirmed, and the group may have been recreated since; inspect it before you delete it again"
+    )]
+    DeletionUnconfirmed,
 }
 
 impl RequestError {
@@ -95,7 +100,8 @@ impl RequestError {
             | Self::Stopped
             | Self::TopicRecreated
             | Self::NegativeOffset
-            | Self::DuplicatePartition => false,
+            | Self::DuplicatePartition
+            | Self::DeletionUnconfirmed => false,
         }
     }
 
@@ -163,6 +169,12 @@ const fn remedy(api: ApiKey, code: ErrorCode) -> &'static str {
             }
             _ => "; grant the Describe ACL on the topic",
         },
+        ErrorCode::NON_EMPTY_GROUP => {
+            "; the group has members, so stop them and wait until their sessions have ended"
+        }
+        ErrorCode::GROUP_AUTHORIZATION_FAILED if matches!(api, ApiKey::DeleteGroups) => {
+            "; grant the Delete ACL on the group"
+        }
         ErrorCode::GROUP_AUTHORIZATION_FAILED => "; grant the Describe ACL on the group",
         ErrorCode::OFFSET_OUT_OF_RANGE => "; pass an offset up to the partition's high watermark",
         ErrorCode::POLICY_VIOLATION if matches!(api, ApiKey::DeleteRecords) => {

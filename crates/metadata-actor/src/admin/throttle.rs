@@ -24,6 +24,7 @@ throttled! {
     ConsumerGroupDescribeResponse,
     CreatePartitionsResponse,
     CreateTopicsResponse,
+    DeleteGroupsResponse,
     DeleteRecordsResponse,
     DeleteTopicsResponse,
     DescribeConfigsResponse,
