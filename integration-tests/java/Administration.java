@@ -10,7 +10,11 @@ import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.clients.admin.ListTopicsOptions;
+import org.apache.kafka.clients.admin.NewPartitions;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.RecordsToDelete;
+import org.apache.kafka.common.Node;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.acl.AccessControlEntry;
 import org.apache.kafka.common.acl.AclBinding;
@@ -55,6 +59,20 @@ final class Administration {
                 admin.createTopics(List.of(new NewTopic(name, partitions, replicas).configs(settings))).all().get();
             }
             case "deleteTopics" -> admin.deleteTopics(List.of(name)).all().get();
+            case "listTopics" -> admin.describeTopics(admin.listTopics(new ListTopicsOptions().listInternal(true)).names().get())
+                .allTopicNames().get().forEach((key, described) -> result.put(key, list(described.isInternal(), described.partitions().stream()
+                    .map(partition -> list(partition.leader().id(), partition.replicas().stream().map(Node::id).toList())).toList())));
+            case "createPartitions" ->
+                admin.createPartitions(Map.of(name, NewPartitions.increaseTo(Integer.parseInt(settings.get("total"))))).all().get();
+            case "deleteRecords" -> {
+                Map<TopicPartition, RecordsToDelete> offsets = new HashMap<>();
+                settings.forEach((partition, offset) ->
+                    offsets.put(new TopicPartition(name, Integer.parseInt(partition)), RecordsToDelete.beforeOffset(Long.parseLong(offset))));
+                for (var deleted : admin.deleteRecords(offsets).lowWatermarks().entrySet()) {
+                    result.put(String.valueOf(deleted.getKey().partition()), deleted.getValue().get().lowWatermark());
+                }
+            }
+            case "deleteConsumerGroups" -> admin.deleteConsumerGroups(List.of(name)).all().get();
             case "describeConfigs" -> admin.describeConfigs(List.of(topic)).all().get().get(topic).entries()
                 .forEach(entry -> result.put(entry.name(), list(entry.value(), entry.source().name(), entry.isSensitive())));
             case "incrementalAlterConfigs" -> {
@@ -69,7 +87,8 @@ final class Administration {
                 Map<String, Object> members = new TreeMap<>();
                 group.members().forEach(member -> members.put(member.consumerId(), list(member.groupInstanceId().orElse(null),
                     member.clientId(), member.host(), sorted(member.assignment().topicPartitions()))));
-                return Map.of("state", group.groupState().toString(), "protocol", group.type().toString(), "members", members);
+                return Map.of("state", group.groupState().toString(), "protocol", group.type().toString(), "members", members,
+                    "assignor", group.partitionAssignor());
             }
             case "describeShareGroups" -> {
                 var group = admin.describeShareGroups(List.of(name)).all().get().get(name);

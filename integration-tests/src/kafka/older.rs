@@ -21,6 +21,8 @@ pub enum OlderRelease {
     V3_5,
     /// 3.9.1, with KRaft.
     V3_9,
+    /// 3.9.1, with ZooKeeper.
+    V3_9ZooKeeper,
     /// 4.1.1, with its preview of share groups enabled.
     V4_1,
     /// 4.3.2. It rejects a commit after its own abort with another code than 4.4.0 (KAFKA-20785).
@@ -34,14 +36,17 @@ impl OlderRelease {
             Self::V2_5 => Jars::fetch_broker("2.5.1", "2.12"),
             Self::V2_8 => Jars::fetch_broker("2.8.2", "2.12"),
             Self::V3_5 => Jars::fetch_broker("3.5.2", "2.13"),
-            Self::V3_9 => Jars::fetch_broker("3.9.1", "2.12"),
+            Self::V3_9 | Self::V3_9ZooKeeper => Jars::fetch_broker("3.9.1", "2.12"),
             Self::V4_1 => Jars::fetch_broker("4.1.1", "2.13"),
             Self::V4_3 => Jars::fetch_broker("4.3.2", "2.13"),
         }
     }
 
     pub(crate) fn needs_zookeeper(self) -> bool {
-        matches!(self, Self::V2_1 | Self::V2_5 | Self::V2_8 | Self::V3_5)
+        matches!(
+            self,
+            Self::V2_1 | Self::V2_5 | Self::V2_8 | Self::V3_5 | Self::V3_9ZooKeeper
+        )
     }
 }
 

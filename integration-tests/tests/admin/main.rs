@@ -24,6 +24,8 @@ async fn every_call_agrees_with_java() -> Result<()> {
     clients.cluster(2).await?;
     clients.topics().await?;
     clients.groups(&["classic", "consumer", "share"]).await?;
+    clients.partitions().await?;
+    clients.recreation().await?;
     let missing = clients
         .agree("describeConsumerGroups", "absent", &[])
         .await?;
@@ -60,6 +62,19 @@ async fn a_missing_acl_is_reported_as_in_java_and_named() -> Result<()> {
             ("TOPIC", "new", "CREATE"),
             "Create ACL",
         ),
+        (
+            "createPartitions",
+            "t",
+            ("TOPIC", "t", "ALTER"),
+            "Alter ACL",
+        ),
+        ("deleteRecords", "t", ("TOPIC", "t", "DELETE"), "Delete ACL"),
+        (
+            "deleteConsumerGroups",
+            "consumer",
+            ("GROUP", "consumer", "DELETE"),
+            "Delete ACL on the group",
+        ),
         ("deleteTopics", "t", ("TOPIC", "t", "DELETE"), "Delete ACL"),
         (
             "describeConfigs",
@@ -93,20 +108,18 @@ async fn a_missing_acl_is_reported_as_in_java_and_named() -> Result<()> {
         ),
     ] {
         kafka.deny(resource, denied, operation)?;
-        let settings = [("retention.ms", "1000")];
+        let settings = match call {
+            "createPartitions" => [("total", "9")],
+            "deleteRecords" => [("0", "-1")],
+            _ => [("retention.ms", "1000")],
+        };
         let expected = json!({"error": format!("{resource}_AUTHORIZATION_FAILED")});
         assert_eq!(
             clients.agree(call, name, &settings).await?,
             expected,
             "{call}"
         );
-        let error = clients
-            .ours(call, name, &settings)
-            .await
-            .unwrap_err()
-            .to_string();
-        println!("{error}");
-        assert!(error.contains(name) && error.contains(remedy), "{error}");
+        clients.fails(call, name, &settings, remedy).await;
     }
     drop(members);
     Ok(())
@@ -136,4 +149,30 @@ async fn changes_wait_for_a_controller_that_restarts() -> Result<()> {
     clients.retention("created", json!("604800000")).await?;
     clients.retention("changed", json!("7000")).await?;
     clients.retention("deleted", json!(null)).await
+}
+
+/// Each throttle lasts about ten seconds, which is longer than `request.timeout.ms`.
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_wait_for_the_quota_of_the_controller() -> Result<()> {
+    let kafka = Cluster::builder()
+        .property("controller.quota.window.num", "2")
+        .start()?;
+    let quota = format!(
+        "--bootstrap-server {} --alter --entity-type clients --entity-name slow --add-config controller_mutation_rate=1",
+        kafka.bootstrap_servers()
+    );
+    kafka.tool(
+        "org.apache.kafka.tools.ConfigCommand",
+        &Vec::from_iter(quota.split(' ')),
+    )?;
+    let builder = Clients::new(&kafka)?.builder().client_id("slow");
+    let admin = builder
+        .set("request.timeout.ms", "4000")
+        .set("default.api.timeout.ms", "18000")
+        .build_admin()?;
+    for topic in ["a", "b", "c"] {
+        assert!(admin.create_topic(NewTopic::new(topic, 10)).await?);
+    }
+    assert!(admin.delete_topic("a").await?);
+    Ok(())
 }

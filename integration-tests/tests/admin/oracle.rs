@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use consumer_app::admin::{Admin, ConfigSource, NewTopic};
+use consumer_app::admin::{Admin, ConfigSource, DeleteBefore, NewTopic};
 use consumer_app::{Consumer, ConsumerBuilder, Error, OffsetAndMetadata, TopicPartition};
-use integration_tests::kafka::Cluster;
+use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec};
 use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -67,6 +67,34 @@ impl<'a> Clients<'a> {
                 admin.delete_topic(name).await?,
                 "UNKNOWN_TOPIC_OR_PARTITION",
             ),
+            "listTopics" => object(admin.list_topics().await?.into_iter().map(|(name, topic)| {
+                let partitions = topic
+                    .partitions
+                    .values()
+                    .map(|it| json!([it.leader, it.replicas]));
+                (name, json!([topic.internal, Vec::from_iter(partitions)]))
+            })),
+            "createPartitions" => {
+                let total = settings[0].1.parse().unwrap();
+                done_or(
+                    admin.create_partitions(name, total).await?,
+                    "INVALID_PARTITIONS",
+                )
+            }
+            "deleteRecords" => {
+                let offsets = settings.iter().map(|(partition, offset)| {
+                    let before = match offset.parse().unwrap() {
+                        -1 => DeleteBefore::End,
+                        offset => DeleteBefore::Offset(offset),
+                    };
+                    (partition.parse().unwrap(), before)
+                });
+                json!(admin.delete_records(name, offsets).await?)
+            }
+            "deleteConsumerGroups" => {
+                admin.delete_group(name).await?;
+                json!({})
+            }
             "describeConfigs" => object(admin.topic_config(name).await?.into_iter().map(
                 |(key, entry)| {
                     let source = match entry.source {
@@ -112,7 +140,13 @@ impl<'a> Clients<'a> {
                     format!("{:?}", group.state),
                     format!("{:?}", group.protocol),
                 );
-                json!({"state": state, "protocol": protocol, "members": object(members)})
+                let mut described =
+                    json!({"state": state, "protocol": protocol, "members": object(members)});
+                // Java's description of a share group lacks the assignor.
+                if call == "describeConsumerGroups" {
+                    described["assignor"] = json!(group.assignor.unwrap_or_default());
+                }
+                described
             }
             "describeCluster" => {
                 let cluster = admin.cluster().await?;
@@ -286,6 +320,83 @@ impl<'a> Clients<'a> {
         Ok(())
     }
 
+    /// Asserts that our call fails with an error that names its object and `cause`.
+    pub(crate) async fn fails(&self, call: &str, name: &str, settings: Settings<'_>, cause: &str) {
+        let error = self
+            .ours(call, name, settings)
+            .await
+            .unwrap_err()
+            .to_string();
+        println!("{error}");
+        assert!(error.contains(name) && error.contains(cause), "{error}");
+    }
+
+    /// Each client deletes records of a topic of its own, and adds partitions to it. This needs two brokers.
+    pub(crate) async fn partitions(&self) -> Result<()> {
+        let (grow, delete) = ("createPartitions", "deleteRecords");
+        let (java, ours) = ("java-log", "our-log");
+        for topic in [java, ours] {
+            self.kafka.create_topic(topic, 2, 2, &[])?;
+            self.kafka.produce(ProduceSpec {
+                partitioning: Partitioning::RoundRobin,
+                ..ProduceSpec::new(topic, 20)
+            })?;
+        }
+        let error = |name| json!({"error": name});
+        for (call, settings, expected) in [
+            (
+                delete,
+                &[("0", "4"), ("1", "-1")] as Settings<'_>,
+                json!({"0": 4, "1": 10}),
+            ),
+            (delete, &[("0", "2")], json!({"0": 4})),
+            (delete, &[("0", "11")], error("OFFSET_OUT_OF_RANGE")),
+            (grow, &[("total", "3")], json!({})),
+            (grow, &[("total", "3")], error("INVALID_PARTITIONS")),
+            (grow, &[("total", "1")], error("INVALID_PARTITIONS")),
+        ] {
+            assert_eq!(self.kafka.java_admin(call, java, settings)?, expected);
+            assert_eq!(self.outcome(call, ours, settings).await?, expected);
+        }
+        assert!(self.admin.create_partitions(ours, 4).await?);
+        assert!(!self.admin.create_partitions(ours, 4).await?);
+        self.fails(grow, ours, &[("total", "1")], "INVALID_PARTITIONS")
+            .await;
+
+        self.kafka
+            .create_topic("compacted", 1, 1, &[("cleanup.policy", "compact")])?;
+        let unknown = "UNKNOWN_TOPIC_OR_PARTITION";
+        for (call, topic, setting, cause) in [
+            (delete, "compacted", ("0", "0"), "POLICY_VIOLATION"),
+            (grow, "absent", ("total", "2"), unknown),
+        ] {
+            assert_eq!(
+                self.kafka.java_admin(call, topic, &[setting])?,
+                error(cause)
+            );
+            self.fails(call, topic, &[setting], cause).await;
+        }
+        // Java retries these until its timeout.
+        for topic in ["absent", ours] {
+            self.fails(delete, topic, &[("9", "0")], unknown).await;
+        }
+        let listed = self.agree("listTopics", "", &[]).await?;
+        assert_eq!(listed[ours][1].as_array().map(Vec::len), Some(4));
+        Ok(())
+    }
+
+    /// A topic can be created as soon as the call that deletes its predecessor has returned.
+    pub(crate) async fn recreation(&self) -> Result<()> {
+        let topic = NewTopic::new("recreated", 3).set("retention.ms", "5000");
+        assert!(self.admin.create_topic(topic.clone()).await?);
+        for _ in 0..10 {
+            assert!(self.admin.delete_topic(topic.name()).await?);
+            assert!(self.admin.create_topic(topic.clone()).await?);
+            assert!(!self.admin.create_topic(topic.clone()).await?);
+        }
+        self.retention(topic.name(), json!("5000")).await
+    }
+
     /// Starts a member of the group that has its protocol's name. It reads the topic `t` until the result is dropped.
     pub(crate) fn join(&self, group: &'static str, client: &'static str) -> JoinSet<Result<()>> {
         let builder = self.builder().group_id(group).client_id(client);
@@ -344,7 +455,24 @@ impl<'a> Clients<'a> {
             .for_each(|it| it[1] = json!("Classic"));
         assert_eq!(self.ours("listGroups", "", &[]).await?, java);
         assert_eq!(java.as_object().map(Map::len), Some(protocols.len() + 1));
+        let delete = "deleteConsumerGroups";
+        self.admin.delete_group("offsets").await?;
+        let occupied = protocols.iter().map(|group| (*group, "NON_EMPTY_GROUP"));
+        for (group, cause) in occupied.chain([("offsets", "GROUP_ID_NOT_FOUND")]) {
+            assert_eq!(self.agree(delete, group, &[]).await?["error"], cause);
+            self.fails(delete, group, &[], cause).await;
+        }
         drop(members);
+        // The other groups keep their static members.
+        if protocols.contains(&"share") {
+            self.settled("describeShareGroups", "share", |it| it["state"] == "Empty")
+                .await?;
+            self.admin.delete_group("share").await?;
+            assert_eq!(
+                self.agree(delete, "share", &[]).await?["error"],
+                "GROUP_ID_NOT_FOUND"
+            );
+        }
         Ok(())
     }
 

@@ -21,6 +21,8 @@ async fn every_call_agrees_with_java_on_kafka_2_8() -> Result<()> {
     clients.cluster(2).await?;
     clients.topics().await?;
     clients.groups(&["classic"]).await?;
+    clients.partitions().await?;
+    clients.recreation().await?;
     // Java describes a missing group as `Dead` here, and fails on Kafka 4.
     let missing = clients.ours("describeConsumerGroups", "absent", &[]).await;
     assert!(
@@ -55,6 +57,14 @@ async fn only_changes_of_settings_fail_on_kafka_2_1() -> Result<()> {
     clients.agree("describeConsumerGroups", "g", &[]).await?;
     assert!(admin.delete_topic("t").await?);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deleted_topic_is_recreated_on_kafka_3_9_with_zookeeper() -> Result<()> {
+    let kafka = Cluster::builder()
+        .older(OlderRelease::V3_9ZooKeeper)
+        .start()?;
+    Clients::new(&kafka)?.recreation().await
 }
 
 /// Each broker in turn freezes and dies during the calls, so the controller and the coordinator do so at least once.
