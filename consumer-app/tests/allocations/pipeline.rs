@@ -31,11 +31,10 @@ fn peak_heap(records_per_batch: i32) -> u64 {
     counted.bytes_max
 }
 
-/// The budget counts an output by its size, and not by the buffer of 4 KiB that the second record of a batch opens.
+/// The budget counts an output by its size, and not by the buffer that the second record of a batch opens.
 #[test]
 fn small_batches_in_flight_keep_no_spare_room() {
     let [one, two] = [1, 2].map(peak_heap);
     let per_partition = two.saturating_sub(one) / PARTITIONS as u64;
-    // Only the open batch has a whole buffer.
     assert!(per_partition < 8 << 10, "{one} and {two} bytes");
 }

@@ -203,8 +203,11 @@ impl Batch {
 
     /// The most memory that an application's record adds to `batch`, or takes in a new one.
     pub(super) fn cost(batch: Option<&Self>, size: usize, starts_set: bool) -> usize {
-        batch.map_or(BATCH_OVERHEAD + size, |batch| batch.chunks.growth(size))
-            + usize::from(starts_set) * (RUN_OVERHEAD + RECEIPTS_OVERHEAD)
+        let growth = match batch {
+            Some(batch) => batch.chunks.growth(size),
+            None => BATCH_OVERHEAD + Chunks::default().growth(size),
+        };
+        growth + usize::from(starts_set) * (RUN_OVERHEAD + RECEIPTS_OVERHEAD)
     }
 
     /// Counts a run that one of its records will need in another batch, and returns its memory. Such a batch can fill only half
