@@ -23,6 +23,11 @@ pub const LARGEST_PACKED: usize = 2048;
 
 const MAX_ENTRIES: usize = 512;
 const MAX_BYTES: usize = u16::MAX as usize;
+/// A partition's records are spread over at least this many segments, which are freed one after another. With a single segment in each
+/// of a thousand partitions, the copies for growing and compacting those would fragment the heap.
+const MIN_SEGMENTS: usize = 4;
+/// The lowest limit for a segment's bytes. Any record fits into one that is half full.
+const MIN_BYTES: usize = 2 * (Record::PACKED_HEADER + LARGEST_PACKED);
 
 /// Identifies one reception of a record. The same offset gets another receipt after a rewind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,13 +93,13 @@ struct Segment {
 }
 
 impl Segment {
-    /// The distances of a further entry with a record of `length` bytes, if that fits.
+    /// The distances of a further entry with a record of `length` bytes, if that fits or the segment may grow to `limit` bytes.
     #[inline]
-    fn distances(&self, new: &Reception, length: usize) -> Option<(i32, u32, u32)> {
+    fn distances(&self, new: &Reception, length: usize, limit: usize) -> Option<(i32, u32, u32)> {
         let base = &self.base;
         let (entries, bytes) = (&self.entries, &self.bytes);
         // Growing a large segment would copy it, and leave a hole in the heap.
-        let may_grow = entries.len() < MAX_ENTRIES / 2 && bytes.len() < MAX_BYTES / 2;
+        let may_grow = entries.len() < MAX_ENTRIES / 2 && bytes.len() < limit / 2;
         let fits = entries.len() < entries.capacity().min(MAX_ENTRIES)
             && bytes.len() + length <= bytes.capacity().min(MAX_BYTES);
         (fits || may_grow).then_some(())?;
@@ -108,6 +113,17 @@ impl Segment {
         };
         let (offset, number) = (offset.try_into().ok()?, number.try_into().ok()?);
         Some((offset, number, micros.try_into().ok()?))
+    }
+
+    /// Makes room for a record of `length` bytes, and within `limit` for the `expected` ones of that size.
+    #[inline]
+    fn make_room(&mut self, length: usize, expected: usize, limit: usize) {
+        let spare_bytes = self.bytes.capacity() - self.bytes.len();
+        if self.entries.len() == self.entries.capacity() || spare_bytes < length {
+            let records = expected.min((limit - self.bytes.len()) / length.max(1));
+            reserve(&mut self.entries, 1, records, MAX_ENTRIES);
+            reserve(&mut self.bytes, length, records, limit);
+        }
     }
 
     /// The index of the first entry with at least this number. The numbers of one poll are consecutive, which saves the search.
@@ -229,7 +245,13 @@ impl Segments {
             Contents::Packed(record) => Record::PACKED_HEADER + record.packed_size(),
             Contents::Own(_) => 0,
         };
-        let distances = (self.list.back()).and_then(|last| last.distances(&reception, length));
+        let expected = self.expected.max(1);
+        let limit = match length {
+            0 => MAX_BYTES,
+            _ => ((self.unfinished + expected) * length / MIN_SEGMENTS).clamp(MIN_BYTES, MAX_BYTES),
+        };
+        let distances =
+            (self.list.back()).and_then(|last| last.distances(&reception, length, limit));
         let (offset, number, micros) = distances.unwrap_or_else(|| {
             self.append(Segment {
                 base: reception,
@@ -243,9 +265,7 @@ impl Segments {
         });
         let last = self.list.len() - 1;
         let segment = &mut self.list[last];
-        let expected = self.expected.max(1);
-        reserve(&mut segment.entries, 1, expected, MAX_ENTRIES);
-        reserve(&mut segment.bytes, length, expected, MAX_BYTES);
+        segment.make_room(length, expected, limit);
         self.expected = expected - 1;
         let start = match contents {
             Contents::Packed(record) => {
