@@ -13,7 +13,7 @@ use kafka_types::{Address, ClusterSnapshot, Peer};
 /// All brokers may be slow, so this timeout grows: it is at least twice the recent response time, and doubles for each
 /// address already tried in the current pass over the addresses and for each failed pass. If there is only one address,
 /// `request.timeout.ms` applies instead.
-const FIRST_LIMIT: Duration = Duration::from_secs(2);
+pub(crate) const FIRST_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Refresh {

@@ -6,7 +6,6 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
-use std::time::Duration;
 
 use kafka_types::{ErrorCode, Peer};
 use kafka_wire::WireError;
@@ -14,9 +13,7 @@ use tokio::time::timeout;
 use tracing::warn;
 
 use super::RequestError;
-
-/// How long a Metadata request waits before another address is tried.
-const FIRST_LIMIT: Duration = Duration::from_secs(2);
+use crate::refresh::FIRST_LIMIT;
 
 /// Returns the first successful response. The second list is tried only after all of the first have failed.
 pub(super) async fn first_response<T, F: Future<Output = Result<T, RequestError>>>(
