@@ -99,20 +99,17 @@ impl ConsumerConfig {
                     .insert(key.canonical().name, (key.name, Secret::new(text)));
                 self.skipped.insert(name.to_owned());
             }
-            _ if name == verification::KEY
-                && let Some(verifies) = verification::parse(text) =>
-            {
-                self.verifies_certificates = Some(verifies);
+            _ if name == verification::KEY && verification::parse(text).is_some() => {
+                self.verifies_certificates = verification::parse(text);
                 self.given.insert(key.name);
-            }
-            Slot::Nowhere { .. } if let Some((family, rest)) = compat::registry::family(name) => {
-                self.registry_families
-                    .insert((family, rest.to_owned()), Secret::new(text));
             }
             Slot::Nowhere {
                 accepted, status, ..
             } => {
-                if accepted
+                if let Some((family, rest)) = compat::registry::family(name) {
+                    self.registry_families
+                        .insert((family, rest.to_owned()), Secret::new(text));
+                } else if accepted
                     .iter()
                     .any(|value| value.eq_ignore_ascii_case(text))
                 {

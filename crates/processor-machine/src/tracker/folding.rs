@@ -128,7 +128,8 @@ impl Tracker {
                 from: None,
             }
         };
-        let holes = ranges.array_windows().map(|[previous, next]| {
+        let holes = ranges.windows(2).map(|pair| {
+            let (previous, next) = (&pair[0], &pair[1]);
             while (unfinished.next_if(|it| it.receipt().offset < previous.end)).is_some() {}
             let keys = (previous.end..next.start).map(|offset| {
                 let key = unfinished
