@@ -26,6 +26,7 @@ pub(crate) mod unknown_outcome;
 
 use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -42,6 +43,7 @@ use self::settings::{Mode, Settings};
 pub use self::status::ProducerMetrics;
 pub use self::transaction::Transaction;
 use crate::Error;
+use crate::counters::network::NetworkStats;
 pub use crate::output::Output;
 use crate::topic_name::check_subscribed_name;
 
@@ -53,6 +55,7 @@ use crate::topic_name::check_subscribed_name;
 pub struct Producer {
     sender: Sender,
     settings: Settings,
+    network: Arc<NetworkStats>,
 }
 
 /// The future of an admitted record's result. Dropping it withdraws nothing; a [flush](Producer::flush) then reports a failure.

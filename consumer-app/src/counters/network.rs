@@ -144,7 +144,7 @@ impl NetworkStats {
     }
 }
 
-/// The outermost connector of a consumer. It gives each connection a meter.
+/// The outermost connector of a consumer or a producer. It gives each connection a meter.
 pub(crate) struct Metered {
     pub(crate) below: Arc<dyn Connect>,
     pub(crate) stats: Arc<NetworkStats>,

@@ -147,6 +147,26 @@ impl<'a> Exposition<'a> {
                 "Failed records that may be in the log.",
                 metrics.record_unknown_total,
             ),
+            (
+                "request-total",
+                "Requests of all kinds.",
+                metrics.request_total,
+            ),
+            (
+                "response-total",
+                "Responses of all kinds.",
+                metrics.response_total,
+            ),
+            (
+                "outgoing-byte-total",
+                "Bytes of all requests, without the overhead of TLS.",
+                metrics.outgoing_byte_total,
+            ),
+            (
+                "incoming-byte-total",
+                "Bytes of all responses, without the overhead of TLS.",
+                metrics.incoming_byte_total,
+            ),
         ] {
             self.family(GROUP, name, "counter", help).sample(&[], value);
         }

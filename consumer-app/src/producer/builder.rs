@@ -14,6 +14,8 @@ use tracing::warn;
 
 use super::{Producer, Settings, settings};
 use crate::config::ConfigWarning;
+use crate::counters::network::Metered;
+use crate::counters::telemetry::Receivers;
 use crate::facade::Plan;
 use crate::producer_keys::warn_of_java_partitioners;
 use crate::{ArbiterHandle, ConsumerBuilder, ConsumerConfig, Error, Result};
@@ -101,11 +103,19 @@ impl Launch {
         })
     }
 
-    fn start(self, vital: Vital) -> Producer {
+    fn start(mut self, vital: Vital) -> Producer {
+        let network = Arc::default();
+        self.links.connector = Arc::new(Metered {
+            below: self.links.connector,
+            stats: Arc::clone(&network),
+            // A producer pushes no telemetry, so nothing reads these.
+            receivers: Receivers::default(),
+        });
         let actor = ProducerActor::new(self.config, self.links, fastrand::u64(..));
         Producer {
             sender: Sender::start(actor.watched(vital)),
             settings: self.settings,
+            network,
         }
     }
 

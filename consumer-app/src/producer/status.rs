@@ -1,5 +1,6 @@
 //! A producer's health and metrics.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use producer_actor::intake::Status;
@@ -20,6 +21,14 @@ pub struct ProducerMetrics {
     pub record_error_total: u64,
     /// Those of them that may be in the log.
     pub record_unknown_total: u64,
+    /// The requests of all kinds that were sent to any broker, including retries.
+    pub request_total: u64,
+    /// The responses to them.
+    pub response_total: u64,
+    /// The size of all requests in bytes, after compression and without the overhead of TLS.
+    pub outgoing_byte_total: u64,
+    /// The size of all responses in bytes, without the overhead of TLS.
+    pub incoming_byte_total: u64,
     /// `buffer.memory`, which holds each record until its response.
     pub buffer_total_bytes: u64,
     /// How much of that is free.
@@ -66,6 +75,7 @@ impl Producer {
         &self,
     ) -> impl Future<Output = Result<ProducerMetrics>> + Send + 'static + use<> {
         let (status, memory) = (self.sender.status(), self.settings.record_memory);
+        let network = Arc::clone(&self.network);
         async move {
             let Status {
                 totals,
@@ -74,12 +84,17 @@ impl Producer {
                 oldest_record,
                 ..
             } = status.await.map_err(|_| Error::ProducerClosed)?;
+            let (traffic, _) = network.read(actor_kit::now());
             let mean = |sum: Duration| sum.div_f64(totals.responses.max(1) as f64);
             Ok(ProducerMetrics {
                 record_send_total: counts.written,
                 record_retry_total: totals.retried,
                 record_error_total: counts.not_written + counts.unknown,
                 record_unknown_total: counts.unknown,
+                request_total: traffic.requests,
+                response_total: traffic.responses,
+                outgoing_byte_total: traffic.bytes_sent,
+                incoming_byte_total: traffic.bytes_received,
                 buffer_total_bytes: memory as u64,
                 buffer_available_bytes: memory.saturating_sub(held_bytes) as u64,
                 batch_size_avg: totals.batch_bytes / totals.batches.max(1),

@@ -58,6 +58,15 @@ fn producer_metrics_follow_a_send_an_outage_and_a_close() {
         producer.send(Output::to("invoices")).await.unwrap();
         assert_eq!(value("metrics_record_send_total").await, Some(1.0));
         assert_eq!(value("problems").await, Some(0.0));
+        let metrics = producer.metrics().await.unwrap();
+        for (name, total) in [
+            ("metrics_request_total", metrics.request_total),
+            ("metrics_response_total", metrics.response_total),
+            ("metrics_outgoing_byte_total", metrics.outgoing_byte_total),
+            ("metrics_incoming_byte_total", metrics.incoming_byte_total),
+        ] {
+            assert_eq!(value(name).await, Some(total as f64), "{name}");
+        }
 
         broker.kill_node(1).await.unwrap();
         let _receipt = producer.enqueue(Output::to("invoices")).await.unwrap();

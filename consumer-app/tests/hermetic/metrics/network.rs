@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::node_metric_definitions;
+use consumer_app::producer::Output;
 use consumer_app::testing::Pipe;
 use test_broker::{ApiKey, Fault};
 
@@ -11,6 +12,32 @@ use crate::support::pipes::CountingPipe;
 use crate::support::{
     broker_of, builder, consumer, partitions, produce_each, read, run, settle, tp,
 };
+
+#[test]
+fn producer_totals_equal_those_of_the_broker() {
+    run(async {
+        let broker = broker_of(2, 2);
+        broker.inject(Fault::close().on(ApiKey::Produce).times(1));
+        let bytes_written = Arc::default();
+        let pipe = CountingPipe {
+            pipe: Pipe::new(&broker),
+            calls: Arc::default(),
+            bytes_written: Arc::clone(&bytes_written),
+        };
+        let builder = builder(&broker).connector(Arc::new(pipe));
+        let producer = builder.spawn_producer_local().unwrap();
+        for (partition, size) in [(0, 10), (1, 500_000)] {
+            let output = Output::to("t").partition(partition).value(vec![7; size]);
+            producer.clone().send(output).await.unwrap();
+        }
+        settle().await;
+        let (metrics, counters) = (producer.metrics().await.unwrap(), broker.counters());
+        assert_eq!(metrics.request_total, counters.requests);
+        assert_eq!(metrics.response_total, counters.requests - 1);
+        assert_eq!(metrics.outgoing_byte_total, *bytes_written.lock().unwrap());
+        assert_eq!(metrics.incoming_byte_total, counters.bytes_sent);
+    });
+}
 
 #[test]
 fn network_totals_equal_those_of_the_broker() {
