@@ -6,16 +6,20 @@
 //! An offset that is stored without its record has no epoch. The application stores in the order of delivery, so such an offset may be
 //! that of a removed record for as long as the stores keep rising towards the position before the truncation.
 
+use std::collections::VecDeque;
+
 use super::unstored::Unstored;
 use crate::model::CommittedOffset;
 
 /// Bounds the memory. Records that wait through more truncations than this are compared with only the latest ones.
 const REMEMBERED: usize = 16;
 
-/// The removed records that the application had not stored at the truncation.
+/// The removed records that the application had not stored at one truncation.
 #[derive(Debug, Clone, Copy)]
 struct Outstanding {
     divergence: i64,
+    /// The offset up to which it has stored them.
+    stored: i64,
     /// The offset after the last of them.
     end: i64,
 }
@@ -26,8 +30,9 @@ pub(super) struct Lost {
     pending: Option<i64>,
     /// Each divergence offset, with the latest epoch that was delivered before it was followed.
     truncations: Vec<(i64, i32)>,
-    outstanding: Option<Outstanding>,
-    /// The offset of the application's latest store, even if that was rejected.
+    /// In the order of their delivery.
+    outstanding: VecDeque<Outstanding>,
+    /// The offset up to which the application has stored the records of the current log, since their latest delivery.
     latest_store: i64,
 }
 
@@ -36,7 +41,7 @@ impl Lost {
         Self {
             pending: None,
             truncations: Vec::new(),
-            outstanding: None,
+            outstanding: VecDeque::new(),
             latest_store: 0,
         }
     }
@@ -45,23 +50,38 @@ impl Lost {
         self.pending = Some(offset);
     }
 
-    /// Notes a jump from this position.
-    pub(super) fn jump(&mut self, from: Option<CommittedOffset>, unstored: &Unstored) {
-        let Some((divergence, from)) = self.pending.take().zip(from) else {
-            return;
-        };
+    /// Notes a jump of the position. `None` is a position that is being looked up.
+    pub(super) fn jump(
+        &mut self,
+        from: Option<CommittedOffset>,
+        to: Option<i64>,
+        unstored: &Unstored,
+    ) {
+        if let Some((divergence, from)) = self.pending.take().zip(from) {
+            self.truncate(divergence, from, unstored);
+        }
+        if let Some(to) = to {
+            self.latest_store = self.latest_store.min(to);
+        }
+    }
+
+    fn truncate(&mut self, divergence: i64, from: CommittedOffset, unstored: &Unstored) {
         if let Some(epoch) = from.leader_epoch {
             if self.truncations.len() == REMEMBERED {
                 self.truncations.remove(0);
             }
             self.truncations.push((divergence, epoch));
         }
-        let end = from.offset;
-        if let Some(earlier) = &mut self.outstanding {
-            earlier.divergence = earlier.divergence.min(divergence);
-            earlier.end = earlier.end.max(end);
-        } else if !unstored.is_after_records(divergence.max(self.latest_store)) {
-            self.outstanding = Some(Outstanding { divergence, end });
+        let (stored, end) = (self.latest_store, from.offset);
+        if !unstored.is_after_records(divergence.max(stored)) {
+            if self.outstanding.len() == REMEMBERED {
+                self.outstanding.pop_front();
+            }
+            (self.outstanding).push_back(Outstanding {
+                divergence,
+                stored,
+                end,
+            });
         }
     }
 
@@ -69,16 +89,34 @@ impl Lost {
     /// that would show it.
     #[inline]
     pub(super) fn store(&mut self, next: CommittedOffset) -> Option<i64> {
-        let previous = std::mem::replace(&mut self.latest_store, next.offset);
-        let Outstanding { divergence, end } = self.outstanding?;
-        if next.offset <= divergence {
-            return None;
+        let divergence = match self.outstanding.is_empty() {
+            true => None,
+            false => self.store_outstanding(next.offset),
+        };
+        self.latest_store = divergence.unwrap_or(next.offset);
+        match next.leader_epoch {
+            Some(_) => None,
+            None => divergence,
         }
-        let may_be_removed = (previous..=end).contains(&next.offset);
-        if !may_be_removed || next.offset == end {
-            self.outstanding = None;
+    }
+
+    /// Returns the lowest divergence offset of the truncations that may have removed the record before `offset`.
+    #[cold]
+    fn store_outstanding(&mut self, offset: i64) -> Option<i64> {
+        loop {
+            let divergence = self.outstanding.iter().map(|it| it.divergence).min()?;
+            if offset <= divergence {
+                return None;
+            }
+            let mut oldest = self.outstanding.pop_front()?;
+            if (oldest.stored..=oldest.end).contains(&offset) {
+                oldest.stored = offset;
+                if offset < oldest.end {
+                    self.outstanding.push_front(oldest);
+                }
+                return Some(divergence);
+            }
         }
-        (may_be_removed && next.leader_epoch.is_none()).then_some(divergence)
     }
 
     /// Forgets the truncations that a delivery up to `position` contradicts, as in a recreated topic, whose epochs begin again.

@@ -178,6 +178,45 @@ fn an_offset_without_its_record_does_not_pass_a_truncation_while_it_may_be_stale
     }
 }
 
+/// The records at 7 to 9 are delivered three times. A truncation removes those of the second time.
+#[test]
+fn a_worker_does_not_store_past_a_truncation_that_follows_a_seek_or_another() {
+    for seeks in [true, false] {
+        run(async {
+            let broker = broker_of(2, 1);
+            produce_many(&broker, 0, 10, 1);
+            let keys = [("group.id", "g"), ("enable.auto.offset.store", "false")];
+            let mut consumer = reader_of(&broker, 1, &keys).await;
+            let handle = consumer.handle();
+            let store_all =
+                || (8..=10).for_each(|it| handle.store_next_offset(&tp(0), it).unwrap());
+            let truncate = |leader| {
+                elect_uncleanly(&broker, leader, 7);
+                produce_many(&broker, 0, 3, 1);
+            };
+            read(&mut consumer, 10).await;
+            if seeks {
+                store_all();
+                consumer.seek(&tp(0), 7).await.unwrap();
+                read(&mut consumer, 3).await;
+                truncate(2);
+                read(&mut consumer, 3).await;
+            } else {
+                for leader in [2, 1] {
+                    truncate(leader);
+                    read(&mut consumer, 3).await;
+                }
+                store_all();
+            }
+            for expected in [7, 10] {
+                store_all();
+                consumer.commit().await.unwrap();
+                assert_eq!(broker.committed("g", "t", 0).unwrap().offset, expected);
+            }
+        });
+    }
+}
+
 #[test]
 fn without_a_reset_policy_a_truncation_is_reported_with_its_offsets() {
     run(async {
