@@ -182,3 +182,23 @@ fn a_drain_starts_no_call_whose_outputs_would_be_acknowledged_too_late() {
         assert_eq!(committed(&broker, 0) + 1, calls as i64);
     });
 }
+
+#[test]
+fn one_slow_write_does_not_keep_a_drain_from_starting_calls() {
+    run(async {
+        let builder = TestBroker::builder().offset_metadata_max_bytes(0);
+        let broker = pipeline::cluster(builder, 1, 0);
+        append(&broker, 0, [0; 100].into_iter().chain([1]), 1);
+        broker.inject(Fault::delay(SECOND * 9).on(ApiKey::Produce).times(1));
+        let recovery = Instant::now() + SECOND * 12;
+        let processor = processor(&broker).retry_backoff(SECOND, SECOND);
+        let service = pipeline::start_with(processor, move |record| async move {
+            sleep(SECOND / 10).await;
+            down_if(record.offset() == 0 && Instant::now() < recovery).await?;
+            Ok(vec![Output::to("out").value("done")])
+        });
+        tokio::time::sleep_until(recovery - SECOND / 10).await;
+        service.stop().await;
+        assert_eq!(committed(&broker, 0), 101);
+    });
+}

@@ -3,6 +3,7 @@
 //! A call that is cancelled at the deadline may already have had its effect, which the next owner then repeats. A drain therefore
 //! starts no call that might not end in time, and waits for none that cannot start.
 
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -53,8 +54,8 @@ pub enum Drain {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Closing {
     deadline: Instant,
-    /// No call starts this close to the deadline, however short the recent ones were.
-    margin: Duration,
+    /// No call starts this close to the deadline, however short the recent ones were. The longest margin closes first.
+    margin: Reverse<Duration>,
 }
 
 impl Closing {
@@ -65,7 +66,7 @@ impl Closing {
             _ => SAFETY_FACTOR,
         };
         let needed = route.recent_call_time().saturating_mul(factor);
-        self.deadline.checked_sub(needed.max(self.margin))
+        self.deadline.checked_sub(needed.max(self.margin.0))
     }
 }
 
@@ -136,23 +137,29 @@ impl<T> Scheduler<T> {
         let route = self.route_of(id);
         let has_backlog = route.fresh > route.batch_size.saturating_mul(2);
 
+        let half = (period.end - period.start) / 2;
         let margin = match drain {
             Drain::Running => None,
             // The intake of all partitions waits for a revocation, and the next owner reads a backlog just as well.
             Drain::Collected if self.life == Life::Running && has_backlog => None,
             // Writes start only in the first half of a drain, which leaves time for a slow one.
-            Drain::Collected => route.is_sink().then(|| (period.end - period.start) / 2),
+            Drain::Collected => route.is_sink().then_some(half),
             // A record whose outputs are still unacknowledged at the deadline is repeated like one whose call is cancelled.
             Drain::All if route.has_outputs => {
                 let write_time = self.partitions[id].stage.write_time.expected(now);
-                Some((route.recent_call_time() + write_time).saturating_mul(SAFETY_FACTOR))
+                let needed = (route.recent_call_time() + write_time).saturating_mul(SAFETY_FACTOR);
+                // The latest write may have waited for an election. Those of the first half show the current time.
+                Some(needed.min(half))
             }
             Drain::All => Some(Duration::ZERO),
         };
         // A shutdown can overtake a revocation. Both then drain the partition, and the earlier deadline cancels its calls.
         let deadline = (self.partitions[id].closing)
             .map_or(period.end, |other| other.deadline.min(period.end));
-        let closing = margin.map(|margin| Closing { deadline, margin });
+        let closing = margin.map(|margin| Closing {
+            deadline,
+            margin: Reverse(margin),
+        });
         let last_start = closing.and_then(|closing| closing.last_start(route, self.life));
         let last_start = last_start.filter(|last| now <= *last && !self.is_halted());
         let partition = &mut self.partitions[id];
@@ -185,7 +192,7 @@ impl<T> Scheduler<T> {
     pub fn close_by(&mut self, deadline: Instant) {
         let closing = Closing {
             deadline,
-            margin: Duration::ZERO,
+            margin: Reverse(Duration::ZERO),
         };
         for (id, partition) in &mut self.partitions {
             self.closing
