@@ -33,7 +33,7 @@ jobs:
       # A newer clippy has new lints, which would fail a change that did not cause them.
       - name: Install the workspace's Rust version
         run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+          version=1.95 # Cargo.lock needs a newer compiler than `rust-version`, which .ci/oldest checks.
           rustup toolchain install "$version" --no-self-update --profile minimal --component rustfmt,clippy
           rustup default "$version"
 

@@ -49,7 +49,7 @@ jobs:
 
       - name: Install the workspace's Rust version
         run: |
-          version=$(sed -n 's/^rust-version = "\(.*\)"$/\1/p' Cargo.toml)
+          version=1.95 # Cargo.lock needs a newer compiler than `rust-version`, which .ci/oldest checks.
           rustup toolchain install "$version" --no-self-update --profile minimal
           rustup default "$version"
 
