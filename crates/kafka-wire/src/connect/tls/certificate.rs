@@ -5,7 +5,7 @@ use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use x509_cert::der::asn1::{ObjectIdentifier, UintRef};
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::oid::db::{rfc4519, rfc5912};
-use x509_cert::der::{Decode, DecodeOwned};
+use x509_cert::der::{AnyRef, Decode, DecodeOwned, Encode, Tag};
 use x509_cert::ext::pkix::name::{DirectoryString, GeneralName};
 use x509_cert::ext::pkix::{
     BasicConstraints, KeyUsage, KeyUsages, NameConstraints, SubjectAltName,
@@ -141,5 +141,9 @@ pub(super) fn public_key(
 ) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {
     let parsed =
         webpki::anchor_from_trusted_cert(der).map_err(|_| CertificateError::BadEncoding)?;
-    Ok(webpki::spki_for_anchor(&parsed))
+    // An anchor holds only the contents of the key's SEQUENCE.
+    let key = AnyRef::new(Tag::Sequence, &parsed.subject_public_key_info)
+        .and_then(|key| key.to_der())
+        .map_err(|_| CertificateError::BadEncoding)?;
+    Ok(key.into())
 }
