@@ -166,8 +166,8 @@ impl Consumer {
     /// Starting a call marks the previous message as processed for `enable.auto.commit`. If other tasks process the messages, set
     /// `enable.auto.offset.store=false`, and call [`store_offset`](ConsumerHandle::store_offset) in each partition's order.
     ///
-    /// This method is cancel-safe: dropping it in `select!` or at a timeout loses no record. It works on any runtime. On tokio,
-    /// it yields regularly even while it has records, so that timers and other tasks run.
+    /// This method is cancel-safe: dropping it in `select!` or at a timeout loses no record. It works on any runtime, and
+    /// yields regularly even while it has records, so that timers and other tasks run.
     ///
     /// # Errors
     /// As [`poll`](Self::poll). With `enable.partition.eof=true`, [`Error::PartitionEof`] follows a partition's last record.

@@ -85,8 +85,8 @@ pub(crate) struct Reader {
     turns_left: usize,
     /// The turn that the next `recv` may continue.
     turn: Option<Turn>,
-    /// A `recv` was dropped while it yielded to the runtime.
-    is_yield_cancelled: bool,
+    /// Since when `recv` has returned records without waiting or yielding.
+    busy_since: Option<Instant>,
     /// The value of the shared change counter when the reader last applied changes.
     seen_changes: u64,
     /// Batches from `poll_batches` that failed to decode, on any thread.
@@ -160,7 +160,7 @@ impl Reader {
             spare_part: None,
             turns_left: 0,
             turn: None,
-            is_yield_cancelled: false,
+            busy_since: None,
             seen_changes: 0,
             failures: Failures::default(),
             kept: KeptWatch::default(),
@@ -442,6 +442,7 @@ impl Reader {
         let Some(pending) = self.pending.front_mut() else {
             return Ok(());
         };
+        self.busy_since = None;
         let response = (&mut pending.response).await;
         self.pending.pop_front();
         match response {

@@ -2,6 +2,10 @@
 
 mod group;
 
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use actor_kit::{Sweep, sweep};
@@ -500,28 +504,54 @@ async fn with_backlog(broker: &TestBroker) -> Consumer {
     consumer
 }
 
+/// The executor of another runtime, which blocks tokio's scheduler.
+#[derive(Default)]
+struct Executor {
+    wakes: AtomicUsize,
+}
+
+impl Wake for Executor {
+    fn wake(self: Arc<Self>) {
+        self.wakes.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
 #[test]
-fn loop_with_a_backlog_lets_other_tasks_run() {
+fn loop_with_a_backlog_yields_and_wakes_itself() {
     run(async {
         let broker = broker_with(&[1000]);
         let mut consumer = with_backlog(&broker).await;
-        for _ in 0..3 {
-            let other = tokio::spawn(async {});
-            for _ in 0..300 {
-                consumer.recv().await.unwrap();
+        let executor = Arc::new(Executor::default());
+        let (waker, mut yields) = (Waker::from(Arc::clone(&executor)), 0);
+        for number in 0..600 {
+            if number < 300 {
+                sleep(Duration::from_millis(1)).await;
             }
-            assert!(other.is_finished());
+            let mut call = pin!(consumer.recv());
+            while call
+                .as_mut()
+                .poll(&mut Context::from_waker(&waker))
+                .is_pending()
+            {
+                yields += 1;
+                assert_eq!(executor.wakes.load(Ordering::Relaxed), yields);
+            }
         }
+        assert!((60..=150).contains(&yields), "{yields}");
     });
 }
 
 #[test]
-fn caller_that_cancels_a_yield_receives_every_record() {
+fn now_or_never_returns_every_buffered_record() {
     run(async {
-        let broker = broker_with(&[1000]);
+        let broker = broker_with(&[600]);
         let mut consumer = with_backlog(&broker).await;
-        let received = (0..1000).filter_map(|_| consumer.recv().now_or_never());
-        let offsets: Vec<_> = received.map(|message| message.unwrap().offset()).collect();
-        assert_eq!(offsets, Vec::from_iter(1..1000));
+        for offset in 1..600 {
+            if offset < 300 {
+                sleep(Duration::from_millis(1)).await;
+            }
+            let message = consumer.recv().now_or_never().unwrap();
+            assert_eq!(message.unwrap().offset(), offset);
+        }
     });
 }
