@@ -326,7 +326,7 @@ async fn after_deletion(broker: &TestBroker) -> Consumer {
 }
 
 #[test]
-fn later_lookups_of_a_deleted_topic_fail_after_one_metadata_request() {
+fn later_lookups_of_a_deleted_topic_fail_after_a_few_metadata_requests() {
     run(async {
         let broker = broker(24);
         let consumer = after_deletion(&broker).await;
@@ -339,9 +339,21 @@ fn later_lookups_of_a_deleted_topic_fail_after_one_metadata_request() {
                 "{error}"
             );
         }
-        assert_eq!(count(&broker, broker.node_ids()[0], ApiKey::Metadata), 24);
-        // No backoff has advanced the paused clock.
-        assert!(begun.elapsed() < Duration::from_millis(100));
+        assert!(count(&broker, broker.node_ids()[0], ApiKey::Metadata) <= 3 * 24);
+        let each = begun.elapsed().as_millis() / 24;
+        assert!((200..400).contains(&each), "{each} ms on the paused clock");
+    });
+}
+
+#[test]
+fn later_lookup_finds_a_topic_that_has_yet_to_reach_the_broker() {
+    run(async {
+        let broker = broker(1);
+        let consumer = after_deletion(&broker).await;
+        let lookup = tokio::spawn(consumer.end_offsets([&tp(0)]));
+        sleep(Duration::from_millis(190)).await;
+        broker.create_topic("t", 1).unwrap();
+        lookup.await.unwrap().unwrap();
     });
 }
 
@@ -357,7 +369,7 @@ fn response_from_before_a_topics_creation_fails_no_later_lookup() {
         sleep(ROUND_TRIP).await;
         broker.create_topic("t", 2).unwrap();
         assert_eq!(consumer.end_offsets([&tp(1)]).await.unwrap()[&tp(1)], 0);
-        earlier.await.unwrap().unwrap_err();
+        earlier.await.unwrap().unwrap();
     });
 }
 

@@ -527,7 +527,7 @@ impl MetadataMachine {
         let attempt = self.refresh.next(now, &self.snapshot, &bootstrap, trigger);
         if let Some(attempt) = attempt {
             self.silent_since.get_or_insert(now);
-            let topics = self.next_topics();
+            let topics = self.next_topics(now);
             effects.push(Effect::RequestMetadata {
                 peer: attempt.peer,
                 may_create: self.may_create(&topics),
@@ -548,10 +548,10 @@ impl MetadataMachine {
     }
 
     /// Marks the next queued Metadata request as in flight, and returns the topics to request.
-    fn next_topics(&mut self) -> Topics {
+    fn next_topics(&mut self, now: Instant) -> Topics {
         match self.requests.begin() {
             Kind::Names => {
-                self.missing_topics.request_sent();
+                self.missing_topics.request_sent(now);
                 self.requested_names = self.names();
                 Topics::Names(self.requested_names.clone())
             }

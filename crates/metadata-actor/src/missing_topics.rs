@@ -2,7 +2,7 @@
 //!
 //! A lookup retries an unknown topic for a grace period, because the topic may be new. An application that looks up one
 //! partition at a time would wait that long for each partition of a deleted topic. Later lookups therefore fail as soon
-//! as one Metadata request, sent after they began, confirms that the topic is still missing.
+//! as one Metadata request, sent shortly after they began, confirms that the topic is still missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,13 +16,17 @@ use super::queries::{Ended, OffsetsUnknown, QueryId};
 /// monitoring program.
 const REMEMBERED_FOR: Duration = Duration::from_secs(300);
 
+/// The application may just have created the topic, which takes a moment to reach each broker. This also paces a loop that
+/// waits for the topic.
+const SHORT_GRACE: Duration = Duration::from_millis(200);
+
 #[derive(Debug, Default)]
 pub(super) struct MissingTopics {
     /// When each topic is forgotten.
     topics: BTreeMap<Arc<str>, Instant>,
-    /// The calls that need the next Metadata request. One in flight may precede the topic's creation.
-    waiting: BTreeSet<QueryId>,
-    /// The calls that began before the request in flight.
+    /// The calls that need a further Metadata request, with the ends of their grace periods.
+    waiting: BTreeMap<QueryId, Instant>,
+    /// The calls whose grace period ended before the request in flight.
     covered: BTreeSet<QueryId>,
 }
 
@@ -52,8 +56,8 @@ impl MissingTopics {
     }
 
     /// Records a new call that includes a missing topic.
-    pub(super) fn call_began(&mut self, id: QueryId) {
-        self.waiting.insert(id);
+    pub(super) fn call_began(&mut self, now: Instant, id: QueryId) {
+        self.waiting.insert(id, now + SHORT_GRACE);
     }
 
     pub(super) fn call_ended(&mut self, id: QueryId) {
@@ -62,8 +66,9 @@ impl MissingTopics {
     }
 
     /// Records that a Metadata request by name was sent.
-    pub(super) fn request_sent(&mut self) {
-        self.covered.append(&mut self.waiting);
+    pub(super) fn request_sent(&mut self, now: Instant) {
+        let due = self.waiting.extract_if(.., |_, end| *end <= now);
+        self.covered.extend(due.map(|(id, _)| id));
     }
 
     /// Returns the calls that the response to that request decides.

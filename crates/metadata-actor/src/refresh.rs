@@ -182,6 +182,11 @@ impl Refresh {
         self.equal_responses = 0;
     }
 
+    /// Lets the backoff for a missing topic or leader begin at its minimum again.
+    pub(super) const fn forget_incomplete_responses(&mut self) {
+        self.incomplete_responses = 0;
+    }
+
     /// Records a Metadata response. `is_complete` means that it had every needed topic and leader, and `is_equal` that
     /// it left the snapshot unchanged. After a complete response with a change, the backoff returns to its minimum.
     pub(super) fn succeeded(&mut self, now: Instant, is_complete: bool, is_equal: bool) {

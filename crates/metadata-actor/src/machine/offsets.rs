@@ -30,8 +30,9 @@ impl MetadataMachine {
             .keys()
             .any(|name| self.missing_topics.contains(now, name.topic()))
         {
-            self.missing_topics.call_began(id);
-            // The call is no retry. Like a call that succeeds, it costs one round trip.
+            self.missing_topics.call_began(now, id);
+            // The call is no retry, so it does not inherit the backoff of the earlier ones.
+            self.refresh.forget_incomplete_responses();
             self.requests.want(Kind::Names);
             self.requests.hurry();
         }
