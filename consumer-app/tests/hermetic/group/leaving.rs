@@ -75,3 +75,16 @@ fn retries_after_unsubscribe_back_off_and_end() {
         assert_eq!(leaves(&broker), attempts);
     });
 }
+
+#[test]
+fn close_does_not_wait_long_for_a_coordinator_that_keeps_loading() {
+    each(|protocol| async move {
+        let broker = broker_with(&[1]);
+        let mut consumer = joined(manual(&broker, protocol), 1).await;
+        read(&mut consumer, 1).await;
+        let loading = Fault::error(ResponseError::CoordinatorLoadInProgress);
+        broker.inject(loading.on(leave_api(protocol)));
+        let closed = tokio::time::timeout(TIMEOUT / 2, consumer.close(3 * TIMEOUT));
+        closed.await.unwrap().unwrap();
+    });
+}

@@ -4,13 +4,16 @@
 //! failure of it ends the attempt, so that a cluster that has just become unreachable does not delay a close.
 
 use std::task::Poll;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 
 use super::context::Context;
 use crate::model::{Request, RequestId, Response};
+
+/// A move takes a few round trips. A coordinator that stays unavailable must not use up the whole timeout of a close.
+const RETRY_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct Leave {
@@ -32,7 +35,7 @@ impl Leave {
         Some(Self {
             request: Box::new(request),
             in_flight: Some(id),
-            until,
+            until: until.min(context.now + RETRY_TIME),
         })
     }
 
