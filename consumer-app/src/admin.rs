@@ -153,7 +153,8 @@ impl Admin {
     ///
     /// # Errors
     /// As [`topic_config`](Self::topic_config). A negative offset, or a partition that is missing or listed twice, fails before
-    /// anything is deleted. After another error, records of any listed partition may have been deleted.
+    /// anything is deleted, and so does an [end](DeleteBefore::End) that is not known within 10 s. After another error,
+    /// records of any listed partition may have been deleted.
     pub fn delete_records<I, O>(
         &self,
         topic: &str,

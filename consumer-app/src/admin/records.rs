@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::delete_records_request::{
@@ -13,10 +14,13 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::VersionRange;
 use kafka_types::{ErrorCode, Peer};
-use metadata_actor::admin::{ClusterClient, Connection, PinnedTopic, RequestError, text};
+use metadata_actor::admin::{ClusterClient, PinnedTopic, RequestError, text};
+use tokio::time::Instant;
 
 use super::Outcome;
 
+/// Bounds how much newer than the call a deleted record can be. It allows for silent bootstrap servers and distant brokers.
+const END_LIMIT: Duration = Duration::from_secs(10);
 /// Later versions only add other kinds of offsets.
 const LIST_OFFSETS: VersionRange = VersionRange { min: 1, max: 6 };
 /// The timestamp that selects the high watermark.
@@ -30,7 +34,8 @@ const CLIENT: BrokerId = BrokerId(-1);
 pub enum DeleteBefore {
     /// The first offset to keep, from 0 to the high watermark.
     Offset(i64),
-    /// The high watermark. The call looks it up once, so a retry keeps the records that were written since.
+    /// The high watermark. The call looks up all ends in its first 10 s, and keeps the records that are written after that
+    /// lookup. If an end is still unknown by then, it deletes nothing and fails with [`RequestError::EndUnknown`].
     End,
 }
 
@@ -57,6 +62,8 @@ pub(super) async fn delete(
 ) -> Outcome<BTreeMap<i32, i64>> {
     let deletions = validate(offsets)?;
     let (name, mut topic) = (TopicName(text(topic)?), PinnedTopic::new(topic));
+    let began = Instant::now();
+    resolve_ends(client, &mut topic, &name, &deletions).await?;
     let attempt = async || {
         let leaders = client.leaders(&mut topic).await?;
         let requests = by_leader(&deletions, &leaders)?
@@ -68,7 +75,43 @@ pub(super) async fn delete(
         });
         starts.collect()
     };
-    client.retry(attempt).await
+    let remaining = client.api_timeout().saturating_sub(began.elapsed());
+    client.retry_for(remaining, attempt).await
+}
+
+/// Replaces each `End` with an offset. Kafka could do that itself, but a request that is retried or arrives late would then
+/// delete newer records.
+async fn resolve_ends(
+    client: &ClusterClient,
+    topic: &mut PinnedTopic<'_>,
+    name: &TopicName,
+    deletions: &BTreeMap<i32, Deletion>,
+) -> Outcome<()> {
+    let first_unknown = || {
+        let unknown = deletions
+            .iter()
+            .find(|(_, it)| it.before.get() == DeleteBefore::End);
+        unknown.map(|(&index, _)| index)
+    };
+    if first_unknown().is_none() {
+        return Ok(());
+    }
+    let attempt = async || {
+        let leaders = client.leaders(topic).await?;
+        let lookups = by_leader(deletions, &leaders)?
+            .map(|(leader, pending)| look_up_ends(client, leader, name, pending));
+        worst(join_all(lookups).await)?;
+        first_unknown().map_or(Ok(()), |index| {
+            Err(rejected(index, ErrorCode::OFFSET_NOT_AVAILABLE))
+        })
+    };
+    let (began, limit) = (Instant::now(), END_LIMIT.min(client.api_timeout()));
+    match (client.retry_for(limit, attempt).await, first_unknown()) {
+        (Err(error), Some(index)) if error.is_retriable() && began.elapsed() >= limit => {
+            Err(error.into_end_unknown(index, limit))
+        }
+        (result, _) => result,
+    }
 }
 
 fn validate(offsets: Vec<(i32, DeleteBefore)>) -> Outcome<BTreeMap<i32, Deletion>> {
@@ -112,11 +155,9 @@ async fn delete_at(
     pending: Pending<'_>,
 ) -> Outcome<()> {
     let Some(leader) = leader else {
-        let leaderless = |index| Err(rejected(index, ErrorCode::LEADER_NOT_AVAILABLE));
-        return pending.into_keys().try_for_each(leaderless);
+        return leaderless(&pending);
     };
     let leader = client.connect(leader.clone()).await?;
-    look_up_ends(&leader, topic, &pending).await?;
     let partitions = pending
         .iter()
         .map(|(&index, deletion)| match deletion.before.get() {
@@ -142,18 +183,20 @@ async fn delete_at(
     }))
 }
 
-/// Replaces each `End` with an offset. Kafka could do that itself, but a request that is retried or arrives late would then
-/// delete newer records.
 async fn look_up_ends(
-    leader: &Connection,
+    client: &ClusterClient,
+    leader: Option<&Peer>,
     topic: &TopicName,
-    pending: &Pending<'_>,
+    mut unknown: Pending<'_>,
 ) -> Outcome<()> {
-    let mut unknown = pending.clone();
     unknown.retain(|_, deletion| deletion.before.get() == DeleteBefore::End);
     if unknown.is_empty() {
         return Ok(());
     }
+    let Some(leader) = leader else {
+        return leaderless(&unknown);
+    };
+    let leader = client.connect(leader.clone()).await?;
     let partitions = unknown.keys().map(|&index| {
         ListOffsetsPartition::default()
             .with_partition_index(index)
@@ -175,6 +218,12 @@ async fn look_up_ends(
         }
         Ok(())
     }))
+}
+
+fn leaderless(pending: &Pending<'_>) -> Outcome<()> {
+    pending
+        .keys()
+        .try_for_each(|&index| Err(rejected(index, ErrorCode::LEADER_NOT_AVAILABLE)))
 }
 
 /// Consumes all results, and returns the first final error, or else the first retriable one.

@@ -40,7 +40,7 @@ fn a_thousand_partitions_take_two_requests_per_leader() {
         let deleted = start(&broker).delete_records("t", (0..1000).map(|index| (index, End)));
         assert_eq!(deleted.await.unwrap().len(), 1000);
         let apis = [ApiKey::Metadata, ApiKey::ListOffsets, API];
-        assert_eq!(apis.map(|api| receivers(&broker, api).len()), [1, 3, 3]);
+        assert_eq!(apis.map(|api| receivers(&broker, api).len()), [2, 3, 3]);
     });
 }
 
@@ -84,7 +84,7 @@ fn only_the_partition_that_awaits_a_leader_is_retried() {
         let broker = broker_of(3, 2);
         produce_each(&broker, 0..2, 10);
         broker.remove_leader("t", 1).unwrap();
-        let deleted = start(&broker).delete_records("t", [(0, End), (1, End)]);
+        let deleted = start(&broker).delete_records("t", [(0, End), (1, Offset(10))]);
         sleep(10 * SECOND).await;
         produce(&broker, 0, 5);
         broker.move_leader("t", 1, 3).unwrap();
@@ -121,5 +121,41 @@ fn a_retry_spares_a_new_topic_of_the_same_name() {
         produce(&broker, 0, 10);
         assert_fails(deleted.await, &["topic t", "recreated"]);
         assert_eq!(log_start(&broker, 0), 0);
+    });
+}
+
+#[test]
+fn nothing_is_deleted_unless_every_end_is_known_in_time() {
+    let rejection = Fault::error(test_broker::ResponseError::LeaderNotAvailable);
+    for (fault, cause) in [
+        (Fault::silence().times(1), "no response"),
+        (rejection, "LEADER_NOT_AVAILABLE"),
+    ] {
+        run(async {
+            let broker = broker_of(3, 2);
+            broker.inject(fault.on(ApiKey::ListOffsets).node(2));
+            let result = start(&broker)
+                .delete_records("t", [(0, End), (1, End)])
+                .await;
+            assert_fails(
+                result,
+                &["nothing was deleted", "partition 1", "10s", cause],
+            );
+            assert!(receivers(&broker, API).is_empty());
+        });
+    }
+}
+
+#[test]
+fn ends_are_found_despite_slow_handshakes_and_a_silent_bootstrap_server() {
+    run(async {
+        let broker = broker_of(3, 3);
+        produce(&broker, 2, 10);
+        broker.set_link(Link::default().round_trip(SECOND / 10));
+        broker.freeze_node(1).unwrap();
+        // Ten round trips, which is more than TLS and SASL take.
+        broker.inject(Fault::delay(SECOND).on(ApiKey::ApiVersions));
+        let starts = start(&broker).delete_records("t", [(2, End)]).await;
+        assert_eq!(starts.unwrap()[&2], 10);
     });
 }

@@ -58,10 +58,17 @@ fn every_request_is_retried_after_a_transient_failure() {
             Fault::error(ResponseError::RequestTimedOut),
             Fault::error(ResponseError::UnknownServerError),
         ] {
+            // The lookup of an end has less time than a request.
+            let request_timeout = if api == ApiKey::ListOffsets {
+                "5000"
+            } else {
+                "30000"
+            };
             run(async {
                 let broker = cluster();
                 let injected = broker.inject(fault.clone().on(api).times(1));
-                let result = call(&start(&broker), api).await;
+                let admin = builder(&broker).set("request.timeout.ms", request_timeout);
+                let result = call(&admin.spawn_admin_local().unwrap(), api).await;
                 assert!(result.is_ok(), "{api:?}, {fault:?}: {result:?}");
                 assert_eq!(broker.fault_hits(injected), 1);
             });
@@ -346,7 +353,8 @@ fn a_slow_response_within_both_timeouts_is_accepted() {
                 broker.inject(Fault::delay(delay * SECOND).after_applying().on(api));
                 let admin = builder(&broker).set(key, value).spawn_admin_local();
                 let result = call(&admin.unwrap(), api).await;
-                assert!(result.is_ok(), "{key}, {api:?}: {result:?}");
+                let end_is_late = api == ApiKey::ListOffsets && delay > 10;
+                assert_eq!(result.is_err(), end_is_late, "{key}, {api:?}: {result:?}");
             });
         }
     }

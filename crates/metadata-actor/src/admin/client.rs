@@ -151,9 +151,22 @@ impl ClusterClient {
     /// up its broker, which is how a call follows a controller or a coordinator.
     pub async fn retry<T>(
         &self,
+        attempt: impl AsyncFnMut() -> Result<T, RequestError>,
+    ) -> Result<T, RequestError> {
+        self.retry_for(self.api_timeout(), attempt).await
+    }
+
+    /// `default.api.timeout.ms`.
+    pub const fn api_timeout(&self) -> Duration {
+        self.config.api_timeout
+    }
+
+    /// As [`retry`](Self::retry), for a step that has only a part of the call's time.
+    pub async fn retry_for<T>(
+        &self,
+        limit: Duration,
         mut attempt: impl AsyncFnMut() -> Result<T, RequestError>,
     ) -> Result<T, RequestError> {
-        let limit = self.config.api_timeout;
         let (mut result, mut in_use) = (Err(RequestError::TimedOut), None);
         let attempts = async {
             let mut missing_since = None;
@@ -172,7 +185,8 @@ impl ClusterClient {
                 };
                 // A new topic takes a moment to reach every broker, but a wrong name should not take the whole timeout.
                 if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-                    && now() - *missing_since.get_or_insert_with(now) >= report_after(limit)
+                    && now() - *missing_since.get_or_insert_with(now)
+                        >= report_after(self.api_timeout())
                 {
                     return;
                 }

@@ -1,5 +1,7 @@
 //! Why a call about the cluster has failed, and what to do about it.
 
+use std::time::Duration;
+
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::StrBytes;
 use kafka_types::ErrorCode;
@@ -56,6 +58,17 @@ pub enum RequestError {
     /// The call lists a partition more than once.
     #[error("it is listed twice; pass one offset for each partition")]
     DuplicatePartition,
+    /// The lookup of `DeleteBefore::End` has taken too long, so the call has deleted nothing.
+    #[error("nothing was deleted, because the end of partition {partition} was not known within {limit:?}: {}", last_failure(cause.as_deref()))]
+    #[non_exhaustive]
+    EndUnknown {
+        /// The first partition whose end is unknown.
+        partition: i32,
+        /// The time that the lookup had.
+        limit: Duration,
+        /// The last failure, if an attempt has ended.
+        cause: Option<Box<Self>>,
+    },
     /// A request may have deleted the group, and the group that has its id now may be a new one.
     #[error(
         "DeleteGroups was not confirmed, and the group may have been recreated since; inspect it before you delete it again"
@@ -95,7 +108,7 @@ impl RequestError {
             }
             Self::Connection(source) => source.is_retriable(),
             Self::Partition { cause, .. } => cause.is_retriable(),
-            Self::TimedOut => true,
+            Self::TimedOut | Self::EndUnknown { .. } => true,
             Self::TooLong { .. }
             | Self::Stopped
             | Self::TopicRecreated
@@ -111,7 +124,10 @@ impl RequestError {
             Self::Rejected { code, .. } | Self::Connection(WireError::Rejected { code, .. }) => {
                 Some(*code)
             }
-            Self::Partition { cause, .. } => cause.code(),
+            Self::Partition { cause, .. }
+            | Self::EndUnknown {
+                cause: Some(cause), ..
+            } => cause.code(),
             _ => None,
         }
     }
@@ -131,6 +147,21 @@ impl RequestError {
         Self::Partition { partition, cause }
     }
 
+    /// Reports the error as the reason why a partition's end is unknown.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_end_unknown(self, partition: i32, limit: Duration) -> Self {
+        let cause = match self {
+            Self::TimedOut => None,
+            error => Some(Box::new(error)),
+        };
+        Self::EndUnknown {
+            partition,
+            limit,
+            cause,
+        }
+    }
+
     /// Converts the error code and the message of a response.
     #[doc(hidden)]
     pub fn check(api: ApiKey, code: i16, message: Option<&StrBytes>) -> Result<(), Self> {
@@ -148,6 +179,11 @@ impl RequestError {
     pub fn only<T>(api: ApiKey, mut results: Vec<T>) -> Result<T, Self> {
         (results.pop()).ok_or(Self::rejected(api, ErrorCode::UNKNOWN_SERVER_ERROR))
     }
+}
+
+fn last_failure(cause: Option<&RequestError>) -> String {
+    let silence = "no response to Metadata or ListOffsets; check the brokers, and repeat the call";
+    cause.map_or_else(|| silence.to_owned(), ToString::to_string)
 }
 
 fn detail(reason: Option<&str>) -> String {
