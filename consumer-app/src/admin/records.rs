@@ -61,13 +61,13 @@ pub(super) async fn delete(
     offsets: Vec<(i32, DeleteBefore)>,
 ) -> Outcome<BTreeMap<i32, i64>> {
     let deletions = validate(offsets)?;
-    let (name, mut topic) = (TopicName(text(topic)?), PinnedTopic::new(topic));
+    let (name, topic) = (TopicName(text(topic)?), PinnedTopic::new(topic));
     let began = Instant::now();
-    resolve_ends(client, &mut topic, &name, &deletions).await?;
+    resolve_ends(client, &topic, &name, &deletions).await?;
     let attempt = async || {
-        let leaders = client.leaders(&mut topic).await?;
+        let leaders = client.leaders(&topic).await?;
         let requests = by_leader(&deletions, &leaders)?
-            .map(|(leader, pending)| delete_at(client, leader, &name, pending));
+            .map(|(leader, pending)| delete_at(client, leader, &topic, &name, pending));
         worst(join_all(requests).await)?;
         let starts = deletions.iter().map(|(&index, deletion)| {
             let omitted = || rejected(index, ErrorCode::UNKNOWN_SERVER_ERROR);
@@ -83,7 +83,7 @@ pub(super) async fn delete(
 /// delete newer records.
 async fn resolve_ends(
     client: &ClusterClient,
-    topic: &mut PinnedTopic<'_>,
+    topic: &PinnedTopic<'_>,
     name: &TopicName,
     deletions: &BTreeMap<i32, Deletion>,
 ) -> Outcome<()> {
@@ -151,6 +151,7 @@ fn by_leader<'a>(
 async fn delete_at(
     client: &ClusterClient,
     leader: Option<&Peer>,
+    pinned: &PinnedTopic<'_>,
     topic: &TopicName,
     pending: Pending<'_>,
 ) -> Outcome<()> {
@@ -158,6 +159,8 @@ async fn delete_at(
         return leaderless(&pending);
     };
     let leader = client.connect(leader.clone()).await?;
+    // The topic may have been recreated while the connection was being opened.
+    client.confirm_topic(&leader, pinned).await?;
     let partitions = pending
         .iter()
         .map(|(&index, deletion)| match deletion.before.get() {

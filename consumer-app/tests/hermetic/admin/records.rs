@@ -34,13 +34,13 @@ fn only_the_listed_records_are_deleted_in_every_version() {
 }
 
 #[test]
-fn a_thousand_partitions_take_two_requests_per_leader() {
+fn a_thousand_partitions_take_three_requests_per_leader() {
     run(async {
         let broker = broker_of(3, 1000);
         let deleted = start(&broker).delete_records("t", (0..1000).map(|index| (index, End)));
         assert_eq!(deleted.await.unwrap().len(), 1000);
         let apis = [ApiKey::Metadata, ApiKey::ListOffsets, API];
-        assert_eq!(apis.map(|api| receivers(&broker, api).len()), [2, 3, 3]);
+        assert_eq!(apis.map(|api| receivers(&broker, api).len()), [5, 3, 3]);
     });
 }
 
@@ -158,4 +158,20 @@ fn ends_are_found_despite_slow_handshakes_and_a_silent_bootstrap_server() {
         let starts = start(&broker).delete_records("t", [(2, End)]).await;
         assert_eq!(starts.unwrap()[&2], 10);
     });
+}
+
+#[test]
+fn a_topic_that_is_recreated_while_the_leader_connects_is_spared() {
+    for before in [End, Offset(5)] {
+        run(async {
+            let broker = broker_of(3, 2);
+            broker.inject(Fault::delay(3 * SECOND).on(ApiKey::ApiVersions).node(2));
+            let deleted = start(&broker).delete_records("t", [(1, before)]);
+            sleep(SECOND).await;
+            broker.recreate_topic("t").unwrap();
+            produce(&broker, 1, 10);
+            assert_fails(deleted.await, &["recreated"]);
+            assert_eq!(log_start(&broker, 1), 0);
+        });
+    }
 }

@@ -1,5 +1,6 @@
 //! Adds partitions to a topic, and finds their leaders.
 
+use std::cell::OnceCell;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,23 +24,26 @@ const PROPAGATION_POLL: Duration = Duration::from_millis(200);
 #[derive(Debug)]
 pub struct PinnedTopic<'a> {
     name: &'a str,
-    id: Option<Uuid>,
+    id: OnceCell<Uuid>,
 }
 
 impl<'a> PinnedTopic<'a> {
     /// A topic that has not been looked up yet.
     pub const fn new(name: &'a str) -> Self {
-        Self { name, id: None }
+        Self {
+            name,
+            id: OnceCell::new(),
+        }
     }
 
     fn partitions(
-        &mut self,
+        &self,
         metadata: Metadata,
     ) -> Result<Vec<MetadataResponsePartition>, RequestError> {
         let topic = RequestError::only(ApiKey::Metadata, metadata.topics)?;
         RequestError::check(ApiKey::Metadata, topic.error_code, None)?;
         // Brokers before Kafka 2.8 have no ids.
-        if !topic.topic_id.is_nil() && *self.id.get_or_insert(topic.topic_id) != topic.topic_id {
+        if !topic.topic_id.is_nil() && *self.id.get_or_init(|| topic.topic_id) != topic.topic_id {
             return Err(RequestError::TopicRecreated);
         }
         Ok(topic.partitions)
@@ -50,7 +54,7 @@ impl ClusterClient {
     /// Requests a topic's partitions, once, each with its leader if it has one.
     pub async fn leaders(
         &self,
-        topic: &mut PinnedTopic<'_>,
+        topic: &PinnedTopic<'_>,
     ) -> Result<BTreeMap<i32, Option<Peer>>, RequestError> {
         let metadata = self.metadata(Some(topic.name), false).await?;
         let brokers = BTreeMap::from_iter(metadata.cluster.peers().map(|peer| (peer.node, peer)));
@@ -67,17 +71,17 @@ impl ClusterClient {
             .with_name(TopicName(text(topic)?))
             .with_count(total)
             .with_assignments(None);
-        let (api, mut topic) = (ApiKey::CreatePartitions, PinnedTopic::new(topic));
+        let (api, topic) = (ApiKey::CreatePartitions, PinnedTopic::new(topic));
         self.retry(async || {
             let controller = self.controller(&self.metadata(None, false).await?).await?;
             // This fails for a recreated topic, and leaves a stalled broker with no change to apply later.
-            self.count_at(&controller, &mut topic).await?;
+            self.count_at(&controller, &topic).await?;
             let request = CreatePartitionsRequest::default()
                 .with_topics(vec![entry.clone()])
                 .with_timeout_ms(controller.timeout_ms());
             let result = RequestError::only(api, controller.call(request).await?.results)?;
             if ErrorCode(result.error_code) == ErrorCode::INVALID_PARTITIONS
-                && self.has_exactly(&controller, &mut topic, total).await?
+                && self.has_exactly(&controller, &topic, total).await?
             {
                 return Ok(false);
             }
@@ -92,7 +96,7 @@ impl ClusterClient {
     async fn has_exactly(
         &self,
         broker: &Connection,
-        topic: &mut PinnedTopic<'_>,
+        topic: &PinnedTopic<'_>,
         total: i32,
     ) -> Result<bool, RequestError> {
         let deadline = Instant::now() + report_after(self.config.api_timeout);
@@ -104,10 +108,19 @@ impl ClusterClient {
         }
     }
 
+    /// Fails if the broker knows another topic by this name, or none.
+    pub async fn confirm_topic(
+        &self,
+        broker: &Connection,
+        topic: &PinnedTopic<'_>,
+    ) -> Result<(), RequestError> {
+        self.count_at(broker, topic).await.map(drop)
+    }
+
     async fn count_at(
         &self,
         broker: &Connection,
-        topic: &mut PinnedTopic<'_>,
+        topic: &PinnedTopic<'_>,
     ) -> Result<i32, RequestError> {
         let metadata = self.metadata_from(broker, Some(topic.name), false).await?;
         let count = topic.partitions(metadata)?.len();
