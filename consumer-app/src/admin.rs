@@ -289,7 +289,8 @@ impl Admin {
     ///
     /// # Errors
     /// [`Error::Admin`]. Its [code](RequestError::code) is `GROUP_ID_NOT_FOUND` if there is no such group, and `NON_EMPTY_GROUP`
-    /// if it has members. Its source is [`RequestError::DeletionUnconfirmed`] if a retry might delete a new group of that id.
+    /// if it has members. Its source is [`RequestError::DeletionUnconfirmed`] if a request may have been applied, and the
+    /// group is not known to be gone. Such a request is never repeated, because that might delete a new group of the same id.
     pub fn delete_group(
         &self,
         group: &str,

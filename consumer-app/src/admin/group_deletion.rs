@@ -1,7 +1,7 @@
 //! Deletes a group, but not its successor.
 //!
 //! Any commit recreates a deleted group, and nothing like a topic id distinguishes the two. After a request that may have been
-//! applied, another is therefore sent only if the group still has the offsets that it had before.
+//! applied, another is therefore never sent.
 
 use std::collections::BTreeMap;
 
@@ -14,8 +14,8 @@ use super::groups::describe_at;
 
 pub(super) async fn delete(client: &ClusterClient, group: &str) -> Outcome<()> {
     let id = GroupId(text(group)?);
-    // The offsets that an earlier request may have deleted.
-    let mut in_doubt = None;
+    // Whether a request may have deleted the group.
+    let mut in_doubt = false;
     let attempt = async || {
         let coordinator = client.coordinator(group).await?;
         // A coordinator that has stalled or moved fails this lookup, which leaves nothing in doubt.
@@ -23,29 +23,30 @@ pub(super) async fn delete(client: &ClusterClient, group: &str) -> Outcome<()> {
             Err(error) if is_missing(&error) => BTreeMap::new(),
             result => result?,
         };
-        // Two empty lists prove nothing: a share group keeps its progress elsewhere, and ACLs may hide offsets.
-        if in_doubt
-            .as_ref()
-            .is_some_and(|before| offsets.is_empty() || *before != offsets)
-        {
+        if in_doubt {
+            // A group of a type that cannot be described may still have offsets.
             return match describe_at(&coordinator, &id).await {
                 Err(error) if !is_missing(&error) => Err(error),
                 Err(_) if offsets.is_empty() => Ok(()),
                 _ => Err(RequestError::DeletionUnconfirmed),
             };
         }
-        let Err(error) = request_deletion(&coordinator, &id).await else {
-            return Ok(());
-        };
-        match error.code() {
-            Some(ErrorCode::GROUP_ID_NOT_FOUND) if in_doubt.is_some() => return Ok(()),
-            // This precedes the deletion. NOT_COORDINATOR need not, since a coordinator can resign while its write replicates.
-            Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => {}
-            _ => in_doubt = Some(offsets),
+        in_doubt = true;
+        let result = request_deletion(&coordinator, &id).await;
+        // This precedes the deletion. NOT_COORDINATOR need not, since a coordinator can resign while its write replicates.
+        if result
+            .as_ref()
+            .is_err_and(|error| error.code() == Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))
+        {
+            in_doubt = false;
         }
-        Err(error)
+        result
     };
-    client.retry(attempt).await
+    match client.retry(attempt).await {
+        // A retriable error would invite the application to repeat the request.
+        Err(error) if in_doubt && error.is_retriable() => Err(RequestError::DeletionUnconfirmed),
+        result => result,
+    }
 }
 
 fn is_missing(error: &RequestError) -> bool {

@@ -318,9 +318,33 @@ fn a_retried_deletion_spares_a_new_group_of_the_same_id() {
             lose_response(&broker, ApiKey::DeleteGroups);
             let deleted = start(&broker).delete_group("g");
             sleep(SECOND).await;
-            broker.set_committed("g", "t", 0, 7).unwrap();
+            broker.set_committed("g", "t", 0, 3).unwrap();
             assert_fails(deleted.await, &["group \"g\"", "recreated"]);
             assert!(broker.committed("g", "t", 0).is_some());
+        });
+    }
+}
+
+#[test]
+fn a_deletion_is_repeated_only_if_it_cannot_have_been_applied() {
+    for (fault, is_repeated) in [
+        (Fault::close(), false),
+        (Fault::silence(), false),
+        (Fault::error(ResponseError::NotCoordinator), false),
+        (Fault::error(ResponseError::CoordinatorLoadInProgress), true),
+    ] {
+        run(async {
+            let broker = broker(1);
+            broker.set_committed("g", "t", 0, 3).unwrap();
+            broker.inject(fault.on(ApiKey::DeleteGroups).times(1));
+            let admin = builder(&broker).set("default.api.timeout.ms", "5000");
+            let result = admin.spawn_admin_local().unwrap().delete_group("g").await;
+            assert_eq!(broker.groups().is_empty(), is_repeated);
+            if is_repeated {
+                result.unwrap();
+            } else {
+                assert_fails(result, &["not confirmed"]);
+            }
         });
     }
 }

@@ -42,6 +42,10 @@ const APIS: [ApiKey; 14] = [
     ApiKey::DescribeGroups,
 ];
 
+fn repeatable() -> impl Iterator<Item = ApiKey> {
+    APIS.into_iter().filter(|api| *api != ApiKey::DeleteGroups)
+}
+
 fn cluster() -> TestBroker {
     let broker = TestBroker::builder().nodes(3).replication_factor(2);
     let broker = broker.topic("t", 1).start_in_memory().unwrap();
@@ -51,7 +55,7 @@ fn cluster() -> TestBroker {
 
 #[test]
 fn every_request_is_retried_after_a_transient_failure() {
-    for api in APIS {
+    for api in repeatable() {
         for fault in [
             Fault::close(),
             Fault::silence(),
@@ -78,7 +82,7 @@ fn every_request_is_retried_after_a_transient_failure() {
 
 #[test]
 fn a_lasting_failure_is_returned_at_the_deadline() {
-    for api in APIS {
+    for api in repeatable() {
         run(async {
             let broker = cluster();
             broker.inject(Fault::error(ResponseError::RequestTimedOut).on(api));
