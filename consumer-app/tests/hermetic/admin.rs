@@ -159,3 +159,19 @@ fn a_call_fails_once_the_local_set_has_ended() {
         "cannot describe the cluster: the client has stopped; create a new one"
     );
 }
+
+#[test]
+fn calls_share_a_probe_and_skip_it_after_a_recent_response() {
+    run(async {
+        let broker = broker(1);
+        broker.set_link(Link::default().round_trip(SECOND / 10));
+        let admin = start(&broker);
+        for (pause, probes) in [(0, 1), (0, 1), (2, 2)] {
+            sleep(pause * SECOND).await;
+            try_join_all((0..20).map(|_| admin.topic_config("t")))
+                .await
+                .unwrap();
+            assert_eq!(receivers(&broker, ApiKey::Metadata).len(), probes);
+        }
+    });
+}

@@ -318,6 +318,7 @@ fn one_working_address_of_three_suffices() {
                 let admin = impatient(&broker);
                 if knows_brokers {
                     admin.cluster().await.unwrap();
+                    sleep(SECOND).await;
                 }
                 let faults = [1, 2].map(|node| broker.inject(fault.clone().node(node)));
                 for _ in 0..3 {

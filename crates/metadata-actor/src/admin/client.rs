@@ -19,6 +19,7 @@ use kafka_wire::control::{
 };
 use tokio::time::{sleep, timeout};
 
+use super::probe::Probe;
 use super::round::first_response;
 use super::{RequestError, Throttled, text};
 use crate::unavailable::report_after;
@@ -74,6 +75,7 @@ pub struct ClusterConfig {
 pub struct ClusterClient {
     pub(super) config: ClusterConfig,
     options: LinkOptions,
+    probe: Probe,
     pool: RefCell<Pool>,
     /// The known brokers and the bootstrap servers. The first gets the requests that any broker can serve, until a call fails.
     peers: RefCell<VecDeque<Peer>>,
@@ -99,6 +101,7 @@ impl ClusterClient {
     pub fn new(config: ClusterConfig, options: LinkOptions) -> Self {
         Self {
             peers: RefCell::new(bootstrap_peers(&config).collect()),
+            probe: Probe::default(),
             pool: RefCell::default(),
             config,
             options,
@@ -143,6 +146,7 @@ impl ClusterClient {
     fn pass_over(&self, peer: Option<&Peer>) {
         let mut peers = self.peers.borrow_mut();
         if peer.is_some() && peers.front() == peer {
+            self.probe.forget_response();
             peers.rotate_left(1);
         }
     }
@@ -230,7 +234,14 @@ impl ClusterClient {
 
     /// Connects to a broker that has just responded, since a request to a silent one may take the call's whole timeout.
     pub async fn any_broker(&self) -> Result<Connection, RequestError> {
-        self.describe().await?;
+        if self
+            .first()
+            .is_none_or(|peer| self.probe.is_needed(&peer.address))
+        {
+            self.probe
+                .share(async { self.describe().await.map(drop) })
+                .await?;
+        }
         self.connect_first().await
     }
 
@@ -292,6 +303,7 @@ impl ClusterClient {
             let broker = self.connect(peer.clone()).await?;
             let metadata = self.metadata_from(&broker, topic, auto_create).await?;
             self.prefer(&peer.address);
+            self.probe.record_response(peer.address);
             Ok(metadata)
         };
         first_response([first, second], request).await
