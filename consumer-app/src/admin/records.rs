@@ -67,7 +67,7 @@ pub(super) async fn delete(
     let attempt = async || {
         let leaders = client.leaders(&topic).await?;
         let requests = by_leader(&deletions, &leaders)?
-            .map(|(leader, pending)| delete_at(client, leader, &topic, &name, pending));
+            .map(|(leader, pending)| delete_at(client, leader, &topic, &name, pending, began));
         worst(join_all(requests).await)?;
         let starts = deletions.iter().map(|(&index, deletion)| {
             let omitted = || rejected(index, ErrorCode::UNKNOWN_SERVER_ERROR);
@@ -154,6 +154,7 @@ async fn delete_at(
     pinned: &PinnedTopic<'_>,
     topic: &TopicName,
     pending: Pending<'_>,
+    began: Instant,
 ) -> Outcome<()> {
     let Some(leader) = leader else {
         return leaderless(&pending);
@@ -172,9 +173,13 @@ async fn delete_at(
     let entry = DeleteRecordsTopic::default()
         .with_name(topic.clone())
         .with_partitions(partitions.collect::<Outcome<_>>()?);
+    // The leader waits this long for its followers. Its report of a slow one must arrive while the client still waits.
+    let remaining = client.api_timeout().saturating_sub(began.elapsed());
+    let remaining_ms = remaining.as_millis().try_into().unwrap_or(i32::MAX);
+    let timeout_ms = leader.timeout_ms().min(remaining_ms) / 4 * 3;
     let request = DeleteRecordsRequest::default()
         .with_topics(vec![entry])
-        .with_timeout_ms(leader.timeout_ms());
+        .with_timeout_ms(timeout_ms);
     let api = ApiKey::DeleteRecords;
     let results = RequestError::only(api, leader.call(request).await?.topics)?;
     worst(results.partitions.iter().map(|result| {

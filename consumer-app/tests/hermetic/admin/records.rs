@@ -175,3 +175,15 @@ fn a_topic_that_is_recreated_while_the_leader_connects_is_spared() {
         });
     }
 }
+
+#[test]
+fn a_timeout_at_the_leader_points_to_its_followers() {
+    run(async {
+        let broker = broker_with(&[10]);
+        broker.inject(Fault::error(test_broker::ResponseError::RequestTimedOut).on(API));
+        assert_fails(
+            start(&broker).delete_records("t", [(0, 5)]).await,
+            &["REQUEST_TIMED_OUT", "follower"],
+        );
+    });
+}

@@ -212,6 +212,9 @@ const fn remedy(api: ApiKey, code: ErrorCode) -> &'static str {
             "; grant the Delete ACL on the group"
         }
         ErrorCode::GROUP_AUTHORIZATION_FAILED => "; grant the Describe ACL on the group",
+        ErrorCode::REQUEST_TIMED_OUT if matches!(api, ApiKey::DeleteRecords) => {
+            "; a follower has yet to delete the records, so check the replicas"
+        }
         ErrorCode::OFFSET_OUT_OF_RANGE => "; pass an offset up to the partition's high watermark",
         ErrorCode::POLICY_VIOLATION if matches!(api, ApiKey::DeleteRecords) => {
             "; the topic's cleanup.policy must include delete"
