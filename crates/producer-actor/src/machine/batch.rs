@@ -23,7 +23,7 @@ pub(crate) use self::encoded::Encoded;
 pub use self::encoded::FailedRecord;
 pub(crate) use self::indices::Indices;
 use super::CallId;
-use super::chunks::{Chunks, Pool};
+use super::chunks::{Chunks, Growth, Pool};
 use super::pipeline::Sent;
 use super::queue::Queue;
 use crate::intake::results::Promise;
@@ -203,11 +203,8 @@ impl Batch {
 
     /// The most memory that an application's record adds to `batch`, or takes in a new one.
     pub(super) fn cost(batch: Option<&Self>, size: usize, starts_set: bool) -> usize {
-        let growth = match batch {
-            Some(batch) => batch.chunks.growth(size),
-            None => BATCH_OVERHEAD + Chunks::default().growth(size),
-        };
-        growth + usize::from(starts_set) * (RUN_OVERHEAD + RECEIPTS_OVERHEAD)
+        batch.map_or(BATCH_OVERHEAD + size, |batch| batch.chunks.growth(size))
+            + usize::from(starts_set) * (RUN_OVERHEAD + RECEIPTS_OVERHEAD)
     }
 
     /// Counts a run that one of its records will need in another batch, and returns its memory. Such a batch can fill only half
@@ -228,7 +225,11 @@ impl Batch {
         fields.max_timestamp = fields.max_timestamp.max(timestamp);
         (fields.last_offset_delta, fields.record_count) = (at, at + 1);
         let delta = timestamp.wrapping_sub(fields.base_timestamp);
-        let put = self.chunks.appender(pool, record.size());
+        let growth = match entry.ticket {
+            Some(_) => Growth::Blocks,
+            None => Growth::Doubling,
+        };
+        let put = self.chunks.appender(pool, record.size(), growth);
         write_record(put, delta, at, record.key, record.value, record.headers);
         self.uncompressed_bytes = self.chunks.len();
 

@@ -8,12 +8,36 @@ use super::batch::BatchId;
 
 /// The size of the buffers of a large batch.
 const CHUNK: usize = 64 << 10;
-/// The size of the buffers of a small batch. Each partition can have six batches, whose spare room a processor does not count.
+/// A small batch doubles in multiples of this size.
+const STEP: usize = 4 << 10;
+/// A batch that doubles has fewer buffers than this until they have grown to [`CHUNK`].
+const GROWING_BUFFERS: usize = 8;
+/// The size of the buffers of a small batch of outputs.
 const BLOCK: usize = 1 << 10;
 /// A batch up to this size would waste most of a block.
 const TINY: usize = BLOCK / 2;
 /// A batch grows in blocks up to this size.
 const SMALL: usize = 16 * BLOCK;
+
+/// How a small batch grows.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Growth {
+    /// Each buffer is about as large as all before it, which takes the fewest.
+    Doubling,
+    /// For a processor's outputs, whose spare room no budget counts, and which all threads of the application encode.
+    Blocks,
+}
+
+impl Growth {
+    /// The size of the next buffer for the record at these bytes of its batch, which still lacks `lacking` bytes.
+    fn next_size(self, record: &Range<usize>, lacking: usize) -> usize {
+        match self {
+            Self::Blocks if record.end <= TINY => record.start.max(lacking),
+            Self::Blocks if record.end <= SMALL => BLOCK,
+            Self::Blocks | Self::Doubling => doubled_size(record.start, lacking),
+        }
+    }
+}
 
 /// The buffers of acknowledged batches that have one size.
 #[derive(Debug, Default)]
@@ -70,7 +94,7 @@ impl Pool {
     }
 }
 
-/// The buffers [grow with the batch](next_size), so that a thousand small batches take little memory.
+/// The buffers [grow with the batch](Growth), so that a thousand small batches take little memory.
 #[derive(Default)]
 pub(super) struct Chunks {
     full: Vec<Bytes>,
@@ -89,24 +113,25 @@ impl Chunks {
         self.capacity
     }
 
-    /// The most by which a record of `size` bytes raises the capacity.
+    /// The most by which an application's record of `size` bytes raises the capacity.
     pub(super) fn growth(&self, size: usize) -> usize {
         match size.saturating_sub(self.capacity - self.len) {
             whole if whole % CHUNK == 0 => whole,
-            lacking => {
-                let rest = lacking % CHUNK;
-                let buffer = next_size(&(self.len..self.len + size), rest);
-                lacking - rest + rest.next_multiple_of(buffer)
-            }
+            lacking => lacking / CHUNK * CHUNK + doubled_size(self.len, lacking % CHUNK),
         }
     }
 
     /// Returns the function that appends the parts of one record, which has at most `size` bytes.
-    pub(super) fn appender(&mut self, pool: &mut Pool, size: usize) -> impl FnMut(&[u8]) {
+    pub(super) fn appender(
+        &mut self,
+        pool: &mut Pool,
+        size: usize,
+        growth: Growth,
+    ) -> impl FnMut(&[u8]) {
         let start = self.len;
         move |part| {
             if part.len() > self.last.capacity() - self.last.len() {
-                return self.append_across(pool, part, start..start + size);
+                return self.append_across(pool, part, start..start + size, growth);
             }
             self.last.extend_from_slice(part);
             self.len += part.len();
@@ -114,7 +139,13 @@ impl Chunks {
     }
 
     #[cold]
-    fn append_across(&mut self, pool: &mut Pool, mut part: &[u8], record: Range<usize>) {
+    fn append_across(
+        &mut self,
+        pool: &mut Pool,
+        mut part: &[u8],
+        record: Range<usize>,
+        growth: Growth,
+    ) {
         loop {
             let (now, later) =
                 part.split_at(part.len().min(self.last.capacity() - self.last.len()));
@@ -123,8 +154,11 @@ impl Chunks {
             if part.is_empty() {
                 return;
             }
+            if self.len > 0 && self.full.is_empty() {
+                self.full.reserve(GROWING_BUFFERS);
+            }
             self.freeze();
-            self.last = pool.take(next_size(&record, record.end - self.len));
+            self.last = pool.take(growth.next_size(&record, record.end - self.len));
             self.capacity += self.last.capacity();
         }
     }
@@ -177,13 +211,9 @@ impl From<Vec<u8>> for Chunks {
     }
 }
 
-/// The size of the next buffer for the record at these bytes of its batch, which still lacks `lacking` bytes. A small batch grows by
-/// a block, and any other doubles.
-fn next_size(record: &Range<usize>, lacking: usize) -> usize {
-    match (TINY + 1..=SMALL).contains(&record.end) {
-        true => BLOCK,
-        false => record.start.max(lacking).min(CHUNK),
-    }
+/// The size of the buffer that follows `len` bytes, for a record that lacks `lacking` bytes.
+fn doubled_size(len: usize, lacking: usize) -> usize {
+    len.next_multiple_of(STEP).max(lacking).min(CHUNK)
 }
 
 #[cfg(test)]
@@ -200,9 +230,13 @@ mod tests {
                     vec![number; size],
                     chunks.capacity() + chunks.growth(size + 9),
                 );
-                (record.chunks(7_000)).for_each(chunks.appender(&mut pool, size + 9));
+                (record.chunks(7_000)).for_each(chunks.appender(
+                    &mut pool,
+                    size + 9,
+                    Growth::Doubling,
+                ));
                 expected.extend(record);
-                assert!(chunks.capacity() <= limit.min(2 * (chunks.len() + BLOCK)));
+                assert!(chunks.capacity() <= limit.min(2 * (chunks.len() + STEP)));
             }
             assert!(chunks.share().concat() == expected);
             chunks.recycle(&mut pool);
@@ -212,13 +246,15 @@ mod tests {
 
     /// Writes 100 batches at once, and returns the bytes that this has allocated.
     fn write_batches(pool: &mut Pool, records: usize, size: usize) -> u64 {
-        let (record, mut batches) = (vec![0; size], Vec::with_capacity(100));
+        let record = Vec::from_iter((0..size).map(|index| index as u8));
+        let mut batches = Vec::with_capacity(100);
         let allocated = allocation_counter::measure(|| {
             batches.resize_with(100, Chunks::default);
             for chunks in &mut batches {
-                (0..records).for_each(|_| chunks.appender(pool, size)(&record));
+                (0..records).for_each(|_| chunks.appender(pool, size, Growth::Blocks)(&record));
             }
         });
+        assert!(batches[0].share().concat() == record.repeat(records));
         batches.into_iter().for_each(|chunks| chunks.recycle(pool));
         allocated.bytes_total
     }
