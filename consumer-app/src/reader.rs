@@ -6,6 +6,7 @@
 //! change counter signals a seek, a pause, a rebalance or an error.
 
 mod batches;
+mod busy;
 mod eof;
 mod error_backoff;
 mod gather;
@@ -36,6 +37,7 @@ use tokio::sync::oneshot;
 
 use self::batches::Failures;
 pub use self::batches::{Batches, DecodeFailed, PartitionBatches};
+use self::busy::Busy;
 pub(crate) use self::eof::Polled;
 pub(crate) use self::error_backoff::ErrorBackoff;
 use self::held::HeldWatch;
@@ -85,8 +87,7 @@ pub(crate) struct Reader {
     turns_left: usize,
     /// The turn that the next `recv` may continue.
     turn: Option<Turn>,
-    /// Since when `recv` has returned records without waiting or yielding.
-    busy_since: Option<Instant>,
+    busy: Busy,
     /// The value of the shared change counter when the reader last applied changes.
     seen_changes: u64,
     /// Batches from `poll_batches` that failed to decode, on any thread.
@@ -160,7 +161,7 @@ impl Reader {
             spare_part: None,
             turns_left: 0,
             turn: None,
-            busy_since: None,
+            busy: Busy::default(),
             seen_changes: 0,
             failures: Failures::default(),
             kept: KeptWatch::default(),
@@ -442,7 +443,7 @@ impl Reader {
         let Some(pending) = self.pending.front_mut() else {
             return Ok(());
         };
-        self.busy_since = None;
+        self.busy = Busy::default();
         let response = (&mut pending.response).await;
         self.pending.pop_front();
         match response {

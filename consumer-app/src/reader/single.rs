@@ -6,9 +6,7 @@
 //! A call is a poll of one record, which begins a *turn* of that record's partition. While nothing changes, the next
 //! calls continue the turn, and skip the fixed costs of a poll.
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use buffer_actor::EndWatch;
@@ -21,9 +19,6 @@ use crate::records::Records;
 /// The longest turn. Only its first call counts as a poll for `max.poll.interval.ms`, the health and the metrics, and
 /// reports errors, so these lag by at most this time. A poll per millisecond costs about 0.2 % of a core.
 const TURN_TIME: Duration = Duration::from_millis(1);
-
-/// A loop that has found records for this long yields, so that timers and other tasks of its thread run.
-const YIELD_INTERVAL: Duration = Duration::from_millis(3);
 
 /// The rest of a partition's turn. Its part is the last of the lease, as the one served most recently.
 #[derive(Debug, Clone, Copy)]
@@ -40,12 +35,9 @@ impl Reader {
     /// Polls for one record. Returns `None` at the timeout, or if a position has advanced without a record. Cancel-safe.
     pub(crate) async fn poll_one(&mut self, timeout: Duration) -> Result<Option<Message>> {
         if let Some(turn) = self.turn.take()
-            && self
-                .busy_since
-                .is_some_and(|since| turn.until >= since + YIELD_INTERVAL)
+            && self.busy.end_turn(turn.until)
         {
-            self.busy_since = None;
-            yield_once().await;
+            self.busy.yield_now().await;
         }
         let mut message = None;
         self.poll_with(timeout, &mut message, Self::gather_one)
@@ -63,7 +55,6 @@ impl Reader {
         if let Some((state, record)) = records.first() {
             let (state, held) = (Arc::clone(state), self.held.token());
             *message = Some(Message::new(state, record.inner.into(), held));
-            self.busy_since.get_or_insert(now);
             self.turn = Some(Turn {
                 records: self.options.max_poll_records.saturating_sub(1),
                 until: now + TURN_TIME,
@@ -103,19 +94,4 @@ impl Reader {
             || self.status.has_failed()
             || (self.rebalances.as_mut()).is_some_and(|group| group.receive_events(&self.shared))
     }
-}
-
-/// Tokio's own ways to yield leave the wake-up to its scheduler, which another runtime's `block_on` may be blocking.
-async fn yield_once() {
-    let mut has_yielded = false;
-    poll_fn(|task| {
-        // The waker of `now_or_never` has no task, and its caller would conclude that no record is buffered.
-        if has_yielded || task.waker().data().is_null() {
-            return Poll::Ready(());
-        }
-        has_yielded = true;
-        task.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, ConsumerConfig, Error, Message, Metrics, TimestampType};
 use futures_util::FutureExt;
+use futures_util::future::poll_immediate;
 use record_batch::Compression;
 use test_broker::{ApiKey, BatchBuilder, Fault, ProducerRecord, ResponseError, TestBroker};
 use tokio::time::{sleep, timeout};
@@ -553,5 +554,21 @@ fn now_or_never_returns_every_buffered_record() {
             let message = consumer.recv().now_or_never().unwrap();
             assert_eq!(message.unwrap().offset(), offset);
         }
+    });
+}
+
+#[test]
+fn caller_that_does_not_wait_gets_many_records_between_yields() {
+    run(async {
+        let broker = broker_with(&[500]);
+        let mut consumer = with_backlog(&broker).await;
+        let mut empty = 0;
+        for _ in 0..400 {
+            sleep(Duration::from_millis(5)).await;
+            if poll_immediate(consumer.recv()).await.is_none() {
+                empty += 1;
+            }
+        }
+        assert!(empty <= 400 / 128, "{empty}");
     });
 }

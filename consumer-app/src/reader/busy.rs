@@ -1,0 +1,52 @@
+//! Makes a `recv` loop with a backlog yield, so that the timers and the other tasks of its thread run.
+
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::{Duration, Instant};
+
+/// A caller that does not wait takes a yield for an empty buffer. It gets as many turns as from one of tokio's channels.
+const FREE_TURNS: u32 = 128;
+
+/// The time between later yields. Tokio checks its timers only at every 61st yield of a spawned task.
+const YIELD_INTERVAL: Duration = Duration::from_millis(2);
+
+/// The turns since the reader has last waited, or its caller has dropped a call that yielded.
+#[derive(Debug, Default)]
+pub(super) struct Busy {
+    turns: u32,
+    next_yield: Option<Instant>,
+}
+
+impl Busy {
+    /// Returns whether a yield is due after the turn that ends `at` this time.
+    pub(super) fn end_turn(&mut self, at: Instant) -> bool {
+        self.turns = self.turns.saturating_add(1);
+        let is_due = self.turns >= FREE_TURNS && self.next_yield.is_none_or(|next| next <= at);
+        if is_due {
+            self.next_yield = Some(at + YIELD_INTERVAL);
+        }
+        is_due
+    }
+
+    pub(super) async fn yield_now(&mut self) {
+        // The count starts again if this future is dropped.
+        let turns = std::mem::take(&mut self.turns);
+        yield_once().await;
+        self.turns = turns;
+    }
+}
+
+/// Tokio's own ways to yield leave the wake-up to its scheduler, which another runtime's `block_on` may be blocking.
+async fn yield_once() {
+    let mut has_yielded = false;
+    poll_fn(|task| {
+        // The waker of `now_or_never` has no task, and its caller would conclude that no record is buffered.
+        if has_yielded || task.waker().data().is_null() {
+            return Poll::Ready(());
+        }
+        has_yielded = true;
+        task.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
