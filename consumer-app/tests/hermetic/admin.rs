@@ -175,3 +175,16 @@ fn calls_share_a_probe_and_skip_it_after_a_recent_response() {
         }
     });
 }
+
+#[test]
+fn successive_calls_to_a_slow_broker_need_one_probe() {
+    run(async {
+        let broker = broker(1);
+        broker.set_link(Link::default().round_trip(SECOND / 2));
+        let admin = start(&broker);
+        for _ in 0..10 {
+            admin.topic_config("t").await.unwrap();
+        }
+        assert_eq!(receivers(&broker, ApiKey::Metadata).len(), 1);
+    });
+}

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 use std::time::Duration;
 
 use actor_kit::{Backoff, now};
@@ -75,7 +76,7 @@ pub struct ClusterConfig {
 pub struct ClusterClient {
     pub(super) config: ClusterConfig,
     options: LinkOptions,
-    probe: Probe,
+    probe: Rc<Probe>,
     pool: RefCell<Pool>,
     /// The known brokers and the bootstrap servers. The first gets the requests that any broker can serve, until a call fails.
     peers: RefCell<VecDeque<Peer>>,
@@ -85,6 +86,8 @@ pub struct ClusterClient {
 #[derive(Debug)]
 pub struct Connection {
     client: ControlClient,
+    address: Address,
+    probe: Rc<Probe>,
     limit: Duration,
     api_timeout: Duration,
 }
@@ -101,7 +104,7 @@ impl ClusterClient {
     pub fn new(config: ClusterConfig, options: LinkOptions) -> Self {
         Self {
             peers: RefCell::new(bootstrap_peers(&config).collect()),
-            probe: Probe::default(),
+            probe: Rc::default(),
             pool: RefCell::default(),
             config,
             options,
@@ -222,6 +225,8 @@ impl ClusterClient {
         let client = timeout(patience, link.client()).await.map_err(stalled)??;
         Ok(Connection {
             client: client.clone(),
+            address: link.peer().address.clone(),
+            probe: Rc::clone(&self.probe),
             limit: self.config.request_timeout,
             api_timeout: self.config.api_timeout,
         })
@@ -387,6 +392,8 @@ impl Connection {
     ) -> Result<R::Response, RequestError> {
         let response =
             (self.client).pipeline_throttled(version, &request, self.limit, Throttled::throttle);
-        Ok(response.await?)
+        let response = response.await?;
+        self.probe.renew(&self.address);
+        Ok(response)
     }
 }

@@ -15,7 +15,7 @@ const RECENT: Duration = Duration::from_secs(1);
 
 type Outcome = Result<(), RequestError>;
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Probe {
     last_response: RefCell<Option<(Address, Instant)>>,
     next: RefCell<Rc<OnceCell<Outcome>>>,
@@ -24,6 +24,15 @@ pub(super) struct Probe {
 impl Probe {
     pub(super) fn record_response(&self, address: Address) {
         self.last_response.replace(Some((address, Instant::now())));
+    }
+
+    /// Any response of the probed broker shows that it still works.
+    pub(super) fn renew(&self, address: &Address) {
+        if let Some((from, at)) = &mut *self.last_response.borrow_mut()
+            && from == address
+        {
+            *at = Instant::now();
+        }
     }
 
     pub(super) fn forget_response(&self) {
