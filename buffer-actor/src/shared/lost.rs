@@ -7,21 +7,21 @@
 //! that of a removed record for as long as the stores keep rising towards the position before the truncation.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
-use super::unstored::Unstored;
 use crate::model::CommittedOffset;
 
 /// Bounds the memory. Records that wait through more truncations than this are compared with only the latest ones.
 const REMEMBERED: usize = 16;
 
 /// The removed records that the application had not stored at one truncation.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Outstanding {
+    /// The lowest divergence offset since their delivery.
     divergence: i64,
-    /// The offset up to which it has stored them.
-    stored: i64,
-    /// The offset after the last of them.
-    end: i64,
+    unstored: Range<i64>,
+    /// The position after them, which may have passed transaction markers.
+    position: i64,
 }
 
 #[derive(Debug)]
@@ -32,8 +32,6 @@ pub(super) struct Lost {
     truncations: Vec<(i64, i32)>,
     /// In the order of their delivery.
     outstanding: VecDeque<Outstanding>,
-    /// The offset up to which the application has stored the records of the current log, since their latest delivery.
-    latest_store: i64,
 }
 
 impl Lost {
@@ -42,7 +40,6 @@ impl Lost {
             pending: None,
             truncations: Vec::new(),
             outstanding: VecDeque::new(),
-            latest_store: 0,
         }
     }
 
@@ -50,70 +47,49 @@ impl Lost {
         self.pending = Some(offset);
     }
 
-    /// Notes a jump of the position. `None` is a position that is being looked up.
-    pub(super) fn jump(
-        &mut self,
-        from: Option<CommittedOffset>,
-        to: Option<i64>,
-        unstored: &Unstored,
-    ) {
-        if let Some((divergence, from)) = self.pending.take().zip(from) {
-            self.truncate(divergence, from, unstored);
-        }
-        if let Some(to) = to {
-            self.latest_store = self.latest_store.min(to);
-        }
-    }
-
-    fn truncate(&mut self, divergence: i64, from: CommittedOffset, unstored: &Unstored) {
+    /// Notes a jump from this position, before which the application has yet to store the `unstored` records.
+    pub(super) fn jump(&mut self, from: Option<CommittedOffset>, mut unstored: Range<i64>) {
+        let Some((divergence, from)) = self.pending.take().zip(from) else {
+            return;
+        };
         if let Some(epoch) = from.leader_epoch {
             if self.truncations.len() == REMEMBERED {
                 self.truncations.remove(0);
             }
             self.truncations.push((divergence, epoch));
         }
-        let (stored, end) = (self.latest_store, from.offset);
-        if !unstored.is_after_records(divergence.max(stored)) {
+        for earlier in &mut self.outstanding {
+            // The records before its divergence offset are among its own.
+            unstored.start = unstored.start.max(earlier.divergence);
+            earlier.divergence = earlier.divergence.min(divergence);
+        }
+        if unstored.end > unstored.start.max(divergence) {
             if self.outstanding.len() == REMEMBERED {
                 self.outstanding.pop_front();
             }
-            (self.outstanding).push_back(Outstanding {
+            self.outstanding.push_back(Outstanding {
                 divergence,
-                stored,
-                end,
+                unstored,
+                position: from.offset,
             });
         }
     }
 
-    /// Notes that the application stores `next`. Returns the divergence offset if `next` may follow a removed record, and has no epoch
-    /// that would show it.
+    /// Notes that the application stores `offset`. Returns the divergence offset if the record before it may have been removed.
     #[inline]
-    pub(super) fn store(&mut self, next: CommittedOffset) -> Option<i64> {
-        let divergence = match self.outstanding.is_empty() {
-            true => None,
-            false => self.store_outstanding(next.offset),
-        };
-        self.latest_store = divergence.unwrap_or(next.offset);
-        match next.leader_epoch {
-            Some(_) => None,
-            None => divergence,
-        }
-    }
-
-    /// Returns the lowest divergence offset of the truncations that may have removed the record before `offset`.
-    #[cold]
-    fn store_outstanding(&mut self, offset: i64) -> Option<i64> {
+    pub(super) fn store(&mut self, offset: i64) -> Option<i64> {
         loop {
-            let divergence = self.outstanding.iter().map(|it| it.divergence).min()?;
+            let oldest = self.outstanding.front_mut()?;
+            let divergence = oldest.divergence;
             if offset <= divergence {
                 return None;
             }
-            let mut oldest = self.outstanding.pop_front()?;
-            if (oldest.stored..=oldest.end).contains(&offset) {
-                oldest.stored = offset;
-                if offset < oldest.end {
-                    self.outstanding.push_front(oldest);
-                }
+            let may_be_removed = (oldest.unstored.start..=oldest.position).contains(&offset);
+            oldest.unstored.start = offset;
+            if !may_be_removed || oldest.unstored.is_empty() {
+                self.outstanding.pop_front();
+            }
+            if may_be_removed {
                 return Some(divergence);
             }
         }

@@ -145,7 +145,7 @@ impl Progress {
             offset,
             leader_epoch: self.offsets.leader_epoch,
         });
-        self.lost.jump(from, offset, &self.unstored);
+        self.lost.jump(from, self.unstored.records());
         self.unstored.jump(self.offsets.given, offset);
         self.dates = match self.offsets.given.zip(offset) {
             Some((from, to)) if to <= from => self.dates.rewound(from, to),

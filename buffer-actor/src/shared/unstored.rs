@@ -38,6 +38,10 @@ impl Unstored {
         (self.start < self.records_end).then_some(self.start)
     }
 
+    pub(super) const fn records(&self) -> std::ops::Range<i64> {
+        self.start..self.records_end
+    }
+
     /// Whether no delivered record lies at or after `offset`.
     pub(super) const fn is_after_records(&self, offset: i64) -> bool {
         offset >= self.records_end

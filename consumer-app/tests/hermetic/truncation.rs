@@ -218,6 +218,24 @@ fn a_worker_does_not_store_past_a_truncation_that_follows_a_seek_or_another() {
 }
 
 #[test]
+fn a_truncation_below_the_previous_owners_commit_makes_no_store_stale() {
+    run(async {
+        let broker = broker_of(2, 1);
+        produce_many(&broker, 0, 10, 1);
+        let keys = [("group.id", "g"), ("enable.auto.offset.store", "false")];
+        for (records, end) in [(10, 10), (2, 9)] {
+            let mut consumer = reader_of(&broker, 1, &keys).await;
+            read(&mut consumer, records).await;
+            consumer.store_next_offset(&tp(0), end).unwrap();
+            consumer.close(Duration::from_secs(5)).await.unwrap();
+            assert_eq!(broker.committed("g", "t", 0).unwrap().offset, end);
+            elect_uncleanly(&broker, 2, 7);
+            produce_many(&broker, 0, 2, 1);
+        }
+    });
+}
+
+#[test]
 fn without_a_reset_policy_a_truncation_is_reported_with_its_offsets() {
     run(async {
         let broker = broker_of(2, 1);

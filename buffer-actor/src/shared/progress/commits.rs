@@ -72,7 +72,8 @@ impl PartitionState {
     /// An offset without an epoch that may be from before a truncation counts only up to the divergence offset.
     pub fn store(&self, mut next: CommittedOffset) -> bool {
         let mut progress = self.lock();
-        if let Some(divergence) = progress.lost.store(next)
+        if let Some(divergence) = progress.lost.store(next.offset)
+            && next.leader_epoch.is_none()
             && progress.offsets.given >= Some(next.offset)
         {
             next.offset = divergence;
