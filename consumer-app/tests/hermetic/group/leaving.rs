@@ -88,3 +88,24 @@ fn close_does_not_wait_long_for_a_coordinator_that_keeps_loading() {
         closed.await.unwrap().unwrap();
     });
 }
+
+#[test]
+fn close_does_not_wait_long_for_a_retry_without_a_response() {
+    each(|protocol| async move {
+        let broker = broker_with(&[1]);
+        let mut consumer = joined(manual(&broker, protocol), 1).await;
+        read(&mut consumer, 1).await;
+        let moved = Fault::error(ResponseError::NotCoordinator).times(1);
+        let moved = broker.inject(moved.on(leave_api(protocol)));
+        broker.inject(Fault::delay(TIMEOUT / 10).on(ApiKey::FindCoordinator));
+        let silence = async {
+            sleep(TIMEOUT / 20).await;
+            assert_eq!(broker.fault_hits(moved), 1);
+            broker.inject(Fault::silence().on(leave_api(protocol)))
+        };
+        let closed = tokio::time::timeout(TIMEOUT / 2, consumer.close(3 * TIMEOUT));
+        let (closed, silence) = tokio::join!(closed, silence);
+        closed.unwrap().unwrap();
+        assert_eq!(broker.fault_hits(silence), 1);
+    });
+}

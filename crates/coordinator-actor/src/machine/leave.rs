@@ -20,7 +20,9 @@ pub(super) struct Leave {
     request: Box<Request>,
     /// `None` while the member looks for the new coordinator.
     in_flight: Option<RequestId>,
-    /// From this time on, the request is not retried.
+    /// The first attempt has failed. Only that one may take a whole request timeout.
+    is_retrying: bool,
+    /// The retries end at this time.
     until: Instant,
 }
 
@@ -35,6 +37,7 @@ impl Leave {
         Some(Self {
             request: Box::new(request),
             in_flight: Some(id),
+            is_retrying: false,
             until: until.min(context.now + RETRY_TIME),
         })
     }
@@ -70,10 +73,11 @@ impl Leave {
         if context.coordinator.is_none() {
             self.in_flight = None;
         }
+        self.is_retrying |= self.in_flight.is_none();
+        if self.is_retrying && self.until <= context.now {
+            return Poll::Ready(());
+        }
         if self.in_flight.is_none() {
-            if self.until <= context.now {
-                return Poll::Ready(());
-            }
             self.in_flight = context.send(Request::clone(&self.request));
         }
         Poll::Pending
@@ -81,6 +85,6 @@ impl Leave {
 
     /// When [`retry`](Self::retry) must be called at the latest.
     pub(super) fn due(&self) -> Option<Instant> {
-        self.in_flight.is_none().then_some(self.until)
+        (self.is_retrying || self.in_flight.is_none()).then_some(self.until)
     }
 }
