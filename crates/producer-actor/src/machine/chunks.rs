@@ -76,6 +76,10 @@ impl Pool {
     }
 
     fn take(&mut self, capacity: usize) -> Vec<u8> {
+        // Outputs wait for their topic's metadata in large batches. Those chunks would stay beside the blocks of many partitions.
+        if capacity == BLOCK && self.blocks.0.is_empty() {
+            self.chunks.0.pop();
+        }
         let idle = match capacity {
             CHUNK => self.chunks.0.pop(),
             BLOCK => self.blocks.0.pop(),
@@ -264,5 +268,14 @@ mod tests {
         let mut pool = Pool::default();
         assert!(write_batches(&mut pool, 5, 1_000) > 500_000);
         assert!(write_batches(&mut pool, 2, 2_400) < 50_000);
+    }
+
+    #[test]
+    fn new_blocks_replace_idle_chunks() {
+        let mut pool = Pool::default();
+        write_batches(&mut pool, 1, CHUNK);
+        assert_eq!(pool.chunks.bytes(), 100 * CHUNK);
+        write_batches(&mut pool, 1, BLOCK);
+        assert_eq!(pool.chunks.bytes(), 0);
     }
 }
