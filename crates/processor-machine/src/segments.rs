@@ -292,6 +292,10 @@ impl Segments {
     fn append(&mut self, segment: Segment) {
         self.trim();
         self.unfinished += segment.entries.len();
+        if self.list.len() == self.list.capacity() {
+            // Doubling would leave capacity that the budget does not count.
+            self.list.reserve_exact(1 + self.list.len() / 4);
+        }
         self.list.push_back(segment);
     }
 
