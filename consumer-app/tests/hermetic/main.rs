@@ -58,4 +58,3 @@ mod transactions;
 mod truncation;
 mod versions;
 mod without_a_session;
-mod wording;

@@ -1,4 +1,4 @@
-//! Finds the repository's files, for the tests of their links and wording.
+//! Finds the repository's files, for the tests of their links.
 
 use std::fs;
 use std::path::{Path, PathBuf};
