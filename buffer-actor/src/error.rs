@@ -11,7 +11,7 @@ use crate::model::EpochEnd;
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartitionError {
-    /// The offset is not in the log and `auto.offset.reset` is `none`.
+    /// The offset is not in the log and `auto.offset.reset` is `none`. The error repeats until the application seeks.
     #[error(
         "{partition}: offset {offset} is out of range (OFFSET_OUT_OF_RANGE) and auto.offset.reset is none; seek to an offset that exists"
     )]
@@ -22,7 +22,8 @@ pub enum PartitionError {
         offset: i64,
     },
     /// The leader's log diverges before the position, and `auto.offset.reset` is `none`: consumed records were lost in an
-    /// unclean leader election (KIP-320; Java's `LogTruncationException`).
+    /// unclean leader election (KIP-320; Java's `LogTruncationException`). The error repeats until the application
+    /// seeks.
     #[error("{partition}: the log was truncated below the position, offset {offset}: {}", truncation(*leader_epoch, *end))]
     LogTruncated {
         /// The partition.
@@ -35,7 +36,7 @@ pub enum PartitionError {
         /// of the consumed records.
         end: Option<EpochEnd>,
     },
-    /// There is no position and `auto.offset.reset` is `none`.
+    /// There is no position and `auto.offset.reset` is `none`. The error repeats until the application seeks.
     #[error(
         "{partition}: no position and auto.offset.reset is none; seek to an offset, or set a reset policy"
     )]
@@ -43,7 +44,7 @@ pub enum PartitionError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The client lacks the Describe or Read ACL on the topic.
+    /// The client lacks the Describe or Read ACL on the topic. The consumer keeps retrying until an operator grants it.
     #[error(
         "{partition}: not authorized to read the topic (TOPIC_AUTHORIZATION_FAILED); grant the Read ACL on the topic"
     )]
@@ -51,7 +52,8 @@ pub enum PartitionError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The broker found corrupt data in its log for the partition (CORRUPT_MESSAGE).
+    /// The broker found corrupt data in its log for the partition (CORRUPT_MESSAGE). The error repeats until the
+    /// application seeks past the batch, or the log is repaired.
     #[error(
         "{partition}: Fetch at offset {offset} failed: CORRUPT_MESSAGE (2); seek past the batch, or repair the log"
     )]
@@ -62,6 +64,7 @@ pub enum PartitionError {
         offset: i64,
     },
     /// A record batch is larger than the Fetch request's byte limit, and the broker keeps returning only a part of it.
+    /// The error repeats until the application seeks. Raise `max.partition.fetch.bytes` and `fetch.max.bytes`.
     #[error(
         "{partition}: the batch at offset {offset} has {needed} bytes, the broker sends at most {allowed}; raise max.partition.fetch.bytes and fetch.max.bytes"
     )]
@@ -76,7 +79,7 @@ pub enum PartitionError {
         allowed: u64,
     },
     /// Several consecutive Fetch responses contained bytes for the partition, but no complete batch at or after the
-    /// position.
+    /// position. The error repeats until the application seeks past the batch, or the log is repaired.
     #[error(
         "{partition}: Fetch at offset {offset} keeps returning no complete batch at or after that offset; seek to another offset, or repair the log"
     )]
@@ -86,7 +89,8 @@ pub enum PartitionError {
         /// The offset from which the consumer is fetching.
         offset: i64,
     },
-    /// The brokers do not know the topic, or the topic has no partition with this index.
+    /// The brokers do not know the topic, or the topic has no partition with this index. The consumer keeps retrying,
+    /// but the error needs an operator.
     #[error(
         "{partition}: no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION); create it, or check its name (the consumer keeps retrying)"
     )]
@@ -94,14 +98,15 @@ pub enum PartitionError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The topic name is invalid.
+    /// The topic name is invalid. The error repeats until the application assigns a valid name.
     #[error("{partition}: invalid topic name (INVALID_TOPIC_EXCEPTION)")]
     InvalidTopic {
         /// The partition.
         partition: TopicPartition,
     },
     /// The broker returned an error for the request that looks up the partition's position, such as ListOffsets or
-    /// OffsetFetch.
+    /// OffsetFetch. The broker or its message format may be too old. The consumer keeps retrying; seek to an offset to
+    /// continue.
     #[error(
         "{partition}: the position lookup failed: {}; seek to an offset", ErrorCode(*error_code)
     )]
@@ -111,7 +116,7 @@ pub enum PartitionError {
         /// The broker's code.
         error_code: i16,
     },
-    /// Fetch returned an unexpected error code.
+    /// Fetch returned an unexpected error code. The consumer keeps retrying. The broker's log may have the cause.
     #[error("{partition}: Fetch at offset {offset} failed: {}", ErrorCode(*error_code))]
     UnexpectedError {
         /// The partition.

@@ -167,7 +167,8 @@ impl Consumer {
     /// `enable.auto.offset.store=false`, and call [`store_offset`](ConsumerHandle::store_offset) in each partition's order.
     ///
     /// This method is cancel-safe: dropping it in `select!` or at a timeout loses no record. It works on any runtime, and
-    /// yields regularly even while it has records, so that timers and other tasks run.
+    /// yields regularly even while it has records, so that timers and other tasks run. To take only the buffered
+    /// records, use `now_or_never`, for which it never yields.
     ///
     /// # Errors
     /// As [`poll`](Self::poll). With `enable.partition.eof=true`, [`Error::PartitionEof`] follows a partition's last record.

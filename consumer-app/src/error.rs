@@ -122,6 +122,9 @@ pub enum Error {
         is_retriable: bool,
     },
     /// An offset lookup (ListOffsets) failed. The consumer's state is unchanged.
+    ///
+    /// A lookup retries a missing topic for four seconds, because the topic may be new. Once one has failed, the
+    /// following ones fail after about 0.3 s, until the topic exists.
     #[error("{}: ListOffsets failed: {error}{}", abridged(partitions, 3), offsets_advice(*error))]
     #[doc(alias("ListOffsets", "OffsetLookupFailed"))]
     OffsetsUnknown {
@@ -130,7 +133,7 @@ pub enum Error {
         /// The last error code; `REQUEST_TIMED_OUT` if no broker responded within `default.api.timeout.ms`.
         error: ErrorCode,
     },
-    /// The topic is missing from the cluster metadata.
+    /// The topic is missing from the cluster metadata. If a poll returns this error, the consumer keeps retrying.
     #[error("topic {topic}: {error}; create it, or check its name and ACLs")]
     UnknownTopic {
         /// The topic.
@@ -158,6 +161,9 @@ pub enum Error {
     #[error(transparent)]
     Group(#[from] Box<GroupError>),
     /// An operation of a [share consumer](crate::share) failed.
+    ///
+    /// The consumer remains usable, and keeps retrying. `Unsupported` and a missing ACL need an operator. `Rejected`
+    /// can also mean that the group is full, or that `group.id` belongs to a consumer group.
     #[error(transparent)]
     Share(#[from] ShareError),
     /// A share consumer's acknowledgement failed. The consumer remains usable.
@@ -167,7 +173,8 @@ pub enum Error {
     #[error("subscribe and manual assignment are mutually exclusive; call unsubscribe first")]
     #[doc(alias("IllegalStateException", "SubscriptionConflict"))]
     MixedUse,
-    /// `poll` was called without a subscription or an assignment.
+    /// `poll` was called without a subscription or an assignment. Call `subscribe` or `assign`. Each poll returns this
+    /// error after a backoff of up to 1 s, so that a loop that only logs errors does not spin.
     #[error("nothing is assigned; call subscribe or assign first")]
     NothingAssigned,
     /// The consumer was closed.
@@ -175,7 +182,8 @@ pub enum Error {
     Closed,
     /// An actor of the consumer panicked; the log has its name and state. The consumer leaves its group as if it were closed.
     ///
-    /// It also reports that the actors' arbiter or `LocalSet` has stopped. The consumer can then neither commit nor leave.
+    /// It also reports that the actors' arbiter or `LocalSet` has stopped. The consumer can then neither commit nor
+    /// leave. In both cases, build a new consumer.
     #[error(
         "the consumer's arbiter stopped before close, or a consumer actor panicked (see the log); close the consumer and create a new one"
     )]

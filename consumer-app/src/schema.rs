@@ -19,6 +19,26 @@
 //!     Ok(())
 //! }
 //! ```
+//!
+//! # Memory
+//!
+//! The decoders never allocate memory just because a length field in the data asks for it. For a record of *n* bytes
+//! these limits apply, and a record that exceeds one is `Malformed`:
+//!
+//! | | Avro | Protobuf | JSON Schema |
+//! |---|---|---|---|
+//! | the decoder's own memory: buffers, the text of `to_json`, and names, symbols and defaults from the schema | 32 MiB + 8 *n*, and at most 8 MiB + 64 *n* | 32 MiB + 8 *n* | 32 MiB + 12 *n* for validation |
+//! | the number of values, since some take no bytes in the record | all fields, items and entries: 16,384 + 4 *n*, without a reader's defaults | unset fields that a map or `Value` receives: 16,384 + 16 *n* | no limit is needed, because every value takes bytes |
+//! | the lists and maps of your type, estimated from the sizes of their items | 128 MiB, including the first row | 128 MiB | no limit, as with `serde_json` |
+//! | to raise the limits | `avro::max_allocation_bytes` replaces all three | the 128 MiB become 16 times `max_payload_bytes` if that is larger | `json.fail.invalid.schema=false` turns validation off |
+//!
+//! A struct takes its `size_of`, and a `Vec` up to twice that per item. A `serde_json::Value` takes 32 bytes for a
+//! number or for one byte of Avro `bytes`, and up to 700 for an object of one member. The estimate omits what your type
+//! puts in a `Box`, and does not apply to prost types.
+//!
+//! A JSON Schema's validation error names the offending field only if the record has at most 131,072 tokens (scalars,
+//! keys and brackets), or 16,384 if the schema has `anyOf` or `oneOf`. Explaining those two takes memory for each
+//! branch, so a schema with many branches can exceed the limit of validation.
 
 mod error;
 

@@ -72,6 +72,9 @@ impl ConsumerHandle {
     /// Java's `clientInstanceId`. It is `None` until a broker has assigned one, and always with
     /// `enable.metrics.push=false` or in a cluster without a telemetry plugin.
     ///
+    /// A push that would exceed the broker's `telemetry.max.bytes` omits the metrics of partitions first, with a
+    /// warning. `close` sends a last push without waiting for the response, so that push can be lost.
+    ///
     /// ```
     /// # fn example(consumer: &consumer_app::Consumer) {
     /// if let Some(id) = consumer.client_instance_id() {

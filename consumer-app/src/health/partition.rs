@@ -53,6 +53,10 @@ pub struct PartitionSnapshot {
     /// seek back, it counts from the first uncommitted record. `None` without a group.
     pub committed_lag: Option<i64>,
     /// The age in seconds of the next unprocessed record, by its timestamp; 0 when there is none.
+    ///
+    /// In a processor, that is the lowest unfinished record. In a poll loop, the records of one poll all count as being
+    /// as old as the first. If the record is not fetched yet, or has a missing or future timestamp, its age counts from
+    /// the first snapshot or scrape that found it waiting.
     pub lag_seconds: Option<f64>,
     /// Bytes that are prefetched.
     pub buffered_bytes: u64,

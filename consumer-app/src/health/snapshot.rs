@@ -33,7 +33,7 @@ pub struct Snapshot {
     /// The time that the application has gone without polling; zero during a poll.
     #[serde(rename = "poll_idle_ms", serialize_with = "millis")]
     pub poll_idle: Duration,
-    /// The use of `buffer.memory`.
+    /// The use of `buffer.memory`. With a processor, this covers only the consumer's half.
     pub memory: MemorySnapshot,
     /// `None` without `group.id`.
     pub group: Option<GroupSnapshot>,

@@ -45,6 +45,21 @@ pub struct Problem {
 }
 
 /// The category of a consumer's problem.
+///
+/// Trouble becomes a problem only after a grace period, so that reconnects and leader moves go unreported:
+///
+/// | trouble | is reported |
+/// |---|---|
+/// | requests to a broker fail | after 5 s |
+/// | a partition has a retriable error | after four attempts |
+/// | a partition's fetches fail, while the broker or the error keeps changing | after 30 s |
+/// | a response is still arriving; the message gives its size and rate | after 20 s |
+/// | a fetch fails for a partition that has already made no progress during 30 s of health checks | at once |
+/// | a record or a transaction is unfinished in such a partition | once it is 5 s old |
+///
+/// Failures are observed on the consumer's own requests. While nothing is fetched, an outage shows only when a
+/// heartbeat, a lookup or a metadata refresh fails. The health does not repeat the error that has stopped a processor,
+/// because that may quote a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -94,7 +109,8 @@ pub enum ProblemKind {
     TransactionsStalled,
     /// A job with `until_end` has made no progress for a while, because it waits for another member, a topic or an open transaction.
     WaitingForEnd,
-    /// A rebalance has lasted for 30 s, because it waits for another member, or for this member to hand over or take over partitions.
+    /// A rebalance has lasted for 30 s, because it waits for another member, or for this member to hand over or take
+    /// over partitions. If a slow poll loop delays a rebalance, only the waiting members report this.
     Rebalancing,
     /// A processor has a stuck record while its outputs or dead letters are being retried.
     WritesFailing,
@@ -105,13 +121,16 @@ pub enum ProblemKind {
     ConcurrencyAtMinimum,
     /// The processor's handler has reported an outage for 30 s, and no record has succeeded meanwhile.
     HandlerOutage,
-    /// At least a twentieth of the processor's recent records were skipped or became dead letters.
+    /// At least a twentieth of the processor's recent records were skipped or became dead letters. That takes at least
+    /// three within 20 s, or one that `give_up_when_full` has given up.
     RecordsGivenUp,
     /// A partition's commit metadata cannot list all finished records. A restart repeats them; under exactly-once, their outputs wait.
     CommitMetadataFull,
     /// Records that have waited 30 s for their keys fill a partition's memory, so its other keys wait although slots are free.
     PartitionMemoryFull,
-    /// Calls that fail or time out have used more than half of the slots of the processor or of one of its routes for 5 s.
+    /// Calls that fail or time out have used more than half of the slots of the processor or of one of its routes for
+    /// 5 s. A call that hangs counts once it has timed out, so the problem begins and ends about one `handler_timeout`
+    /// late.
     FailingCalls,
 }
 

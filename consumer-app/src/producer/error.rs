@@ -39,13 +39,16 @@ pub(super) enum Reason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SendErrorKind {
-    /// `buffer.memory` has no room for the record's partition, or the producer holds `queue.buffering.max.messages` records.
+    /// `buffer.memory` has no room for the record's partition, or the producer holds `queue.buffering.max.messages`
+    /// records. A send fails after `max.block.ms`, and `try_enqueue` at once.
     Full,
     /// `delivery.timeout.ms` has passed.
     TimedOut,
-    /// The record exceeds `max.request.size`, the memory, or a limit of the broker.
+    /// The record exceeds `max.request.size`, the memory, or a limit of the broker. Without compression, it also fails
+    /// the records of its partition that are waiting and at least as large.
     TooLarge,
-    /// The record's topic name, partition, timestamp or key is invalid, or it needs a transaction.
+    /// The record's topic name, partition, timestamp or key is invalid, or it needs a transaction. A send to a
+    /// partition that does not exist fails after `max.block.ms`.
     Invalid,
     /// The topic did not exist by the deadline.
     UnknownTopic,

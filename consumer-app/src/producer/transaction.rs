@@ -88,6 +88,19 @@ impl Transaction {
     ///
     /// The consumer needs `enable.auto.commit=false`. Pass each poll's result, also an empty one, before you process it. Begin a
     /// transaction with the inputs of all polls since the previous one.
+    ///
+    /// If several producers share a consumer, add and commit each partition's inputs in order. A transaction that would
+    /// pass another's uncommitted inputs is aborted with the cause `Revoked`. Records that no transaction has added are
+    /// not protected.
+    ///
+    /// If a task polls into a queue, an abort also affects the polls that wait there. Each one with records that the
+    /// consumer delivers again aborts its own transaction with `Revoked`, which rewinds that poll's other partitions.
+    /// Under steady traffic, such aborts can follow each other without end. After an abort, therefore pass each waiting
+    /// poll to a transaction before you poll again.
+    ///
+    /// A transaction's inputs can end at the offsets that the group already has. After a seek or an abort, `commit`
+    /// therefore spends up to 2 s on looking those up. If they are the same or unavailable, they cannot show whether it
+    /// has committed. Unless the coordinator confirms the commit, the consumer then delivers the inputs again.
     pub fn add_inputs(&mut self, consumer: &ConsumerHandle, records: &Records) {
         self.inputs.add_records(consumer, records);
     }

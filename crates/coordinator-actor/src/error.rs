@@ -12,7 +12,7 @@ use crate::model::Subscription;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
-    /// The broker rejected the member, typically because of a setting or an ACL.
+    /// The broker rejected the member, typically because of a setting or an ACL. The consumer keeps retrying.
     #[doc(alias = "Rejected")]
     #[error("group {group} rejected this member: {error}; {advice}")]
     Refused {
@@ -23,7 +23,7 @@ pub enum GroupError {
         /// Advice on how to fix the cause of the rejection, which is shown in the error message.
         advice: &'static str,
     },
-    /// Another member with the same `group.instance.id` fenced this one.
+    /// Another member with the same `group.instance.id` fenced this one. This ends the subscription.
     #[error("{}", fenced(group, instance_id.as_deref()))]
     Fenced {
         /// `group.id`.
@@ -31,7 +31,7 @@ pub enum GroupError {
         /// `group.instance.id`.
         instance_id: Option<Arc<str>>,
     },
-    /// The brokers do not support the group protocol.
+    /// The brokers do not support the group protocol. This ends the subscription.
     #[error("group {group}: {source}; use group.protocol=classic, or newer brokers")]
     Unsupported {
         /// `group.id`.
@@ -39,7 +39,8 @@ pub enum GroupError {
         /// The underlying error, which names the broker and the API that it does not support.
         source: WireError,
     },
-    /// `group.instance.id` is set, but the coordinator does not support static membership (KIP-345).
+    /// `group.instance.id` is set, but the coordinator does not support static membership (KIP-345). This ends the
+    /// subscription.
     #[error(
         "group {group}: group.instance.id requires Kafka 2.3 or later, remove the setting for older brokers: {source}"
     )]
@@ -76,7 +77,8 @@ pub enum GroupError {
         /// The revoked partitions whose delivered records were not committed, sorted.
         partitions: Vec<TopicPartition>,
     },
-    /// The client is not authorized to read a subscribed topic.
+    /// The client is not authorized to read a subscribed topic. The consumer keeps retrying until an operator grants
+    /// the ACL.
     #[error(
         "group {group}: not authorized to read all of {subscription} (TOPIC_AUTHORIZATION_FAILED){}; grant Read and Describe on each topic",
         reason_suffix(reason)
@@ -89,7 +91,8 @@ pub enum GroupError {
         /// The broker's error message; may be empty.
         reason: String,
     },
-    /// A subscribed topic is not assigned, because access is denied or its name is invalid.
+    /// A subscribed topic is not assigned, because access is denied or its name is invalid. The consumer keeps
+    /// retrying.
     #[error(
         "group {group} subscribes to topic {topic}, which cannot be read: {error}; grant Read and Describe on it, or correct its name"
     )]
@@ -181,7 +184,7 @@ pub enum GroupError {
     },
     /// A call to the coordinator, such as a commit, reached its deadline. When `poll` returns this error, background
     /// requests to the coordinator have been failing for `default.api.timeout.ms`, and the consumer keeps retrying
-    /// them.
+    /// them. A pending JoinGroup counts as failing only after `max.poll.interval.ms` plus 5 s.
     #[error("group {group}: coordinator request timed out{}", cause_suffix(last.as_ref()))]
     TimedOut {
         /// `group.id`.
@@ -189,7 +192,7 @@ pub enum GroupError {
         /// The error of the most recent failed request, if any, which is the likely cause of the timeout.
         last: Option<WireError>,
     },
-    /// A subscription or assignment cannot be encoded or decoded, or an assignor failed.
+    /// A subscription or assignment cannot be encoded or decoded, or an assignor failed. This ends the subscription.
     #[error("group {group}: {source}")]
     ConsumerProtocol {
         /// `group.id`.
@@ -200,7 +203,7 @@ pub enum GroupError {
     /// The operation needs a consumer group, but `group.id` is not set.
     #[error("this operation requires a consumer group: set group.id")]
     NoGroup,
-    /// The subscription pattern is not a valid regular expression.
+    /// The subscription pattern is not a valid regular expression. This ends the subscription.
     #[error(
         "the subscription pattern {pattern} is not valid{}",
         reason_suffix(reason)

@@ -13,6 +13,9 @@ impl<S> Processor<S> {
     ///
     /// The calls of a period may start together. To spread them, divide both numbers.
     ///
+    /// If records have queued behind a failing key, they take at most half of their partition's calls once it recovers,
+    /// for as long as the other keys have records too. Batches and a sink's writes take the oldest records instead.
+    ///
     /// ```
     /// # use std::time::Duration;
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -55,6 +58,10 @@ impl<S> Processor<S> {
     /// If a timestamp is missing or in the future, the delay counts from when this member first saw that the record exists. The
     /// topic's retention must exceed the delay, which is at most 365 days; a longer one is shortened to that.
     ///
+    /// Commits store that time for the partition's next owner. That owner can wait for the whole delay again if the
+    /// leader has changed too, if the commit metadata had no room, or if earlier records with valid timestamps were
+    /// still waiting.
+    ///
     /// ```
     /// # use std::time::Duration;
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -73,6 +80,9 @@ impl<S> Processor<S> {
     /// In a consumer group, the commit stores the first failure of the record at the committed offset, so its deadline survives
     /// restarts and rebalances. Failed records take room meanwhile. With a long deadline, choose what happens when that is gone:
     /// [`on_full_commit_metadata`](Self::on_full_commit_metadata) or [`give_up_when_full`](Self::give_up_when_full).
+    ///
+    /// A partition that a rebalance returns to the same member keeps all its deadlines. One that moves more often than
+    /// `duration` gives up only about one record in that time, so its other bad records accumulate.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -100,6 +110,18 @@ impl<S> Processor<S> {
     /// [`dead_letter_topic`](Self::dead_letter_topic), [`dead_letter_sink`](Self::dead_letter_sink) or
     /// [`skip_failed`](Self::skip_failed); a route that has none of them waits.
     ///
+    /// An outage below 10 s costs none of the keys that were healthy. A partition still waits in these cases:
+    ///
+    /// - A new owner needs a success of its own, and first reads the failed records again. If those fill its
+    ///   partitions, it waits until a deadline passes or an operator gives one up. That can happen if the previous
+    ///   owner lacked this setting, if one member takes over from several, or if every key is failing, as with
+    ///   `Order::Partition`.
+    /// - A key must have been failing for a second, or for 10 s if no call has succeeded since. With
+    ///   `Order::Partition`, each bad record that follows a good one stops its partition for that long.
+    /// - Each bad record needs two calls. If those hang, the slots may not suffice to keep up.
+    /// - A key that receives records faster than its calls can handle them fills the partition too. No setting prevents
+    ///   that.
+    ///
     /// ```
     /// # use std::time::Duration;
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -118,6 +140,21 @@ impl<S> Processor<S> {
     /// Treats ordinary failures like an [`Outage`](crate::processor::Outage) once three records have failed without a later success. No
     /// record then uses an attempt or is given up until a call succeeds. [`Permanent`](crate::processor::Permanent) errors are not affected.
     ///
+    /// The breaker closes at the first success, or when an operator has given up all the failing records. It may need
+    /// the results of other records before it gives one up, so a record can get more calls than `max_attempts`. It does
+    /// not protect the keys that were already failing from [`give_up_when_full`](Self::give_up_when_full).
+    ///
+    /// Call [`exclude_from_breaker`](crate::processor::Delivery::exclude_from_breaker) if the handler succeeds without
+    /// its dependency. Otherwise the breaker must guess: it ignores a success that never waited if the failing calls
+    /// did wait, and trusts all others. A wrong guess can send good records to the dead-letter topic, or keep the
+    /// breaker open. For example, if all good records hit a cache and only bad ones are looked up, the breaker stays
+    /// open and the bad ones outlast `retry_for`.
+    ///
+    /// Two good records can be given up before it opens. That happens with little traffic or few keys, if the order
+    /// allows fewer than three calls at once, or if a share group delivers records one at a time. Three poison records
+    /// with no later success keep it open, so a job does not end. If they block all keys, all partitions or all of a
+    /// share group's calls, an operator must give one up.
+    ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
     /// // A database outage does not send the backlog to the dead-letter topic.
@@ -135,6 +172,17 @@ impl<S> Processor<S> {
     ///
     /// A member waits for the partitions of other members, for open transactions and for unavailable topics. It fails if a named topic
     /// is denied, or is missing for `default.api.timeout.ms`. A member that is assigned nothing stays for at least 15 s.
+    ///
+    /// | situation | the job |
+    /// |---|---|
+    /// | a member has crashed, or a static member has left | waits until that session expires, and finishes what remains |
+    /// | a transaction was open at the start, under `read_committed` | waits until it ends, because committed records may follow it |
+    /// | a partition has no leader, or Metadata returns an error for a topic | processes the rest, and waits |
+    /// | a pattern's topic becomes denied | fails with an error that names it |
+    /// | records are deleted, a pattern's topic is deleted, or a topic is recreated | does not wait for the lost records |
+    /// | a log's last batches have been removed | takes about 40 s to recognize that no records remain |
+    /// | one partition's end offset cannot be looked up | may read the others beyond the ends that they had at the start |
+    /// | it writes dead letters that one of its routes reads | leaves them for its next run |
     ///
     /// ```
     /// # use consumer_app::processor::{BoxError, Delivery};

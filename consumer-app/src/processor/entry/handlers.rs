@@ -75,6 +75,9 @@ impl<S: Future> Processor<S> {
     /// succeed, the others join full batches again. A batch that returns [`Outage`](crate::processor::Outage) is retried whole. With
     /// [`BadRecords::others_written`](crate::processor::BadRecords::others_written), only the named records and those ordered after them are retried.
     ///
+    /// The search begins after one backoff, and other keys and partitions continue meanwhile. A batch that exceeds
+    /// `handler_timeout` is retried record by record, because each halving would take another timeout.
+    ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery};
     /// # async fn insert_rows(_: &[&[u8]]) -> Result<(), BoxError> { Ok(()) }

@@ -33,6 +33,14 @@ impl<S: Future> Processor<S> {
     /// A failed batch is halved until the bad records are alone, and only then do they use attempts. Return [`BadRecords`] to name
     /// them instead, or [`Outage`](crate::processor::Outage) to retry the batch whole.
     ///
+    /// A revocation or a shutdown leaves records to the next owner in these cases:
+    ///
+    /// - Half of `drain_timeout` has passed, or the rest of it is less than twice the time that recent writes took.
+    /// - The processor is paused, or is waiting for an outage to end.
+    /// - The records are waiting for a retry backoff, or for a rate limit that does not allow a write in time.
+    /// - An error has stopped the processor. In a consumer group, it then starts no further write.
+    /// - At a revocation, more than two batches are waiting.
+    ///
     /// ```
     /// # use std::time::Duration;
     /// use consumer_app::processor::{BoxError, Delivery};
@@ -70,6 +78,15 @@ impl<S: Future> Processor<S> {
 /// A record whose error is `Permanent` is given up as soon as the order allows, and one whose error is an [`Outage`](crate::processor::Outage) joins a later batch
 /// after its own backoff, which delays only its key. Any other is retried alone. If no record is named, or an index is not in the batch, the batch is halved as usual.
 /// [`run_batches`](Processor::run_batches) instead retries each named record alone, and then acts on the error of that call.
+///
+/// In a sink, a `Permanent` record is still retried first if an earlier record of its key is unwritten, or if its
+/// failure would stop the processor, which is the default. If all records of a partition's backlog get an `Outage`, the
+/// sink makes only occasional writes for that partition, to detect its recovery.
+///
+/// After `others_written`, a retried record is followed again by the records that the order puts after it. Those are
+/// the records of its key by default, all later ones of its partition with `Order::Partition`, and none with
+/// `Order::Unordered`. If a record is given up without a retry, they are not written again, and are committed after its
+/// dead letter.
 ///
 /// ```
 /// use consumer_app::processor::{BadRecords, BoxError, Delivery, Permanent};
