@@ -4,6 +4,8 @@
 //! When the brokers have no backlog, a take finds the buffer empty and only waits. Waking the actor thread for that is
 //! half the cost of a small fetch. So while the buffer has nothing to deliver, the reader stores its take here, and the
 //! buffer handles the take just before its next event, such as a Fetch response.
+//!
+//! If the buffer pushed records without a take, every seek would have to take them back.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};

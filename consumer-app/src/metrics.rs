@@ -1,4 +1,8 @@
 //! The consumer's metrics: snapshots, definitions and export.
+//!
+//! Each actor keeps its own counters, so fetching and polling never call a metrics library. An unknown value is absent,
+//! because NaN or -1 would corrupt sums. The metrics per broker have their own iterator, because the released enum
+//! `MetricScope` cannot gain a variant.
 
 #[cfg(feature = "metrics")]
 mod export;

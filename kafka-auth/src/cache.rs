@@ -1,4 +1,8 @@
 //! One token for all connections, refreshed in the background.
+//!
+//! Fetching on demand would put the provider's latency into re-authentication, and a connection timeout would cancel
+//! the request. A token is dropped shortly before it expires, so that an outage of the provider appears as a retriable
+//! error and not as rejected credentials.
 
 #[cfg(test)]
 mod tests;

@@ -1,6 +1,8 @@
 //! SASL GSSAPI (RFC 4752) on the system's MIT Kerberos library.
 //!
 //! The library blocks on files, DNS and the KDC, so every step runs on tokio's blocking pool.
+//!
+//! That library makes `krb5.conf` and ticket caches work as they do for other programs.
 
 mod error;
 mod exchange;

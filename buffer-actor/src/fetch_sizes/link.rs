@@ -1,6 +1,9 @@
 //! Sizes the requests to a broker by the rate at which its responses arrive. It has no clock and does no I/O.
 //!
 //! No record is delivered before its whole response has arrived, and a share group's locks run meanwhile.
+//!
+//! If the link is much slower than a request assumed, the lane abandons the response, which costs its connection and
+//! its fetch session. It keeps reading if the broker would only send the same large batch again.
 
 use std::time::Duration;
 

@@ -9,6 +9,10 @@
 //!
 //! With many partitions, the broker's share of the budget is the limit. The rest of the budget holds the previous response, which a fast
 //! reader frees in a small part of a round trip. The next request then waits for that, and is *enlarged*.
+//!
+//! A fetch that leaves a backlog counts as all the bytes that were requested, because some brokers apply the limit
+//! before compression. A throttle resets the windows, because one large fetch can cause a throttle of several seconds.
+//! The prefetch limit does not grow with the window, so a reader that slows down does not accumulate large fetches.
 
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,7 @@
 //! The table of assigned partitions.
+//!
+//! Every relevant change goes through `get_mut`, which marks the partition for the next request. If each caller had to
+//! set that mark, one omission would stall a partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 

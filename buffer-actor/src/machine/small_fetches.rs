@@ -2,6 +2,9 @@
 //!
 //! At the log end, each fetch returns a few records. With one fetch per lease, a loop that polls less often than records arrive would
 //! fall behind until its partition has used up its credit, although each poll has room for hundreds of records.
+//!
+//! Merging copies them. A limit on the number of queued fetches would need no copy, but would stop the fetch session
+//! whenever the application is busy.
 
 use super::BufferMachine;
 use crate::model::{Completed, Item};

@@ -1,4 +1,7 @@
 //! Looks up the log ends of the partitions that are not being fetched, so that their lag keeps growing (`lag.refresh.interval.ms`).
+//!
+//! Fetching them with a limit of 0 bytes would also return the ends, but a broker may send a first batch regardless
+//! (KIP-74). Looking them up during a scrape would make the scrape wait for a broker, above all during an outage.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,6 @@
 //! `ready.when.caught.up`: readiness waits, once, until the backlog of the start is processed. No clock, no I/O.
+//!
+//! The consumer must reach the log end that the first check saw, because a busy partition is rarely at its current end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Exports the metrics through the `metrics` crate, to any of its exporters.
+//!
+//! `prometheus-client` would allow only one format.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,7 @@
 //! Encodes the part of OpenTelemetry's `MetricsData` that KIP-714 uses: gauges and monotonic sums of doubles, with string
 //! attributes. The field numbers are those of `opentelemetry/proto/metrics/v1/metrics.proto`.
+//!
+//! `opentelemetry-proto` or prost's derive macro would add several crates to every service.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,4 +1,21 @@
-//! The processor against the test broker. `docs/decisions/processor.md` defines the hazards P01 to P12.
+//! The processor against the test broker.
+//!
+//! Other clients have had the faults below. The names of the tests carry their ids.
+//!
+//! | id | what must hold |
+//! |---|---|
+//! | P01 | no commit passes an unfinished record |
+//! | P02 | a dead letter finishes one record, after its acknowledgement |
+//! | P03 | the record at the committed offset is always delivered, unless version 3 of the metadata lists it |
+//! | P04 | results from an earlier assignment change nothing |
+//! | P05 | rebalances and rejected commits do not stop progress |
+//! | P06 | slots return after a revocation, panic, timeout or drop |
+//! | P07 | failing records do not stop other partitions, and their offset is reported |
+//! | P08 | one byte limit covers waiting, running and retrying records |
+//! | P09 | transaction markers, compaction and resets do not block or corrupt commits |
+//! | P10 | one key never runs twice at once |
+//! | P11 | shutdown stops the intake, commits and leaves within its deadline |
+//! | P12 | dead letters keep the original bytes and do not grow; a failed write is reported |
 
 mod actors;
 mod adaptive;

@@ -1,4 +1,16 @@
-//! Share consumers against the test broker. `docs/decisions/share-groups.md` defines the hazards SG1 to SG7.
+//! Share consumers against the test broker.
+//!
+//! Other clients have had the faults below. The names of the tests carry their ids.
+//!
+//! | | hazard | rule |
+//! |---|---|---|
+//! | SG1 | acknowledgements at epoch 0, or retried forever (KAFKA-19485, KAFKA-18164) | they fail with their session; other retriable errors are retried only while the lock lasts |
+//! | SG2 | they go to a new leader (KAFKA-18618) | each names its acquisition, and thus its broker |
+//! | SG3 | a restart between requests goes unnoticed (KAFKA-20330) | idle connections are read |
+//! | SG4 | a partition stays in its former leader's session (KAFKA-20736) | it is forgotten, or the session is closed |
+//! | SG5 | acknowledging a partition adds it to the session | unassigned partitions use ShareAcknowledge; a turn forgets the omitted partitions that it acknowledges |
+//! | SG6 | errors stall or spin | every error and early empty response has a backoff |
+//! | SG7 | transaction markers leak | the reader acknowledges them as gaps |
 
 mod acknowledging;
 mod acquiring;

@@ -1,4 +1,8 @@
 //! The settings that librdkafka and the Java client interpret differently.
+//!
+//! One key that only librdkafka knows selects its `read_committed`, even beside Java's keys. That is the safer guess,
+//! because it hides aborted records instead of delivering them. Environment variables do not affect the guess, because
+//! an application may define `KAFKA_SASL_USERNAME` for itself.
 
 pub(super) mod values;
 

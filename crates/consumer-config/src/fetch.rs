@@ -1,4 +1,6 @@
 //! Keys of fetching: sizes, wait times, the offset reset, the isolation level and the memory budget.
+//!
+//! The default of `max.decompressed.batch.bytes` allows for a compressed batch of 1 MiB and a ratio of 100.
 
 use std::time::Duration;
 

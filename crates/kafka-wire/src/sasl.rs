@@ -1,6 +1,9 @@
 //! SASL authentication, which precedes every request except ApiVersions (KIP-43, KIP-152).
 //!
 //! Each built-in mechanism is a pure state machine; [`Authenticator`] performs the I/O.
+//!
+//! The mechanisms are small, so `rsasl` is more than they need. Re-authentication runs before a request, not on a
+//! timer, because a broker checks expiry only on requests. Nothing else is in flight meanwhile (KAFKA-9854).
 
 mod authenticate;
 mod credentials;

@@ -1,4 +1,7 @@
-//! The checksums of entries. docs/decisions/records.md explains the choice of `crc-fast`.
+//! The checksums of entries.
+//!
+//! The checksum is the largest per-byte cost of an uncompressed batch. `crc-fast` is faster than `crc32c`, covers the
+//! old formats' CRC-32, and selects its implementation at run time.
 
 use crate::batch_header::{LEGACY_CRC_START, V2_CRC_START};
 

@@ -1,4 +1,7 @@
 //! Consecutive small batches that share one buffer and one reference count.
+//!
+//! A producer without linger writes batches of one record, so any cost per batch is a cost per record. Each batch keeps
+//! its header and its CRC check, because a merged batch could not hold different leader epochs or append times.
 
 use bytes::Bytes;
 

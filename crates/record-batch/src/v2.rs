@@ -1,4 +1,8 @@
 //! Parses and validates the records of a v2 batch (KIP-98).
+//!
+//! Iteration parses the validated bytes again, which costs less than storing each record's position. Offsets must
+//! increase and stay within the batch's range; otherwise the positions after a record and after its batch could
+//! disagree, and records would be repeated or skipped.
 
 use crate::marks::Marks;
 use crate::reader::Reader;

@@ -1,4 +1,8 @@
 //! Avro schemas, and the decoder's process-wide limits.
+//!
+//! The decoder is our own. `apache-avro` rejects names and defaults that Java reads, allocates from declared lengths,
+//! and resolves a value without seeing the writer's schema. The licence of `serde_avro_fast`, MPL-2.0, is not among
+//! those of `deny.toml`.
 
 // `parse` turns a schema's text into `types`, and `plan` compiles a writer's and a reader's types into nodes. `de` and
 // `json` follow the nodes through the data in one pass, with a `cursor` that enforces the `limits`.

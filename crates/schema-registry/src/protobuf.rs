@@ -3,6 +3,19 @@
 //! A schema is compiled once. `parser` or `descriptor` reads each file, `files` follows the imports, and `link` resolves
 //! the names into a `plan`. For each record, `fields` and `value` locate the values in the bytes without building them,
 //! `well_known` applies the special JSON forms, and `de` or `json` delivers the result.
+//!
+//! The decoder is our own. `prost-reflect` builds a tree for each record and can only serialize it, so a serde type
+//! would receive its values through JSON text. That is slow, and it loses bytes, NaN and defaults. Copies, names,
+//! defaults and repeated scans all count against one budget per record, which thus bounds both memory and time.
+//!
+//! Where other libraries differ, it follows these:
+//!
+//! | input | we follow | result |
+//! |---|---|---|
+//! | a known field with another wire type | Java | skipped as unknown |
+//! | invalid UTF-8 in proto2 | Java | U+FFFD; a type that requests bytes receives the original |
+//! | an unknown number of a proto2 enum | `prost-reflect` | the number is kept, where Java leaves the field unset |
+//! | a missing `required` field | `prost-reflect` | an error only if the Rust type needs the field |
 
 // Inlining is forced only in optimized builds. Elsewhere it would enlarge the frames until 100 nested messages overflow the stack.
 mod de;

@@ -1,4 +1,7 @@
 //! Ends a lane's fetch session at the broker, so that it does not occupy the session cache.
+//!
+//! That request can wait behind a pending long poll. A closing consumer therefore sends it on a new connection too, and
+//! waits only briefly, because the broker ends the session whether or not the client reads the response.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,29 @@
-//! Transactions under faults. `docs/decisions/transactions.md` defines the hazards T01 to T20.
+//! Transactions under faults.
+//!
+//! Other clients have had the faults below. The names of these tests, and of those in `producer-actor`, carry their
+//! ids.
+//!
+//! | id | what must hold |
+//! |---|---|
+//! | T01, T02 | a delayed EndTxn or Produce request does not join a later transaction |
+//! | T03 | the records of an aborted transaction are written by a later one |
+//! | T04 | under `latest`, an aborted first transaction does not move the starting position |
+//! | T05 | a batch that was written despite an error is not written twice |
+//! | T06 | an unanswered EndTxn counts as neither a commit nor an abort |
+//! | T07 | no transaction commits without all its outputs, and an oversized one fails only its input |
+//! | T08 | no transaction commits unless TxnOffsetCommit has succeeded for every partition |
+//! | T09 | outputs whose offsets the metadata cannot list are withheld, and unreadable metadata is an error |
+//! | T10 | metadata that the broker rejects as too large aborts the transaction and lowers the limit |
+//! | T11 | results of an earlier assignment are never committed |
+//! | T12 | offsets are never committed without a generation |
+//! | T13 | a new owner waits for stable offsets |
+//! | T14 | the commit at a revocation has both outputs and offsets |
+//! | T15 | rebalances finish under load |
+//! | T16 | the next transaction's outputs wait for EndTxn |
+//! | T17 | filtered records are committed, and an idle processor opens no transaction except to renew its offsets |
+//! | T18 | a timed-out transaction or an expired producer id is outlasted |
+//! | T19 | an instance whose id is taken stops |
+//! | T20 | a new epoch or producer id from EndTxn restarts the sequences |
 
 mod brokers;
 mod fatal_errors;

@@ -1,4 +1,6 @@
 //! The `.properties` syntax of `java.util.Properties`.
+//!
+//! The parser is our own, because `java-properties` would add `encoding_rs` to every service.
 
 use crate::ConfigError;
 

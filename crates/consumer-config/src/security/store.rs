@@ -1,4 +1,6 @@
 //! Parses key stores, trust stores and CRLs. The format is detected from the content.
+//!
+//! The configured type is no guide, because Kafka's default, JKS, is wrong for most stores since Java 9.
 
 #[cfg(feature = "tls")]
 mod all_formats;

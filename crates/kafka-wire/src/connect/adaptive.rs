@@ -1,5 +1,8 @@
 //! Adapts the timeout and the ApiVersions version of a connection attempt to earlier failures at the same host and
 //! port.
+//!
+//! A failed setup doubles the timeout (KIP-601). Only a setup within the initial timeout restores that, or each new
+//! connection to a slow broker would fail once.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -2,6 +2,9 @@
 //!
 //! Accepting TCP proves little: a load balancer without a backend does so too. An address is therefore on [`Probation`] until
 //! the first response after the connection setup arrives from it.
+//!
+//! Rotating after every disconnect would abandon a working address. The connector learns of the response through a
+//! task-local variable, so an application's connector that wraps it has nothing to forward.
 
 use std::cell::Cell;
 use std::collections::VecDeque;

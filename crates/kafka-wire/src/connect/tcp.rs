@@ -1,4 +1,8 @@
 //! Opens TCP connections: DNS, socket options, keepalive and the timeout of the connect.
+//!
+//! Keepalive is on because JoinGroup may block for `max.poll.interval.ms`, and TCP does not notice a vanished
+//! coordinator meanwhile. A shorter JoinGroup timeout would cause extra rebalances, querying another broker would miss
+//! a network partition, and `TCP_USER_TIMEOUT` covers only unacknowledged data.
 
 use super::rotation::Rotation;
 use super::{Connect, ConnectFuture, Stream};

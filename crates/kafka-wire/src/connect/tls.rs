@@ -1,4 +1,7 @@
 //! TLS over any connector (`security.protocol=SSL` or `SASL_SSL`).
+//!
+//! rustls needs no system library and explains its failures; `native-tls` and `openssl` vary by machine. The client
+//! does not prefer AES-128, which is a little faster, but a weaker default.
 
 mod certificate;
 mod ciphertext;

@@ -2,6 +2,9 @@
 //!
 //! [`Scram`] is an [`Exchange`] of two round trips. It sends client-first, turns server-first into client-final with
 //! the proof, and completes once it has verified the signature in server-final.
+//!
+//! There is no SASLprep, as in Kafka. SCRAM accepts 4,096 to 100,000 iterations: fewer expose the password to guessing,
+//! and more block the actor thread.
 
 use std::ops::RangeInclusive;
 

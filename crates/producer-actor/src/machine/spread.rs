@@ -2,6 +2,9 @@
 //!
 //! They stick to one partition for a *turn*, so that they form large batches. As in Java (KIP-794), the partitions get equal numbers
 //! of bytes, and one that falls behind gets fewer. Equal numbers of turns would give the slowest broker the most (KAFKA-10888).
+//!
+//! Java changes the partition after every `batch.size` bytes. This producer's default is 60 times as large, so a slow
+//! stream would stay in one partition for minutes or hours.
 
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};

@@ -1,5 +1,8 @@
-//! The lz4 frame format as Kafka uses it, on top of the block decoder of `lz4_flex`. docs/decisions/records.md explains
-//! why that crate's frame decoder is not used.
+//! The lz4 frame format as Kafka uses it, on top of the block decoder of `lz4_flex`.
+//!
+//! That crate's frame decoder rejects the wrong header checksum of old producers (KAFKA-3160), allocates twice the
+//! declared block size per batch, copies its output, and accepts linked blocks, which Kafka does not. Unlike Java, this
+//! module accepts concatenated frames.
 
 use lz4_flex::block::{DecompressError, decompress_into};
 use twox_hash::XxHash32;

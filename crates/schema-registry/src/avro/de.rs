@@ -1,4 +1,12 @@
 //! Deserializes a datum into a serde type, straight from its bytes.
+//!
+//! A `Deserialize` implementation may ignore its input, or recover from an error halfway through a value. The decoder
+//! then returns to the value's start and skips it, so that later fields are not read from the wrong bytes. A fault in
+//! the data fails the record even if the type ignores the error.
+//!
+//! For an Avro union, a `serde_json::Value` needs the value together with the name of its branch, whereas an untagged
+//! enum needs the bare value. Both call `deserialize_any`, so the call does not show which form is wanted. The decoder
+//! therefore recognizes `Value` by its Rust type name.
 
 mod access;
 

@@ -1,4 +1,7 @@
 //! `--exit-at-end`: each partition is read up to the end offset that it had at the start, however much is produced meanwhile.
+//!
+//! An idle timer would mistake a stalled broker for the end. A partition finishes early if its last batches are gone,
+//! or if its log has become shorter. The leader must confirm the latter, because a lagging replica looks the same.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
 //! The CPU time and memory that this process has used.
+//!
+//! The time comes from `getrusage`, because `/proc` counts only hundredths of a second.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
 //! Parses JKS, Java's default store format before Java 9, which is still common. A store is a sequence of entries, each
 //! with an alias, followed by a hash of the password and the content. Keys are encrypted with a SHA-1 key stream
 //! derived from their password.
+//!
+//! The parser is our own, because the format is frozen and the `jks` crate is little used.
 
 use bytes::Buf;
 use kafka_wire::connect::tls::{CertificateDer, Identity, PrivateKeyDer};

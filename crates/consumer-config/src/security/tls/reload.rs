@@ -1,6 +1,8 @@
 //! Applies renewed stores to new connections.
 //!
 //! Each connection attempt compares the files' contents, because a renewal may keep their size and modification time.
+//!
+//! A file watcher would have to follow replaced symbolic links.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,15 @@
 //! Uses `SO_RCVLOWAT` so that a large response wakes its reader once for many TCP segments.
+//!
+//! A mark for bytes that never arrive would hang the connection, so three rules limit it:
+//!
+//! - The mark is at most half of the highest one that the kernel accepts. Otherwise the sender could wait for room in
+//!   the receive window while the reader waits for more bytes.
+//! - Only reads over 16 KiB on streams from `Connect::connect_framed` have a mark. Such a read is for the body of a
+//!   frame, whose length is known, so all its bytes will arrive.
+//! - Under TLS, the mark is reduced by the part of a TLS record that has already been read.
+//!
+//! The crate `nix` sets the option without `unsafe`. Of the alternatives, `MSG_WAITALL` blocks the thread, and io_uring
+//! would be a second I/O path to maintain.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -1,4 +1,8 @@
 //! Decides whether a TLS error would recur on a new connection.
+//!
+//! Until a broker or token endpoint has accepted the client once, the client treats an error in its certificates or TLS
+//! settings as permanent. Afterwards it treats every TLS error as an ordinary disconnect and reconnects, as the Java
+//! client does.
 
 use rustls::{AlertDescription, Error, InvalidMessage};
 

@@ -2,6 +2,13 @@
 //!
 //! The caller refills [`Session::received`] and sends [`Session::unsent`]. Every method first processes what has been received. The
 //! first error is final: later calls return it again, and `unsent` holds the alert for the broker.
+//!
+//! This decrypts records where the socket's read has put them. tokio-rustls first moves each record to the start of a
+//! second buffer, and then copies the plaintext out. With glibc 2.36 on AMD Zen 3, that copy is far slower if its
+//! source and destination addresses differ by a few bytes more than a multiple of 4 KiB.
+//!
+//! rustls 0.24 replaces the unbuffered interface. The upgrade should measure tokio-rustls again before it rewrites this
+//! driver.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,11 @@
 //! Keeps a sink's writes below a size that times out, or that the store rejects.
+//!
+//! A timeout halves the size, and successful writes raise it again. A store can be fast up to some size and hang above
+//! it, so after a repeated timeout the halved size stays for one maximum backoff. A longer time would delay the
+//! recovery if the size was not the cause.
+//!
+//! An ordinary error can also mean that a write was too large. A short outage looks the same, so the sink keeps a size
+//! only after two searches that find no bad record, with no larger write succeeding in between.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,7 @@
 //! Path validation by OpenSSL. The handshake, hostname verification and encryption stay with rustls.
+//!
+//! Using OpenSSL for the whole connection would duplicate key selection, cipher settings and errors, and enabling the
+//! feature would change connections that already work.
 
 use std::ffi::c_int;
 
