@@ -1,7 +1,7 @@
 //! Decodes Avro, Protobuf and JSON Schema records through a schema registry. Requires the feature `schema-registry`.
 //!
 //! Each of the features `avro`, `protobuf` and `json-schema` enables this module and adds that format's decoder.
-//! [`crate::guide::schema_registry`] has the settings, and [`crate::guide::schema_formats`] the type mappings and memory limits.
+//! [`crate::guide::schemas`] has the settings and the type mappings.
 //!
 //! ```
 //! # use consumer_app::{Records, schema::{DecodeError, SchemaRegistry}};
@@ -236,5 +236,5 @@ decodable!(Delivery, |record| Some(record.lookups()));
 
 /// The guide's examples, as doctests.
 #[cfg(all(doctest, feature = "avro", feature = "protobuf"))]
-#[doc = include_str!("../../docs/guide/schema-registry.md")]
+#[doc = include_str!("../../docs/guide/schemas.md")]
 struct Guide;

@@ -1,7 +1,7 @@
 //! Test support: an in-memory broker, a paused clock and a [`Harness`] for each actor. Requires the feature `test-util`.
 //!
 //! [`Delivery::builder`](crate::processor::Delivery::builder) makes a record for a handler, and [`TestBroker::records`] reads a
-//! topic. Invalid set-up panics, which fails the test. See [`crate::guide::testing`] and [`crate::guide::testing_actors`] for examples.
+//! topic. Invalid set-up panics, which fails the test. See [`crate::guide::testing`] for examples.
 
 mod harness;
 

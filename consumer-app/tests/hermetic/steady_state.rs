@@ -95,7 +95,7 @@ async fn caught_up(broker: &TestBroker) -> (Consumer, Arc<Mutex<Calls>>) {
     (consumer, calls)
 }
 
-/// Gates the table "What a fetch costs" in `docs/decisions/fetching.md`.
+/// Gates the table "What a fetch costs" in `docs/design/fetching.md`.
 #[test]
 fn a_record_at_the_log_end_costs_one_write_one_read_and_one_wake_up_of_each_thread() {
     const RECORDS: u64 = 200;

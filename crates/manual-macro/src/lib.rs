@@ -11,14 +11,13 @@ use proc_macro::TokenStream;
 /// The page that documents the module `guide` itself.
 const INDEX: &str = "docs/README.md";
 /// The pages in `docs` that rustdoc shows, besides all those in `docs/guide`.
-const REFERENCE: [&str; 8] = [
+const REFERENCE: [&str; 7] = [
     "command-line",
     "commit-metadata",
     "compatibility",
     "configuration",
     "equivalent-calls",
     "limits",
-    "memory",
     "metrics",
 ];
 

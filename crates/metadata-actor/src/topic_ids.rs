@@ -1,4 +1,4 @@
-//! Tracks the id of each topic name, to detect recreated topics (KIP-516). See `docs/decisions/fetching.md#topic-ids`.
+//! Tracks the id of each topic name, to detect recreated topics (KIP-516). See `docs/design/fetching.md#topic-ids`.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -10,11 +10,11 @@ use super::left_out;
 const HEAD: &str = "\
 # Metrics
 
-`consumer.metrics()` returns a snapshot, as typed fields and under the names of the Java client 4.4 (`Metrics::iter`,
-or `Metrics::iter_nodes` for `consumer-node-metrics`). [Monitoring](guide/monitoring.md) explains how to export them.
-An exported name is `kafka.<group>.<name>`, which Prometheus shows as
-`kafka_consumer_fetch_manager_metrics_records_lag_max`, with tags as labels. The series of a
-[processor](guide/monitoring.md#processor) and of a [producer](guide/monitoring.md#producer) are on that page.
+`consumer.metrics()` returns a snapshot, as typed fields and under the names of the Java client 4.4 (`Metrics::iter`, or
+`Metrics::iter_nodes` for `consumer-node-metrics`). [Running a service](guide/operations.md#alerts) explains how to
+export them. An exported name is `kafka.<group>.<name>`, which Prometheus shows as
+`kafka_consumer_fetch_manager_metrics_records_lag_max`, with tags as labels. The series of a [processor](#processor) and
+of a [producer](#producer) are at the end.
 
 - Every metric has the tag `client-id`, besides those in the tables. As in Java, broker 1 has the tag `node-id=node-1`.
   Connections to bootstrap addresses count only in `consumer-metrics`.
@@ -23,6 +23,58 @@ An exported name is `kafka.<group>.<name>`, which Prometheus shows as
 - Counting costs nothing per record: it is done once per response, and once per poll and partition.
 
 This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-app documentation`.
+";
+
+/// The series that the table does not define.
+const TAIL: &str = "
+## Health
+
+Only the [inspector](guide/operations.md#inspector) has these gauges. Like the series below, they have the label
+`client_id`, which is empty until a processor has started.
+
+| `kafka_consumer_` | value |
+|---|---|
+| `live`, `ready` | 1 or 0 |
+| `problems` | the number of problems; 0 when healthy |
+| `partitions{status}` | assigned partitions with that [status](guide/troubleshooting.md#why-a-partition-is-not-advancing) |
+| `partition_stalled{topic,partition,status}` | 1, for stalled partitions only |
+
+## Processor
+
+| `kafka_processor_metrics_` | type | value |
+|---|---|---|
+| `records_in_flight`, `records_waiting`, `records_retrying` | gauge | records that are being handled, that wait for a handler, and that wait for a retry |
+| `held_bytes` | gauge | their memory |
+| `oldest_unfinished_seconds` | gauge | the age of the oldest record that holds back a commit |
+| `failing_keys` | gauge | keys whose latest call counted as an outage |
+| `calls_running{route}`, `concurrency{route}` | gauge | running calls, and their limit |
+| `next_due_seconds{route}` | gauge | the time until the next [delayed](guide/processor.md#delay) record is due; 0 if none is waiting |
+| `paused{route}`, `breaker_open{route}` | gauge | 1 or 0 |
+| `succeeded_total`, `skipped_total`, `dead_letters_total` | counter | finished records, by outcome |
+| `retries_total` | counter | failed calls for which a retry was scheduled |
+| `consumer_errors_total` | counter | poll and commit errors that did not stop the processor |
+| `transactions_committed_total`, `transactions_aborted_total`, `transactions_fenced_total` | counter | [transactions](guide/exactly-once.md); the last are the aborts for a stale generation |
+| `produce_throttle_time_ms_total` | counter | the time for which a quota has throttled the writes of transactions |
+| `records_uncommitted` | gauge | finished records whose outputs wait for a transaction |
+| `handler_seconds` | histogram | the duration of the calls that have ended |
+
+The label `route` is absent without routes. `processor.handle().metrics()` returns these values, and names each
+partition's oldest unfinished record.
+
+## Producer
+
+`Inspector::producer_metrics(producer)` adds these series, with the consumer's `client_id`. `producer.metrics()` returns
+the counters and the oldest record's age.
+
+| `kafka_producer_` | type | value |
+|---|---|---|
+| `problems` | gauge | the problems in its [health](guide/producing.md#when-a-send-fails); 1 if it is closed or does not respond |
+| `metrics_record_send_total`, `metrics_record_retry_total` | counter | acknowledged records, and retried records |
+| `metrics_record_error_total`, `metrics_record_unknown_total` | counter | records that failed after the producer had buffered them, and those of them that may be in the topic nevertheless |
+| `metrics_request_total`, `metrics_response_total` | counter | requests of all kinds, including retries, and their responses |
+| `metrics_outgoing_byte_total`, `metrics_incoming_byte_total` | counter | their bytes, after compression and without the overhead of TLS |
+| `metrics_buffer_available_bytes` | gauge | the free memory for records |
+| `metrics_oldest_record_seconds` | gauge | for how long the oldest record has waited for its result |
 ";
 
 fn page() -> String {
@@ -68,7 +120,7 @@ fn page() -> String {
         let tags = Vec::from_iter(tags.split(',').filter(|tag| *tag != "client-id")).join(", ");
         writeln!(page, "| {group} | `{names}` | {tags} | {reason} |").unwrap();
     }
-    page
+    page + TAIL
 }
 
 #[test]

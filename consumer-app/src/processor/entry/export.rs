@@ -14,7 +14,7 @@ type Key = (String, Vec<Label>);
 
 impl ProcessorHandle {
     /// Exports the processor's metrics as `kafka.processor-metrics.*`, and [the consumer's](crate::ConsumerHandle::export_metrics), at
-    /// the interval `every` until the processor stops. Spawn it on a tokio runtime. [`crate::guide::monitoring`] lists the series.
+    /// the interval `every` until the processor stops. Spawn it on a tokio runtime. [`crate::guide::metrics`] lists the series.
     ///
     /// The `metrics` crate cannot receive a finished histogram, so `handler-seconds-bucket` and `handler-seconds-count`
     /// arrive as counters, and `handler-seconds-sum` as a gauge.

@@ -8,7 +8,7 @@
 //! | Is a rejection for load an outage? | [`Dependency::rejected`] |
 //! | May a retry start, or a first attempt that follows a failed one? | [`budget`], with the clocks in [`pacing`] |
 //!
-//! "The failure policy" in `docs/decisions/processor.md` states the rules, and `tests/dependency.rs` simulates the failures that they
+//! "The failure policy" in `docs/design/processor.md` states the rules, and `tests/dependency.rs` simulates the failures that they
 //! are for.
 
 mod breaker;

@@ -1,6 +1,6 @@
 //! A bounded model checker for the producer. It runs the real machine against a model of a cluster, in every order of events.
 //!
-//! Each state must satisfy G1 to G4 and G8 of `docs/decisions/producer.md`, and no sequence number may be used for two records. A
+//! Each state must satisfy G1 to G4 and G8 of `docs/guide/producing.md`, and no sequence number may be used for two records. A
 //! valid record or transaction may fail only for a reason of its own, such as its deadline (G7). From each state, all work must
 //! end if no further fault happens.
 //!

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 const HEAD: &str = "\
 # Instructions of each stage under callgrind; a stage that takes 5 % more than is written here fails.
-# Written by `UPDATE_COUNTS=1 cargo run -p stage-bench`: see docs/decisions/testing.md.
+# Written by `UPDATE_COUNTS=1 cargo run -p stage-bench`: see integration-tests/README.md.
 
 ";
 

@@ -52,7 +52,7 @@ pub(super) enum Defect {
     Invalid,
 }
 
-/// A rule that the producer does not always keep. "Batches in doubt" in `docs/decisions/producer.md` describes both cases.
+/// A rule that the producer does not always keep. "Batches in doubt" in `docs/design/producer.md` describes both cases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Limit {
     /// A valid record fails as `Unknown`, because no request can show whether its batch in doubt is in the log.
