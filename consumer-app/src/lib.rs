@@ -1,4 +1,4 @@
-//! An async Kafka consumer with bounded prefetching, both group protocols, TLS and SASL.
+//! An async Kafka consumer and producer, with bounded prefetching, both group protocols, transactions, TLS and SASL.
 //!
 //! The [`processor`] calls a handler for each record, in order for each key. It retries and commits for you:
 //!

@@ -50,7 +50,7 @@ section! {
         = OneOf::<IsolationLevel>::in_any_case(), IsolationLevel::ReadUncommitted;
 
     /// Whether `partition_eofs` lists the partitions that have reached the high watermark (the last stable offset under
-    /// `read_committed`). Unlike librdkafka's, the signal is no error.
+    /// `read_committed`). `recv` returns `Error::PartitionEof` instead.
     "enable.partition.eof" => pub enable_partition_eof: bool = LibrdkafkaFlag, false;
 
     /// Whether each batch's CRC is verified before its records are delivered.

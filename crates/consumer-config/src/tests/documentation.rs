@@ -15,6 +15,8 @@ clients is recognized. [Configuration files](guide/configuration-files.md) descr
 Group keys have no effect without `group.id`; TLS and SASL keys have none unless `security.protocol` enables them.
 A consumer accepts any value for the keys under Outputs and Producer; a producer validates them when it starts. A
 processor applies only those under Outputs, and `message.max.bytes`.
+Consumers and processors skip `partitioner.class` and `partitioner.ignore.keys`, but a producer rejects them unless they
+have Java's default.
 Where the default column says none, the key is unset, and the last column gives any value that applies instead.
 
 This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-config documentation`.
