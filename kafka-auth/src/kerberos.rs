@@ -2,7 +2,8 @@
 //!
 //! The library blocks on files, DNS and the KDC, so every step runs on tokio's blocking pool.
 //!
-//! That library makes `krb5.conf` and ticket caches work as they do for other programs.
+//! That library makes `krb5.conf` and ticket caches work as they do for other programs. One `unsafe` function calls
+//! `gss_acquire_cred_from`, which libgssapi lacks.
 
 mod error;
 mod exchange;

@@ -121,8 +121,8 @@ pub enum ProblemKind {
     ConcurrencyAtMinimum,
     /// The processor's handler has reported an outage for 30 s, and no record has succeeded meanwhile.
     HandlerOutage,
-    /// At least a twentieth of the processor's recent records were skipped or became dead letters. That takes at least
-    /// three within 20 s, or one that `give_up_when_full` has given up.
+    /// At least a twentieth of the processor's recent records were skipped or became dead letters, and at least three
+    /// within 20 s. It is also reported if `give_up_when_full` has given a record up.
     RecordsGivenUp,
     /// A partition's commit metadata cannot list all finished records. A restart repeats them; under exactly-once, their outputs wait.
     CommitMetadataFull,

@@ -8,9 +8,9 @@
 //!
 //! To guard another response, add its table to a submodule such as `cluster.rs`, and to [`response`].
 //!
-//! A fork of that crate, or our own decoders for rare responses, would cost more to maintain. The client tolerates two
-//! faults that [`skim`] rejects. It ignores trailing bytes, as Java does. It also reads a null in a non-nullable field
-//! as an empty value, because Azure Event Hubs has sent such a null.
+//! A fork of `kafka-protocol`, or our own decoders for rare responses, would cost more to maintain. The client
+//! tolerates two faults that [`skim`] rejects. It ignores trailing bytes, as Java does. It also reads a null in a
+//! non-nullable field as an empty value, because Azure Event Hubs has sent such a null.
 
 mod admin;
 mod cluster;

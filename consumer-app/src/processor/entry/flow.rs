@@ -58,9 +58,9 @@ impl<S> Processor<S> {
     /// If a timestamp is missing or in the future, the delay counts from when this member first saw that the record exists. The
     /// topic's retention must exceed the delay, which is at most 365 days; a longer one is shortened to that.
     ///
-    /// Commits store that time for the partition's next owner. That owner can wait for the whole delay again if the
-    /// leader has changed too, if the commit metadata had no room, or if earlier records with valid timestamps were
-    /// still waiting.
+    /// For such a record, commits store when it was first seen. The partition's next owner can still wait for the whole
+    /// delay again if the leader has changed too, if the commit metadata had no room, or if earlier records with valid
+    /// timestamps were still waiting.
     ///
     /// ```
     /// # use std::time::Duration;

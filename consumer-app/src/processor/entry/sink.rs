@@ -83,8 +83,8 @@ impl<S: Future> Processor<S> {
 /// failure would stop the processor, which is the default. If all records of a partition's backlog get an `Outage`, the
 /// sink makes only occasional writes for that partition, to detect its recovery.
 ///
-/// After `others_written`, a retried record is followed again by the records that the order puts after it. Those are
-/// the records of its key by default, all later ones of its partition with `Order::Partition`, and none with
+/// After `others_written`, the records that the order puts after a retried one are written again. Those are the
+/// later records of its key by default, all later ones of its partition with `Order::Partition`, and none with
 /// `Order::Unordered`. If a record is given up without a retry, they are not written again, and are committed after its
 /// dead letter.
 ///
