@@ -3,6 +3,9 @@
 //! Like any seek, such a seek raises the data epoch, so that the reader drops its lease. The records from the target
 //! offset on are queued again under the new data epoch. The fetch position does not move, so the fetch epoch is
 //! unchanged.
+//!
+//! The new epoch keeps a concurrent poll from delivering the skipped records. If the reader skipped them itself, that
+//! race would need a second mechanism.
 
 use kafka_types::TopicPartition;
 

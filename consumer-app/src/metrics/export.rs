@@ -1,6 +1,6 @@
 //! Exports the metrics through the `metrics` crate, to any of its exporters.
 //!
-//! `prometheus-client` would allow only one format.
+//! That facade has exporters for most systems, whereas `prometheus-client` would allow only one format.
 
 use std::collections::HashMap;
 
@@ -20,6 +20,9 @@ const METADATA: Metadata<'static> =
 ///
 /// Names are `kafka.<group>.<name>`, and tags become labels. A recorder keeps a gauge's last value, so stale gauges, such as the
 /// lag of a revoked partition, are set to NaN.
+///
+/// The `metrics` crate cannot remove a series. A recorder's idle timeout, such as `PrometheusBuilder::idle_timeout`,
+/// drops those gauges.
 ///
 /// Counters increase by the difference between snapshots, so a replacement consumer continues them. Use one exporter for the
 /// lifetime of each consumer.

@@ -2,6 +2,8 @@
 //!
 //! `include_str!` would keep the links to `.md` files, which rustdoc cannot follow. A build script could convert them,
 //! but then each edit of a page would rebuild the library and its tests.
+//!
+//! The symbolic link `consumer-app/docs` puts the pages into the package.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};

@@ -1,7 +1,7 @@
 //! Records that wait for a transaction, in one allocation.
 //!
-//! The originals can thus be freed at once by the thread that allocated them. Freeing them on another thread, after the
-//! commit, would cost far more CPU time.
+//! A handler's outputs are copied into it, so that the originals can be freed at once by the thread that allocated
+//! them. Freeing them on another thread, after the commit, would cost far more CPU time.
 
 use std::fmt;
 use std::sync::Arc;

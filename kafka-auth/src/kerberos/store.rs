@@ -1,4 +1,6 @@
 //! Acquires credentials from a keytab or a ticket cache, without changing the process's environment.
+//!
+//! Selecting a keytab through the environment would affect every consumer in the process.
 
 use std::ffi::{CStr, CString};
 use std::ptr::null_mut;

@@ -1,4 +1,6 @@
 //! The output on stderr: the library's log, notes for the user, and the reason for a failure.
+//!
+//! Notes and errors are `tracing` events, so that they are JSON too under `--log-format json`.
 
 use std::fmt;
 use std::io::{self, IsTerminal};

@@ -38,6 +38,10 @@ impl<S> Processor<S> {
     /// If half the limit does not shorten slow calls, the limit returns and the health reports it. Mark cache hits with
     /// [`exclude_from_breaker`](crate::processor::Delivery::exclude_from_breaker), so that their times do not count.
     ///
+    /// Other errors leave the limit unchanged, and a decrease cancels no call. If calls hang in all slots, the limit
+    /// gains one, so that they do not stop other keys. A sink cannot adapt, because the time of a write depends on its
+    /// size.
+    ///
     /// ```
     /// # use std::time::Duration;
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -61,6 +65,8 @@ impl<S> Processor<S> {
     /// For such a record, commits store when it was first seen. The partition's next owner can still wait for the whole
     /// delay again if the leader has changed too, if the commit metadata had no room, or if earlier records with valid
     /// timestamps were still waiting.
+    ///
+    /// A share group rejects a delay, because a waiting record would spend its delivery attempts.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -202,6 +208,8 @@ impl<S> Processor<S> {
     ///
     /// The [`dead_letter_topic`](Self::dead_letter_topic) may be the topic that is read. A letter that fails again is then written
     /// after the end, with its headers replaced, and waits for the next run.
+    ///
+    /// A rebalance makes a member look up the end again, so the same run can then retry such a letter.
     ///
     /// ```
     /// # use consumer_app::processor::{BoxError, Delivery};

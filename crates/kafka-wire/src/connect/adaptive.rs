@@ -3,6 +3,8 @@
 //!
 //! A failed setup doubles the timeout (KIP-601). Only a setup within the initial timeout restores that, or each new
 //! connection to a slow broker would fail once.
+//!
+//! After a disconnect in response to ApiVersions, the next attempt sends v3, and after another one v0.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

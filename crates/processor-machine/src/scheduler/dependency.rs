@@ -8,8 +8,8 @@
 //! | Is a rejection for load an outage? | [`Dependency::rejected`] |
 //! | May a retry start, or a first attempt that follows a failed one? | [`budget`], with the clocks in [`pacing`] |
 //!
-//! "The failure policy" in `docs/design/processor.md` states the rules, and `tests/dependency.rs` simulates the failures that they
-//! are for.
+//! "The failure policy" in `docs/design/processor.md` gives the reasons, and `tests/dependency.rs` simulates the failures that the
+//! rules are for.
 
 mod breaker;
 mod budget;

@@ -1,4 +1,6 @@
 //! gzip members (RFC 1952) around a raw inflater. In gzip mode, `flate2` allocates a new state at every reset.
+//!
+//! The trailer's checksum uses `crc32fast`, which is faster than `crc-fast` for small members.
 
 #[cfg(feature = "libdeflate")]
 mod libdeflate;

@@ -104,6 +104,8 @@ impl Probes {
 
     /// A large batch, or the failures of many partitions at the start, could use up the probes of minutes. Each backoff therefore has
     /// at least one batch or a few records.
+    ///
+    /// Probes that hang are spaced further apart, so that they hold no more of the slots than failing retries may.
     pub(super) fn next(&self, backoff: RetryBackoff, slots: u32) -> Instant {
         let Some((at, records)) = self.latest else {
             return self.began + PROBE_INTERVAL;

@@ -5,6 +5,9 @@
 //! record when it starts, so a pause or a revocation has nothing to take back.
 //!
 //! A call that waits or fails ends the turn at once. One that blocks its thread ends it within two [`CHECK_INTERVAL`]s.
+//!
+//! A record takes its key only when it is next in line. In a long turn, the previous call has ended by then, so a
+//! partition with one key is as fast as one with a million.
 
 use std::time::{Duration, Instant};
 
