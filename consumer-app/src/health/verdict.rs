@@ -107,7 +107,7 @@ pub enum ProblemKind {
     /// An exactly-once processor cannot obtain its producer id, has attempted transactions for 30 s without a commit, or has outputs for
     /// an unavailable partition.
     TransactionsStalled,
-    /// A job with `until_end` has made no progress for a while, because it waits for another member, a topic or an open transaction.
+    /// A job with `until_end` has made no progress for 20 s, because it waits for another member, a topic or an open transaction.
     WaitingForEnd,
     /// A rebalance has lasted for 30 s, because it waits for another member, or for this member to hand over or take
     /// over partitions. If a slow poll loop delays a rebalance, only the waiting members report this.

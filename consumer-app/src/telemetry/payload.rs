@@ -1,4 +1,6 @@
 //! Selects and names the metrics of a push, and turns totals into deltas.
+//!
+//! Payloads are not compressed.
 
 use std::collections::HashMap;
 use std::time::SystemTime;

@@ -1,4 +1,7 @@
 //! Decides when a transaction has run out of time, and names the cause.
+//!
+//! Like Java, the producer repeats a commit until the coordinator reports a result, even beyond the transaction's
+//! timeout.
 
 use std::time::{Duration, Instant};
 
