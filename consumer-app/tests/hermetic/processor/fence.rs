@@ -1,6 +1,7 @@
 //! Records start while the coordinator confirms the membership, and only then.
 
 use actor_kit::{Sweep, sweep};
+use consumer_app::processor::Output;
 use test_broker::{ApiKey, Fault, GroupState};
 
 use super::*;
@@ -292,6 +293,57 @@ fn outputs_wait_for_an_unconfirmed_membership_without_expiring() {
             broker.remove_fault(silence);
             pipeline::complete(&broker, 1, 5).await;
             assert_eq!(service.stop().await.len(), 5);
+        });
+    }
+}
+
+/// One batch has the outputs of a partition that moves and of one that stays. Its request times out after the move.
+#[test]
+fn the_retry_of_a_batch_omits_the_outputs_of_a_revoked_partition() {
+    for was_appended in [false, true] {
+        run(async {
+            let broker = TestBroker::builder().nodes(2).topic("t", 2).topic("out", 1);
+            let broker = broker.start_in_memory().unwrap();
+            let start = || {
+                pipeline::start_with(cooperative(&broker).processor(["t"]), async |record| {
+                    let key = record.partition().to_string();
+                    Ok(vec![
+                        Output::to("out")
+                            .key(key)
+                            .value(record.offset().to_string()),
+                    ])
+                })
+            };
+            let write_each = || (0..2).for_each(|partition| append(&broker, partition, [0], 1));
+            let _former = start();
+            write_each();
+            until(|| (0..2).all(|partition| committed(&broker, partition) == 1)).await;
+
+            let silence = match was_appended {
+                true => Fault::silence().after_applying(),
+                false => Fault::silence(),
+            };
+            broker.inject(silence.on(ApiKey::Produce).times(1));
+            write_each();
+            sleep(SECOND).await;
+            let next = start();
+            until(|| next.journal.len() == 1).await;
+            write_each();
+            sleep(SECOND * 60).await;
+
+            let outputs = broker.records("out").unwrap();
+            for partition in 0..2 {
+                let key = partition.to_string();
+                let own = outputs.iter().filter(|it| it.key().unwrap() == &key);
+                let values = Vec::from_iter(own.map(|it| it.value().unwrap()[0]));
+                let has_moved = !next.journal.offsets(partition).is_empty();
+                let expected = if has_moved && was_appended {
+                    "0112"
+                } else {
+                    "012"
+                };
+                assert_eq!(String::from_utf8(values).unwrap(), expected);
+            }
         });
     }
 }

@@ -279,6 +279,16 @@ impl Batch {
         self.take_where(|run| run.set == CallId::OUTPUTS && is_wanted[run.indices.first()])
     }
 
+    /// Whether it has only a processor's outputs, some of which have a result already.
+    pub(super) fn has_withdrawn_outputs(&self) -> bool {
+        self.has_gaps && self.tickets.len() == self.len()
+    }
+
+    /// The tickets of the outputs that have no result.
+    pub(super) fn pending_tickets(&self) -> impl Iterator<Item = Ticket> {
+        self.runs.iter().flat_map(|run| self.tickets(run)).copied()
+    }
+
     /// The tickets of a run that is or was in this batch; none unless it has a processor's outputs.
     pub(super) fn tickets(&self, run: &Run) -> &[Ticket] {
         match run.set {
@@ -331,8 +341,15 @@ impl Batch {
         }
     }
 
-    /// Puts the records that have no result into closed batches of at most `limit` bytes. The first gets at most `first` records.
+    /// Replaces the batch with its [parts](Self::parts).
     pub(super) fn rebuild(self, pool: &mut Pool, limit: usize, first: usize) -> Vec<Self> {
+        let parts = self.parts(pool, limit, first);
+        self.recycle(pool);
+        parts
+    }
+
+    /// Copies the records that have no result into closed batches of at most `limit` bytes. The first gets at most `first` records.
+    pub(super) fn parts(&self, pool: &mut Pool, limit: usize, first: usize) -> Vec<Self> {
         let (mut batches, mut last) = (Vec::new(), Self::new(pool));
         self.read(&Arc::default(), &self.runs, |entry| {
             let is_first_full = batches.is_empty() && last.len() == first;
@@ -345,7 +362,6 @@ impl Batch {
             batches.push(last);
         }
         batches.iter_mut().for_each(|batch| batch.is_closed = true);
-        self.recycle(pool);
         batches
     }
 

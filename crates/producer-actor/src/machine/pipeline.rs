@@ -17,6 +17,7 @@
 
 mod counter;
 mod search;
+mod withdrawn;
 
 use std::time::{Duration, Instant};
 
@@ -69,6 +70,8 @@ pub(super) struct Sent {
     attempt: Attempt,
     /// How often the broker has closed the connection at a request that had only this batch, and was its largest.
     closes: u32,
+    /// A search has shown that the broker has this batch, so a retry appends nothing.
+    is_found: bool,
 }
 
 impl Sent {
@@ -156,8 +159,9 @@ impl Pipeline {
         self.numbering
     }
 
-    pub(super) const fn memory(&self) -> usize {
-        self.memory
+    pub(super) fn memory(&self) -> usize {
+        let originals = self.search.iter().flat_map(|search| &search.originals);
+        self.memory + originals.map(|it| it.batch.memory()).sum::<usize>()
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -248,6 +252,7 @@ impl Pipeline {
             fate: Fate::NotAppended,
             attempt: Attempt::Due,
             closes: 0,
+            is_found: false,
         };
         let transmission = sent.transmit();
         self.sent.push(sent);

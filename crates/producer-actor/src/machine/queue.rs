@@ -70,7 +70,7 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) const fn memory(&self) -> usize {
+    pub(super) fn memory(&self) -> usize {
         self.pipeline.memory() + self.unsent_memory
     }
 

@@ -118,6 +118,11 @@ impl Writer {
                 }
             }
             Remedy::RenewEpoch => {
+                if error.rejection() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
+                    && self.queues[id].pipeline.restore_originals(&mut self.pool)
+                {
+                    return;
+                }
                 self.dissolve(id, &error);
                 self.queues[id].pipeline.renew_epoch();
                 self.back_off(id, error);

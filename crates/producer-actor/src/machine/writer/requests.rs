@@ -48,7 +48,9 @@ impl Writer {
             }
             // A later batch can be written only after the earlier ones, so they are abandoned together.
             let pipeline = &queue.pipeline;
-            if !pipeline.is_in_flight() && pipeline.iter().all(|it| it.batch().runs().is_empty()) {
+            let is_abandoned =
+                !pipeline.is_in_flight() && pipeline.iter().all(|it| it.batch().runs().is_empty());
+            if is_abandoned || queue.pipeline.omit_withdrawn(&mut self.pool).is_err() {
                 queue.requeue(Pipeline::release_all);
             }
             if let Some(exhausted) = queue.pipeline.exhausted_producer() {

@@ -40,6 +40,7 @@ struct Transaction {
 pub(super) struct Ledger {
     /// The admitted records that have no result, and were not withdrawn.
     pending: RecordSet,
+    withdrawn: RecordSet,
     transmitted: RecordSet,
     written: RecordSet,
     offsets: [Option<u8>; MAX_RECORDS as usize],
@@ -87,6 +88,7 @@ impl Ledger {
 
     pub(super) const fn withdrawn(&mut self, record: Record) {
         self.pending.remove(record);
+        self.withdrawn.insert(record);
         self.failed_outputs.remove(record);
         if !self.transmitted.contains(record) {
             self.excluded.insert(record);
@@ -102,6 +104,12 @@ impl Ledger {
 
     pub(super) fn transmitted(&mut self, scenario: &Scenario, batch: Batch, log: &Log) -> Checked {
         self.transmitted = self.transmitted.union(batch.records);
+        for record in batch.records.intersection(self.withdrawn).iter() {
+            ensure!(
+                scenario.mode.is_transactional() || !log.batch_of(record).is_empty(),
+                "withdrawal: {record:?} is sent although it is not in the log"
+            );
+        }
         match scenario.permits(Limit::RenumberedPart) {
             true => Ok(()),
             false => check_sequence_numbers(batch, log),

@@ -179,6 +179,16 @@ pub(super) const ALL: &[Scenario] = &[
         ..SAMPLE
     },
     Scenario {
+        name: "outputs, withdrawals from batches of two",
+        caller: Processor,
+        records: "aaaaa",
+        batch_records: 2,
+        faults: 2,
+        interruptions: 2,
+        known_limits: &[RenumberedPart],
+        ..SAMPLE
+    },
+    Scenario {
         name: "outputs, compression at the request limit",
         caller: Processor,
         records: "aaaa",
