@@ -202,3 +202,23 @@ fn one_slow_write_does_not_keep_a_drain_from_starting_calls() {
         assert_eq!(committed(&broker, 0), 101);
     });
 }
+
+#[test]
+fn a_drain_starts_no_call_whose_letter_would_be_acknowledged_too_late() {
+    run(async {
+        let builder = TestBroker::builder().offset_metadata_max_bytes(0);
+        let broker = pipeline::cluster(builder, 1, 0);
+        append(&broker, 0, [0; 400].into_iter().chain([1]), 1);
+        broker.inject(Fault::delay(SECOND / 2).on(ApiKey::Produce));
+        let processor = processor(&broker).max_attempts(1).dead_letter_topic("dead");
+        let service = Service::start(processor, async |record| {
+            sleep(SECOND / 10).await;
+            fail_if(record.offset() % 2 == 1).await
+        });
+        until(|| committed(&broker, 0) >= 20).await;
+        service.stop().await;
+        sleep(SECOND * 10).await;
+        assert!(committed(&broker, 0) > 100);
+        assert_eq!(letters(&broker), committed(&broker, 0) / 2);
+    });
+}

@@ -138,15 +138,15 @@ impl<T> Scheduler<T> {
         let has_backlog = route.fresh > route.batch_size.saturating_mul(2);
 
         let half = (period.end - period.start) / 2;
+        let write_time = self.partitions[id].stage.write_time.expected(now);
         let margin = match drain {
             Drain::Running => None,
             // The intake of all partitions waits for a revocation, and the next owner reads a backlog just as well.
             Drain::Collected if self.life == Life::Running && has_backlog => None,
             // Writes start only in the first half of a drain, which leaves time for a slow one.
             Drain::Collected => route.is_sink().then_some(half),
-            // A record whose outputs are still unacknowledged at the deadline is repeated like one whose call is cancelled.
-            Drain::All if route.has_outputs => {
-                let write_time = self.partitions[id].stage.write_time.expected(now);
+            // A record whose outputs or letter are unacknowledged at the deadline is repeated like one whose call is cancelled.
+            Drain::All if !write_time.is_zero() => {
                 let needed = (route.recent_call_time() + write_time).saturating_mul(SAFETY_FACTOR);
                 // The latest write may have waited for an election. Those of the first half show the current time.
                 Some(needed.min(half))

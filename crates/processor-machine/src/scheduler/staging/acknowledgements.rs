@@ -79,8 +79,8 @@ impl<T> Scheduler<T> {
             self.settle(work, self.abandonment(), now);
             return None;
         }
-        if !outputs.is_empty() && how == Finish::Succeeded {
-            route.has_outputs = true;
+        if !outputs.is_empty() {
+            route.has_outputs |= how == Finish::Succeeded;
             stage.write_time.began(number, now);
         }
         // A batch could not wait for the earlier records of each of its keys, so there the record keeps its key.

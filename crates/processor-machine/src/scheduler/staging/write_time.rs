@@ -1,4 +1,4 @@
-//! Measures how long a partition's outputs wait for their acknowledgements. It times one record at a time.
+//! Measures how long a partition's outputs and dead letters wait for their acknowledgements. It times one record at a time.
 
 use std::time::{Duration, Instant};
 
