@@ -1,5 +1,6 @@
 //! The admin client. The suite `comparison` checks the same calls against Kafka and Java's `Admin`.
 
+mod bootstrap;
 mod groups;
 mod partitions;
 mod records;

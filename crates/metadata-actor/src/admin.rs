@@ -5,6 +5,7 @@ mod client;
 mod error;
 mod offsets;
 mod partitions;
+mod peers;
 mod probe;
 mod round;
 mod throttle;

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, now};
 use kafka_protocol::messages::list_groups_response::ListedGroup;
@@ -20,9 +20,11 @@ use kafka_wire::control::{
 };
 use tokio::time::{sleep, timeout};
 
+use super::peers::Peers;
 use super::probe::Probe;
 use super::round::first_response;
 use super::{RequestError, Throttled, text};
+use crate::refresh::FIRST_LIMIT;
 use crate::unavailable::report_after;
 
 /// Older versions always create a missing topic.
@@ -78,8 +80,22 @@ pub struct ClusterClient {
     options: LinkOptions,
     probe: Rc<Probe>,
     pool: RefCell<Pool>,
-    /// The known brokers and the bootstrap servers. The first gets the requests that any broker can serve, until a call fails.
-    peers: RefCell<VecDeque<Peer>>,
+    peers: RefCell<Peers>,
+}
+
+/// A Metadata request. If its call ends while the peer has been silent for long, the next call continues with the other peers.
+struct Lookup<'a> {
+    client: &'a ClusterClient,
+    peer: &'a Peer,
+    began: Instant,
+}
+
+impl Drop for Lookup<'_> {
+    fn drop(&mut self) {
+        if now() - self.began >= FIRST_LIMIT.min(self.client.api_timeout() / 2) {
+            (self.client.peers.borrow_mut()).record_failure(self.peer.clone());
+        }
+    }
 }
 
 /// An open connection of a [`ClusterClient`].
@@ -103,7 +119,7 @@ impl ClusterClient {
     /// Creates a client, which connects at its first call.
     pub fn new(config: ClusterConfig, options: LinkOptions) -> Self {
         Self {
-            peers: RefCell::new(bootstrap_peers(&config).collect()),
+            peers: RefCell::new(Peers::new(&config.bootstrap)),
             probe: Rc::default(),
             pool: RefCell::default(),
             config,
@@ -113,44 +129,25 @@ impl ClusterClient {
 
     /// Replaces the known brokers, so that calls outlast the bootstrap servers. An empty list has no effect.
     pub fn set_brokers(&self, brokers: impl IntoIterator<Item = Peer>) {
-        let mut peers = VecDeque::from_iter(brokers);
-        if peers.is_empty() {
+        let brokers = VecDeque::from_iter(brokers);
+        if brokers.is_empty() {
             return;
         }
-        // The broker in use keeps its turn. Clients that bootstrap through a load balancer spread over the brokers.
-        let in_use = self.first().map(|peer| peer.address);
-        let kept = (peers.iter()).position(|peer| Some(&peer.address) == in_use.as_ref());
-        let first = kept.unwrap_or_else(|| fastrand::usize(..peers.len()));
-        peers.rotate_left(first);
-        peers.extend(bootstrap_peers(&self.config));
-        (self.pool.borrow_mut()).retain(|address| peers.iter().any(|it| it.address == *address));
-        self.peers.replace(peers);
+        let mut peers = self.peers.borrow_mut();
+        peers.set_brokers(brokers);
+        self.pool.borrow_mut().retain(|address| peers.has(address));
     }
 
     fn first(&self) -> Option<Peer> {
-        self.peers.borrow().front().cloned()
-    }
-
-    /// Puts the bootstrap servers last again, because a known broker has responded. They may belong to another cluster by now.
-    fn prefer_brokers(&self) {
-        let mut peers = self.peers.borrow_mut();
-        peers.make_contiguous().sort_by_key(|it| it.node.is_none());
-    }
-
-    /// Gives the turn to the known broker at this address, if there is one.
-    fn prefer(&self, address: &Address) {
-        let is_there = |peer: &Peer| peer.node.is_some() && peer.address == *address;
-        let position = self.peers.borrow().iter().position(is_there);
-        self.peers.borrow_mut().rotate_left(position.unwrap_or(0));
-        self.prefer_brokers();
+        self.peers.borrow().first().cloned()
     }
 
     /// Gives the next broker its turn, unless a concurrent call has done so.
     fn pass_over(&self, peer: Option<&Peer>) {
         let mut peers = self.peers.borrow_mut();
-        if peer.is_some() && peers.front() == peer {
+        if peer.is_some() && peers.first() == peer {
             self.probe.forget_response();
-            peers.rotate_left(1);
+            peers.pass_over_first();
         }
     }
 
@@ -180,13 +177,6 @@ impl ClusterClient {
             for failures in 0.. {
                 in_use = self.first();
                 result = attempt().await;
-                match &result {
-                    Ok(_) => self.prefer_brokers(),
-                    Err(RequestError::Rejected { api, .. }) if *api != ApiKey::Metadata => {
-                        self.prefer_brokers()
-                    }
-                    Err(_) => {}
-                }
                 let Some(error) = result.as_ref().err().filter(|it| it.is_retriable()) else {
                     return;
                 };
@@ -265,7 +255,6 @@ impl ClusterClient {
         let version = broker.client.version::<FindCoordinatorRequest>()?;
         let request = group_coordinator_request(group, version);
         let found = found_coordinator(broker.call_version(version, request).await?, version);
-        self.prefer_brokers();
         let peer = found.map_err(|code| RequestError::rejected(ApiKey::FindCoordinator, code))?;
         self.connect(peer).await
     }
@@ -300,18 +289,27 @@ impl ClusterClient {
     ) -> Result<Metadata, RequestError> {
         // A name that is too long fails without a connection.
         topic.map(text).transpose()?;
-        // A broker that is merely slow is no reason to use the bootstrap servers, which may belong to another cluster by now.
-        let brokers_first = self.first().is_some_and(|peer| peer.node.is_some());
-        let (first, second) = (self.peers.borrow().iter().cloned())
-            .partition(|peer| peer.node.is_some() == brokers_first);
         let request = |peer: Peer| async move {
-            let broker = self.connect(peer.clone()).await?;
-            let metadata = self.metadata_from(&broker, topic, auto_create).await?;
-            self.prefer(&peer.address);
-            self.probe.record_response(peer.address);
-            Ok(metadata)
+            let _lookup = Lookup {
+                client: self,
+                peer: &peer,
+                began: now(),
+            };
+            let response = async {
+                let broker = self.connect(peer.clone()).await?;
+                self.metadata_from(&broker, topic, auto_create).await
+            };
+            let metadata = (response.await)
+                .inspect_err(|_| self.peers.borrow_mut().record_failure(peer.clone()))?;
+            Ok((peer.address.clone(), metadata))
         };
-        first_response([first, second], request).await
+        let lists = self.peers.borrow_mut().rest_of_round();
+        let (address, metadata) = first_response(lists, request).await?;
+        let mut peers = self.peers.borrow_mut();
+        peers.end_round();
+        peers.prefer(&address);
+        self.probe.record_response(address);
+        Ok(metadata)
     }
 
     pub(super) async fn metadata_from(
@@ -328,7 +326,7 @@ impl ClusterClient {
         let api = ApiKey::Metadata;
         let response = (broker.call_version(broker.version(api, METADATA)?, request)).await?;
         if ErrorCode(response.error_code) == ErrorCode::REBOOTSTRAP_REQUIRED {
-            self.peers.replace(bootstrap_peers(&self.config).collect());
+            self.peers.replace(Peers::new(&self.config.bootstrap));
         }
         RequestError::check(api, response.error_code, None)?;
         let brokers = response.brokers.iter().filter_map(|broker| {
@@ -354,13 +352,6 @@ impl ClusterClient {
             topics: response.topics,
         })
     }
-}
-
-fn bootstrap_peers(config: &ClusterConfig) -> impl Iterator<Item = Peer> {
-    config.bootstrap.iter().map(|address| Peer {
-        node: None,
-        address: address.clone(),
-    })
 }
 
 impl Connection {
