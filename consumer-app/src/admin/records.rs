@@ -99,7 +99,7 @@ async fn resolve_ends(
     let attempt = async || {
         let leaders = client.leaders(topic).await?;
         let lookups = by_leader(deletions, &leaders)?
-            .map(|(leader, pending)| look_up_ends(client, leader, name, pending));
+            .map(|(leader, pending)| look_up_ends(client, leader, topic, name, pending));
         worst(join_all(lookups).await)?;
         first_unknown().map_or(Ok(()), |index| {
             Err(rejected(index, ErrorCode::OFFSET_NOT_AVAILABLE))
@@ -194,6 +194,7 @@ async fn delete_at(
 async fn look_up_ends(
     client: &ClusterClient,
     leader: Option<&Peer>,
+    pinned: &PinnedTopic<'_>,
     topic: &TopicName,
     mut unknown: Pending<'_>,
 ) -> Outcome<()> {
@@ -205,6 +206,8 @@ async fn look_up_ends(
         return leaderless(&unknown);
     };
     let leader = client.connect(leader.clone()).await?;
+    // A leader that has yet to learn of a recreation would return the end of the deleted topic.
+    client.confirm_topic(&leader, pinned).await?;
     let partitions = unknown.keys().map(|&index| {
         ListOffsetsPartition::default()
             .with_partition_index(index)

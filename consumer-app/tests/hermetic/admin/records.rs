@@ -34,13 +34,13 @@ fn only_the_listed_records_are_deleted_in_every_version() {
 }
 
 #[test]
-fn a_thousand_partitions_take_three_requests_per_leader() {
+fn a_thousand_partitions_take_four_requests_per_leader() {
     run(async {
         let broker = broker_of(3, 1000);
         let deleted = start(&broker).delete_records("t", (0..1000).map(|index| (index, End)));
         assert_eq!(deleted.await.unwrap().len(), 1000);
         let apis = [ApiKey::Metadata, ApiKey::ListOffsets, API];
-        assert_eq!(apis.map(|api| receivers(&broker, api).len()), [5, 3, 3]);
+        assert_eq!(apis.map(|api| receivers(&broker, api).len()), [8, 3, 3]);
     });
 }
 
@@ -185,5 +185,18 @@ fn a_timeout_at_the_leader_points_to_its_followers() {
             start(&broker).delete_records("t", [(0, 5)]).await,
             &["REQUEST_TIMED_OUT", "follower"],
         );
+    });
+}
+
+/// A leader that does not know the topic's current id could return the end of its predecessor.
+#[test]
+fn an_end_is_looked_up_only_at_a_leader_that_confirms_the_topic() {
+    run(async {
+        let broker = broker_of(3, 2);
+        let stale = Fault::error(test_broker::ResponseError::UnknownTopicOrPartition);
+        broker.inject(stale.on(ApiKey::Metadata).topic("t").node(2));
+        let result = start(&broker).delete_records("t", [(1, End)]).await;
+        assert_fails(result, &["UNKNOWN_TOPIC_OR_PARTITION"]);
+        assert!(receivers(&broker, ApiKey::ListOffsets).is_empty());
     });
 }
