@@ -387,3 +387,18 @@ fn topic_that_has_existed_again_gets_a_new_grace_period() {
         lookup.await.unwrap().unwrap();
     });
 }
+
+#[test]
+fn many_lookups_of_a_deleted_topic_share_one_backoff() {
+    run(async {
+        let broker = broker(1);
+        let consumer = after_deletion(&broker).await;
+        broker.clear_requests();
+        for _ in 0..200 {
+            tokio::spawn(consumer.end_offsets([&tp(0)]));
+            sleep(Duration::from_millis(5)).await;
+        }
+        // One second has ten backoffs, less their jitter.
+        assert!(count(&broker, broker.node_ids()[0], ApiKey::Metadata) <= 13);
+    });
+}

@@ -183,8 +183,13 @@ impl Refresh {
     }
 
     /// Lets the backoff for a missing topic or leader begin at its minimum again.
-    pub(super) const fn forget_incomplete_responses(&mut self) {
+    pub(super) fn restart_retry_backoff(&mut self, now: Instant) {
         self.incomplete_responses = 0;
+        self.forget_equal_responses();
+        if self.failed_rounds == 0 {
+            let soon = now + self.retry.delay(0, self.jitter.next());
+            self.not_before = self.not_before.map(|at| at.min(soon));
+        }
     }
 
     /// Records a Metadata response. `is_complete` means that it had every needed topic and leader, and `is_equal` that

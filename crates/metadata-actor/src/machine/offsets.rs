@@ -32,9 +32,8 @@ impl MetadataMachine {
         {
             self.missing_topics.call_began(now, id);
             // The call is no retry, so it does not inherit the backoff of the earlier ones.
-            self.refresh.forget_incomplete_responses();
+            self.refresh.restart_retry_backoff(now);
             self.requests.want(Kind::Names);
-            self.requests.hurry();
         }
         self.begin_query(now, id, wanted);
         self.send_requests(now, effects);
