@@ -168,7 +168,8 @@ impl Consumer {
     ///
     /// This method is cancel-safe: dropping it in `select!` or at a timeout loses no record. It works on any runtime, and
     /// yields regularly even while it has records, so that timers and other tasks run. To take only the buffered
-    /// records, use `now_or_never`, for which it never yields.
+    /// records, use `now_or_never`, for which it never yields. A `select!` continues with any branch that is ready,
+    /// so call `tokio::task::yield_now()` in a loop that selects between two busy consumers.
     ///
     /// # Errors
     /// As [`poll`](Self::poll). With `enable.partition.eof=true`, [`Error::PartitionEof`] follows a partition's last record.

@@ -21,32 +21,33 @@ impl Busy {
     /// Returns whether a yield is due after the turn that ends `at` this time.
     pub(super) fn end_turn(&mut self, at: Instant) -> bool {
         self.turns = self.turns.saturating_add(1);
-        let is_due = self.turns >= FREE_TURNS && self.next_yield.is_none_or(|next| next <= at);
-        if is_due {
-            self.next_yield = Some(at + YIELD_INTERVAL);
-        }
-        is_due
+        self.turns >= FREE_TURNS && self.next_yield.is_none_or(|next| next <= at)
     }
 
-    pub(super) async fn yield_now(&mut self) {
+    /// Yields after that turn. If the caller has no task, the yield stays due.
+    pub(super) async fn yield_now(&mut self, at: Instant) {
         // The count starts again if this future is dropped.
         let turns = std::mem::take(&mut self.turns);
-        yield_once().await;
+        if yield_once().await {
+            self.next_yield = Some(at + YIELD_INTERVAL);
+        }
         self.turns = turns;
     }
 }
 
+/// Returns whether it has yielded.
+///
 /// Tokio's own ways to yield leave the wake-up to its scheduler, which another runtime's `block_on` may be blocking.
-async fn yield_once() {
+async fn yield_once() -> bool {
     let mut has_yielded = false;
     poll_fn(|task| {
         // The waker of `now_or_never` has no task, and its caller would conclude that no record is buffered.
         if has_yielded || task.waker().data().is_null() {
-            return Poll::Ready(());
+            return Poll::Ready(has_yielded);
         }
         has_yielded = true;
         task.waker().wake_by_ref();
         Poll::Pending
     })
-    .await;
+    .await
 }

@@ -37,7 +37,7 @@ impl Reader {
         if let Some(turn) = self.turn.take()
             && self.busy.end_turn(turn.until)
         {
-            self.busy.yield_now().await;
+            self.busy.yield_now(turn.until).await;
         }
         let mut message = None;
         self.poll_with(timeout, &mut message, Self::gather_one)

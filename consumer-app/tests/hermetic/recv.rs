@@ -572,3 +572,17 @@ fn caller_that_does_not_wait_gets_many_records_between_yields() {
         assert!(empty <= 400 / 128, "{empty}");
     });
 }
+
+#[test]
+fn now_or_never_leaves_a_due_yield_to_the_next_call_that_waits() {
+    run(async {
+        let broker = broker_with(&[500]);
+        let mut consumer = with_backlog(&broker).await;
+        let waker = Waker::from(Arc::new(Executor::default()));
+        for _ in 0..200 {
+            consumer.recv().now_or_never().unwrap().unwrap();
+        }
+        let call = pin!(consumer.recv());
+        assert!(call.poll(&mut Context::from_waker(&waker)).is_pending());
+    });
+}
