@@ -308,3 +308,29 @@ fn an_election_ends_the_report_of_a_missing_leader_before_the_next_response() {
         assert!(!health_after_polls().await.contains("LEADER_NOT_AVAILABLE"));
     });
 }
+
+#[test]
+fn close_follows_a_coordinator_that_has_moved() {
+    run(async {
+        let broker = crate::support::broker_of(2, 1);
+        produce(&broker, 0, 1);
+        let mut consumer = member(&broker, &[]).await;
+        assert_eq!(poll(&mut consumer).await.len(), 1);
+        let other = broker.coordinator("g").unwrap() % 2 + 1;
+        broker.move_coordinator("g", other).unwrap();
+        consumer.close(SECOND * 10).await.unwrap();
+        assert!(broker.group("g").unwrap().members.is_empty());
+    });
+}
+
+#[test]
+fn close_does_not_wait_long_for_a_coordinator_that_keeps_loading() {
+    run(async {
+        let broker = broker_with(&[1]);
+        let mut consumer = member(&broker, &[]).await;
+        assert_eq!(poll(&mut consumer).await.len(), 1);
+        broker.set_coordinator_loading("g", true);
+        let closed = tokio::time::timeout(SECOND * 4, consumer.close(SECOND * 30));
+        closed.await.unwrap().unwrap();
+    });
+}

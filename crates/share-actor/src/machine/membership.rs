@@ -19,6 +19,9 @@ const LEAVE: i32 = -1;
 /// here and grows to the coordinator's.
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 
+/// For how long a leave follows a coordinator that moves. One that stays unavailable must not use up the timeout of a close.
+const LEAVE_TIME: Duration = Duration::from_secs(3);
+
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
     pub(crate) epoch: i32,
@@ -50,6 +53,8 @@ pub(super) struct Membership {
     last_heartbeat: Option<Instant>,
     interval: Duration,
     lookups: usize,
+    /// The member has not been able to leave yet, and tries until this time.
+    leaves_until: Option<Instant>,
 }
 
 impl Membership {
@@ -61,7 +66,9 @@ impl Membership {
 
     /// Whether the member is outside the group, with no heartbeat in flight.
     pub(super) const fn has_left(&self) -> bool {
-        self.epoch == JOIN && (self.in_flight.is_none() || self.coordinator.is_none())
+        self.epoch == JOIN
+            && self.leaves_until.is_none()
+            && (self.in_flight.is_none() || self.coordinator.is_none())
     }
 
     pub(super) fn advance(
@@ -70,13 +77,15 @@ impl Membership {
         cluster: &ClusterSnapshot,
         cx: &mut Context,
     ) {
+        self.leaves_until
+            .take_if(|until| should_be_member || cx.is_due(*until));
         if self.in_flight.is_some() {
             return;
         }
         let request = if should_be_member {
             self.stay(cluster, cx)
         } else {
-            self.leave()
+            self.leave(cluster, cx)
         };
         self.in_flight = request.is_some().then_some(cx.now);
         cx.effects.extend(request);
@@ -87,15 +96,7 @@ impl Membership {
             return None;
         }
         let Some(coordinator) = &self.coordinator else {
-            let (node, address) = cluster
-                .brokers
-                .iter()
-                .nth(self.lookups.checked_rem(cluster.brokers.len())?)?;
-            self.lookups += 1;
-            return Some(Effect::FindCoordinator(Peer {
-                node: Some(node.0),
-                address: address.clone(),
-            }));
+            return self.find_coordinator(cluster);
         };
         let is_due = self
             .last_heartbeat
@@ -111,13 +112,37 @@ impl Membership {
         })
     }
 
-    /// Makes one attempt. If it fails, the session timeout removes the member.
-    fn leave(&mut self) -> Option<Effect> {
-        let coordinator = self.coordinator.clone().filter(|_| self.epoch != JOIN);
+    fn find_coordinator(&mut self, cluster: &ClusterSnapshot) -> Option<Effect> {
+        let (node, address) = cluster
+            .brokers
+            .iter()
+            .nth(self.lookups.checked_rem(cluster.brokers.len())?)?;
+        self.lookups += 1;
+        Some(Effect::FindCoordinator(Peer {
+            node: Some(node.0),
+            address: address.clone(),
+        }))
+    }
+
+    /// Retries only while the coordinator moves. After any other failure, the session timeout removes the member.
+    fn leave(&mut self, cluster: &ClusterSnapshot, cx: &mut Context) -> Option<Effect> {
+        if self.epoch != JOIN {
+            self.leaves_until = Some(cx.now + LEAVE_TIME);
+            self.retry.succeed();
+        }
         self.reset();
-        self.retry.succeed();
+        if self.leaves_until.is_none_or(|until| cx.is_due(until)) {
+            self.retry.succeed();
+            return None;
+        }
+        if !self.retry.is_due(cx) {
+            return None;
+        }
+        let Some(coordinator) = &self.coordinator else {
+            return self.find_coordinator(cluster);
+        };
         Some(Effect::Heartbeat(
-            coordinator?,
+            coordinator.clone(),
             Heartbeat {
                 epoch: LEAVE,
                 topics: BTreeSet::new(),
@@ -142,6 +167,9 @@ impl Membership {
         cx: &mut Context,
     ) {
         let sent_at = self.in_flight.take().unwrap_or(cx.now);
+        if !is_coordinator_moving(&response) {
+            self.leaves_until = None;
+        }
         match response {
             Ok(GroupResponse::Coordinator(peer)) => self.coordinator = Some(peer),
             Ok(GroupResponse::Heartbeat {
@@ -185,4 +213,17 @@ impl Membership {
         let error = ShareError::of_request(error, &cx.config.group_id, ShareError::Coordinator);
         self.retry.fail(error, sent_at, cx.config.retry, cx);
     }
+}
+
+const fn is_coordinator_moving(response: &Result<GroupResponse, WireError>) -> bool {
+    matches!(
+        response,
+        Ok(GroupResponse::Coordinator(_))
+            | Err(WireError::Rejected {
+                code: ErrorCode::NOT_COORDINATOR
+                    | ErrorCode::COORDINATOR_NOT_AVAILABLE
+                    | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+                ..
+            })
+    )
 }
