@@ -333,3 +333,34 @@ fn a_key_never_runs_twice_at_once_when_calls_outlast_the_drains_of_a_flapping_gr
         });
     }
 }
+
+#[test]
+fn a_cooperative_join_pauses_no_partition_for_a_second() {
+    run(async {
+        let (broker, journal) = (broker(6), Journal::default());
+        broker.set_link(test_broker::Link::default().round_trip(SECOND / 500));
+        let join = || {
+            let builder = member(&broker)
+                .set("partition.assignment.strategy", "cooperative-sticky")
+                .set("heartbeat.interval.ms", "3000");
+            Service::sharing(&journal, builder.processor(["t"]), succeed)
+        };
+        let mut services = Vec::new();
+        for _ in 0..3 {
+            services.push(join());
+            sleep(SECOND * 10).await;
+        }
+        // One member revokes a partition. The others must learn of the second round.
+        services.push(join());
+        for round in 1..=14 {
+            (0..6).for_each(|partition| append(&broker, partition, [0], 1));
+            sleep(SECOND * 3 / 4).await;
+            assert_eq!(journal.len(), round * 6);
+        }
+        assert!(services[3].handle.metrics().succeeded > 0);
+
+        broker.clear_requests();
+        sleep(SECOND * 9).await;
+        assert_eq!(broker.requests_of(ApiKey::Heartbeat).len(), 4 * 3);
+    });
+}

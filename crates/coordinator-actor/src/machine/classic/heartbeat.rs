@@ -4,9 +4,14 @@ use std::time::{Duration, Instant};
 
 use crate::model::{Connection, RequestId};
 
+/// The heartbeat interval while another rebalance is expected.
+const FOLLOW_UP_INTERVAL: Duration = Duration::from_millis(250);
+
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     interval: Duration,
+    /// Until this time, the member expects another rebalance.
+    follow_up_until: Option<Instant>,
     session_timeout: Duration,
     next: Option<Instant>,
     in_flight: Option<(RequestId, Connection, Instant)>,
@@ -27,6 +32,7 @@ impl Heartbeat {
     pub(super) const fn new(interval: Duration, session_timeout: Duration) -> Self {
         Self {
             interval,
+            follow_up_until: None,
             session_timeout,
             next: None,
             in_flight: None,
@@ -45,6 +51,20 @@ impl Heartbeat {
         self.abandon();
         self.next.get_or_insert(now + self.interval);
         self.session_end = Some(now + self.session_timeout);
+    }
+
+    /// Sends heartbeats more often, for one interval. A cooperative rebalance moves a partition in two rounds (KIP-429), between
+    /// which it has no owner. Only a heartbeat response tells a member that the second has begun, and the round waits for all members.
+    pub(super) fn expect_follow_up(&mut self, now: Instant) {
+        self.follow_up_until = Some(now + self.interval);
+        self.next = self.next.map(|next| next.min(now + FOLLOW_UP_INTERVAL));
+    }
+
+    fn interval_after(&self, sent: Instant) -> Duration {
+        match self.follow_up_until {
+            Some(until) if sent < until => self.interval.min(FOLLOW_UP_INTERVAL),
+            _ => self.interval,
+        }
     }
 
     /// Stops the heartbeats and the session timer.
@@ -91,7 +111,7 @@ impl Heartbeat {
         if let Some((_, _, sent)) = self.in_flight.take() {
             // The next heartbeat is never scheduled in the past, so that a slow response does not cause a burst of
             // heartbeats.
-            self.next = Some((sent + self.interval).max(now));
+            self.next = Some((sent + self.interval_after(sent)).max(now));
             if is_member {
                 self.session_end = Some(sent + self.session_timeout);
             } else {

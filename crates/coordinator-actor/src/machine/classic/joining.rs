@@ -306,6 +306,9 @@ impl Classic {
             self.want_rejoin("partitions were revoked");
         }
         self.ownership.assign(new, context);
+        if self.rebalances == RebalanceProtocol::Cooperative {
+            self.heartbeat.expect_follow_up(context.now);
+        }
     }
 
     /// The end of the wait for a pattern's topics, while that wait lasts. A static member that joined before it knew
