@@ -112,8 +112,8 @@ pub use released::{Job, Planner, Staged, Strain, output_bytes};
 pub use scheduler::{
     Allowed, Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Floor, Incoming, Intent,
     LastDeliveries, Limits, LogId, LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outcome,
-    OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, RecordResult, Remains, Report,
-    Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage,
+    OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, RecordResult, Refill, Remains,
+    Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage,
     SlowPartitions, Source, Stop, Sweep, Taken, Verdict, Wait, WhenFull, Withdrawal, Work,
     WriteLimits, Written,
 };

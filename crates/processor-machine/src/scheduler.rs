@@ -71,7 +71,7 @@ use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
 use self::staging::Staging;
-pub use self::staging::{Selection, Taken, Written};
+pub use self::staging::{Refill, Selection, Taken, Written};
 use self::turns::Turn;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::{Intent, Wait};

@@ -17,7 +17,7 @@ use coordinator_actor::BoundOffset;
 use coordinator_actor::messages::UseTransactions;
 use metadata_actor::messages::LeaderUnknown;
 use processor_machine::{
-    Checkpoint, Ending, NextTransaction, Selection, TopicIdCheck, TransactionPlanner,
+    Checkpoint, Ending, NextTransaction, Refill, Selection, TopicIdCheck, TransactionPlanner,
 };
 use producer_actor::{
     FatalError, InputOffset, Member, PackedMessages, Producer, Resource, Transaction,
@@ -75,13 +75,14 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
             () = sleep_until(next_round) => true,
             () = renewal::until_due(shared) => false,
         };
-        let _turn = turn.lock().await;
+        let own_turn = turn.lock().await;
         // The renewal comes first, because outputs that cannot be written hold a transaction until its timeout.
         renewals::renew_if_due(shared, producer, planner.is_failing()).await?;
         if !is_round_due {
             continue;
         }
-        next_round = Instant::now() + shared.settings.commit_interval();
+        let began = Instant::now();
+        next_round = began + shared.settings.commit_interval();
         rounds.send_modify(|rounds| rounds.begun += 1);
         match round(shared, producer, &mut planner, &mut check).await? {
             NextTransaction::Complete(retry) => {
@@ -89,9 +90,27 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
                     (rounds.complete, rounds.held) = (rounds.begun, planner.held().to_vec());
                 });
                 next_round = retry.map_or(next_round, |at| next_round.min(at.into()));
+                drop(own_turn);
+                await_refill(shared, began.elapsed()).await;
             }
             NextTransaction::Backoff(until) => next_round = until.into(),
             _ => transactions.wanted.notify_one(),
+        }
+    }
+}
+
+async fn await_refill(shared: &Shared, transaction_time: Duration) {
+    let now = actor_kit::now();
+    let refill =
+        shared.with_quietly(|state| Refill::begin(&state.scheduler, transaction_time, now));
+    let Some(mut refill) = refill else {
+        return;
+    };
+    loop {
+        sleep_until(refill.next_check().into()).await;
+        let now = actor_kit::now();
+        if !shared.with_quietly(|state| refill.check(&state.scheduler, now)) {
+            return;
         }
     }
 }

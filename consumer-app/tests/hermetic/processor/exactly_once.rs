@@ -26,6 +26,7 @@
 //! | T20 | a new epoch or producer id from EndTxn restarts the sequences |
 
 mod brokers;
+mod distance;
 mod fatal_errors;
 mod ids;
 mod isolation;

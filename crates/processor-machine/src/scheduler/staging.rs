@@ -15,6 +15,7 @@ mod gates;
 #[cfg(test)]
 mod invariants;
 mod letters;
+mod refill;
 mod selection;
 mod write_time;
 
@@ -30,6 +31,7 @@ use self::chains::Chains;
 pub(super) use self::gates::Backpressure;
 use self::gates::ExcessMemory;
 use self::letters::AcceptedLetters;
+pub use self::refill::Refill;
 pub use self::selection::{Selection, Taken};
 use self::write_time::WriteTime;
 use super::changes::SWEPT;
@@ -87,6 +89,8 @@ pub(super) struct Staging {
     held: usize,
     /// The bytes that were staged since the latest transaction began.
     new_bytes: u64,
+    /// The bytes that the latest transaction has committed.
+    committed_bytes: u64,
     /// Since the latest transaction began, staged records have kept a partition from starting or taking others.
     is_waiting_for_commit: bool,
     /// A record has been staged for a transaction.
@@ -367,6 +371,7 @@ impl<T> Scheduler<T> {
     /// Counts the staged bytes from zero, for [`is_commit_urgent`](Self::is_commit_urgent).
     pub(crate) const fn begin_transaction(&mut self) {
         (self.staging.new_bytes, self.staging.is_waiting_for_commit) = (0, false);
+        self.staging.committed_bytes = 0;
     }
 
     /// Drops the outputs of a staged record that cannot be written, and returns it as running, to be given up.

@@ -227,6 +227,7 @@ impl<T> Scheduler<T> {
     /// Finishes the records of a committed transaction, and returns [them](Selection::records).
     pub fn committed(&mut self, selection: Selection<T>) -> Vec<Staged<T>> {
         let id = selection.owner.partition;
+        self.staging.committed_bytes += selection.bytes();
         if self.is_owned(&selection) {
             for record in &selection.taken {
                 self.finish_staged(id, record.receipt);
