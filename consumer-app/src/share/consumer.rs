@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use kafka_wire::share::FetchLimits;
 use share_actor::messages::ShareCommand;
-use share_actor::{Acquisition, Demand, Event};
+use share_actor::{Acquisition, Demand, Event, IdleLeaders};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 use tracing::warn;
@@ -146,7 +146,8 @@ impl ShareConsumer {
     /// `default.api.timeout.ms`. Failed acknowledgements do not fail a poll; see [`commit`](Self::commit).
     pub async fn poll(&mut self, timeout: Duration) -> Result<ShareRecords> {
         let mode = self.base.config().share_acquire_mode();
-        self.acquire(usize::MAX, mode, timeout).await
+        self.acquire(usize::MAX, mode, IdleLeaders::Awaited, timeout)
+            .await
     }
 
     /// Like [`poll`](Self::poll), for at most `count` records, such as the number of idle workers. If a broker acquires more, the
@@ -163,14 +164,21 @@ impl ShareConsumer {
     /// # Errors
     /// As [`poll`](Self::poll).
     pub async fn poll_at_most(&mut self, count: usize, timeout: Duration) -> Result<ShareRecords> {
-        self.acquire(count, ShareAcquireMode::RecordLimit, timeout)
-            .await
+        self.acquire(
+            count,
+            ShareAcquireMode::RecordLimit,
+            IdleLeaders::Awaited,
+            timeout,
+        )
+        .await
     }
 
-    async fn acquire(
+    /// Returns at most `count` records. In `BatchOptimized` mode, the rest of their batches waits for the next calls.
+    pub(crate) async fn acquire(
         &mut self,
         count: usize,
         mode: ShareAcquireMode,
+        idle_leaders: IdleLeaders,
         timeout: Duration,
     ) -> Result<ShareRecords> {
         self.unconfirmed = None;
@@ -201,7 +209,8 @@ impl ShareConsumer {
                 records.records.held = self.held.clone().filter(|_| !records.is_empty());
                 return failure.map_or(Ok(records), Err);
             }
-            let demand = Demand::new(self.limits(count, mode), deadline, self.received);
+            let demand = Demand::new(self.limits(count, mode), deadline, self.received)
+                .with_idle_leaders(idle_leaders);
             let (done, finished) = oneshot::channel();
             self.base.send_to_share(ShareCommand::Poll(
                 take(&mut self.outbox.ready),

@@ -58,6 +58,7 @@ mod routes;
 mod share_attempts;
 mod share_group;
 mod share_isolation;
+mod share_leaders;
 mod short_calls;
 mod simulated_faults;
 mod sink;

@@ -1,7 +1,7 @@
 //! A member of a Kafka share group (KIP-932): heartbeats, one share session per leader, and acknowledgements.
 //!
 //! Every acquisition spends one of a record's delivery attempts, so nothing is prefetched: ShareFetch requests are sent only while
-//! a poll waits, and that poll waits for their responses.
+//! a poll waits, and for no more records than it has requested.
 //!
 //! A state machine without clock or I/O makes the decisions, and [`ShareActor`] performs its effects. Applications use
 //! `consumer_app::share`.
@@ -17,5 +17,5 @@ mod report;
 pub use actor::ShareActor;
 pub use config::ShareConfig;
 pub use error::{AcknowledgeError, ShareError};
-pub use model::{Acknowledged, Acknowledgements, Acquisition, Demand, Event, Fetched};
+pub use model::{Acknowledged, Acknowledgements, Acquisition, Demand, Event, Fetched, IdleLeaders};
 pub use report::{PartitionReport, SessionReport, ShareMetrics, ShareReport, Traffic};

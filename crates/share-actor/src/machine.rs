@@ -343,11 +343,9 @@ impl ShareMachine {
         }
         // Acknowledgements in flight delay the first round, but must not prevent it.
         let awaits_round = !has_result && !poll.has_fetched && poll.demand.limits.max_records > 0;
-        let is_in_round = self
-            .sessions
-            .values()
-            .any(|session| (awaits_round || session.is_fetching()) && session.is_awaited(cx))
-            && !cx.is_due(poll.demand.deadline + round::GRACE);
+        let is_in_round = self.sessions.values().any(|session| {
+            (awaits_round || session.is_fetching()) && round::awaits(&poll.demand, session, cx)
+        }) && !cx.is_due(poll.demand.deadline + round::GRACE);
         if self.closes_at.is_some()
             || (!is_in_round && (has_result || is_expired || poll.is_interrupted))
         {

@@ -63,6 +63,17 @@ pub struct Demand {
     pub(crate) limits: FetchLimits,
     pub(crate) deadline: Instant,
     pub(crate) received: u64,
+    pub(crate) idle_leaders: IdleLeaders,
+}
+
+/// How a poll treats the leaders that had no records at their latest response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum IdleLeaders {
+    /// The poll waits for their responses, and so returns everything that it acquires.
+    Awaited,
+    /// Their requests stay open when the poll returns another leader's records. The caller must poll again.
+    Watched,
 }
 
 impl Demand {
@@ -73,7 +84,14 @@ impl Demand {
             limits,
             deadline,
             received,
+            idle_leaders: IdleLeaders::Awaited,
         }
+    }
+
+    #[doc(hidden)]
+    pub const fn with_idle_leaders(mut self, idle_leaders: IdleLeaders) -> Self {
+        self.idle_leaders = idle_leaders;
+        self
     }
 }
 

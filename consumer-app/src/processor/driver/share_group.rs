@@ -11,10 +11,12 @@ use std::time::Duration;
 
 use processor_machine::{Allowed, Arrival, LastDeliveries, RecordId, RouteId, Tracker};
 use record_batch::PackedRecord;
+use share_actor::IdleLeaders;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use super::handover::{self, CANCEL_TIMEOUT};
+use crate::config::ShareAcquireMode;
 use crate::processor::model::{
     Assignment, CLOSE_TIMEOUT, EntryPoint, HandlerKind, Input, LOCK_OVERHEAD, RECORD_OVERHEAD,
     Received,
@@ -26,6 +28,9 @@ use crate::{Result, ShareConsumer, TopicPartition};
 /// Polls carry the acknowledgements, so they are short while handlers run.
 const BUSY_POLL: Duration = Duration::from_millis(100);
 const IDLE_POLL: Duration = Duration::from_millis(500);
+
+/// How long after its poll's timeout the response to a watch may take, before the feed continues without it.
+const WATCH_GRACE: Duration = Duration::from_millis(500);
 
 /// Shorter round trips are below the timer's precision.
 const DISTANT: Duration = Duration::from_millis(5);
@@ -51,10 +56,12 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         short_polls: 0,
         latest: Vec::new(),
         full_poll_end: None,
+        watches_end: None,
         // The feed begins with one record. Batch handlers forgo that, for a full first batch.
         last_deliveries: LastDeliveries::new(usize::from(kind.batch_size() == 1)),
     };
     feed.take_records().await;
+    feed.finish_watches().await;
     let drain_timeout = shared.settings.drain_timeout;
     let deadline = Instant::now() + drain_timeout;
     // The last of these records need time to finish.
@@ -95,6 +102,8 @@ struct Feed<'a> {
     latest: Vec<RecordId>,
     /// When the latest poll for records ended, if it was full, which shows that the broker has a backlog.
     full_poll_end: Option<Instant>,
+    /// Until this time, a request that an earlier poll has left open at an idle leader may bring a record.
+    watches_end: Option<Instant>,
 }
 
 impl Feed<'_> {
@@ -113,6 +122,11 @@ impl Feed<'_> {
             );
             // Nothing is acquired beside a last delivery, so a sink must not wait for a batch to fill.
             shared.with_quietly(|state| state.scheduler.set_flushing(allowed == Allowed::Nothing));
+            if allowed != Allowed::All && self.watches_end.is_some() {
+                self.finish_watches().await;
+                continue;
+            }
+            let idle_leaders = self.idle_leaders(allowed);
             let allowed = match count == 0 || self.would_miss_batch(count) {
                 true => Allowed::Nothing,
                 false => allowed,
@@ -138,7 +152,12 @@ impl Feed<'_> {
             let fetches = self.fetches_in_turn(allowed).await;
             let requested = self.full_poll_end.map_or(0, |_| count);
             shared.with_quietly(|state| state.scheduler.set_requested(requested));
-            let polled = self.consumer.poll_at_most(count, timeout).await;
+            if idle_leaders == IdleLeaders::Watched {
+                let end = Instant::now() + timeout + WATCH_GRACE;
+                self.watches_end = self.watches_end.max(Some(end));
+            }
+            let mode = ShareAcquireMode::RecordLimit;
+            let polled = (self.consumer.acquire(count, mode, idle_leaders, timeout)).await;
             shared.with_quietly(|state| state.scheduler.set_requested(0));
             match polled {
                 Ok(records) => {
@@ -162,6 +181,24 @@ impl Feed<'_> {
             }
             polled_at = Instant::now();
             self.await_latest_calls().await;
+        }
+    }
+
+    /// A watch keeps room for its record. A batch or a stream has no such room: its first record can take all of it.
+    fn idle_leaders(&self, allowed: Allowed) -> IdleLeaders {
+        let has_slots =
+            self.kind.batch_size() == 1 && self.shared.settings.entry_point != EntryPoint::Stream;
+        match allowed {
+            Allowed::All if has_slots => IdleLeaders::Watched,
+            _ => IdleLeaders::Awaited,
+        }
+    }
+
+    /// Admits the records of the open watches, before the feed stops or restricts its polls. One of them may be a last delivery.
+    async fn finish_watches(&mut self) {
+        if let Some(end) = self.watches_end.take() {
+            self.take_leftovers(end.saturating_duration_since(Instant::now()))
+                .await;
         }
     }
 

@@ -2,15 +2,20 @@
 //!
 //! A round is one ShareFetch to each of some leaders, and the poll waits for all of them. If it returned at the first response, the
 //! other requests would acquire records that the application may never poll for.
+//!
+//! A round delays one leader's records by the others' long polls. A caller that always polls again can therefore have its idle leaders
+//! *watched*: each has a long poll for one record, for which no poll waits. That record counts against the demand of later polls, so
+//! the caller has room to start it. A watch ends by the deadline of the poll that opened it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kafka_types::NodeId;
+use kafka_wire::share::FetchLimits;
 
 use super::context::Context;
-use super::session::Session;
-use crate::Demand;
+use super::session::{Purpose, Session};
+use crate::{Demand, IdleLeaders};
 
 /// How late a response may be before the poll continues without it.
 pub(super) const GRACE: Duration = Duration::from_millis(500);
@@ -23,6 +28,8 @@ const SHORT_WAIT: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     pub(super) has_records: bool,
+    /// The latest response had all the records that a round had requested.
+    pub(super) has_backlog: bool,
     pub(super) fetched_at: Option<Instant>,
     /// The lowest number has waited longest for a round.
     turn: u64,
@@ -56,16 +63,60 @@ impl Pace {
     }
 }
 
-/// Returns whether requests were sent, and none of them is a [turn](super::turns), after which the poll still needs a round.
+/// Whether the poll waits for the session's request in flight.
+pub(super) fn awaits(demand: &Demand, session: &Session, cx: &mut Context) -> bool {
+    let is_left_open = demand.idle_leaders == IdleLeaders::Watched && session.is_watching();
+    !is_left_open && session.is_awaited(cx)
+}
+
+/// Returns whether a round has begun, and none of its requests is a [turn](super::turns), after which the poll still needs one.
 pub(super) fn start(
     sessions: &mut BTreeMap<NodeId, Session>,
     demand: &Demand,
     cx: &mut Context,
 ) -> bool {
-    let mut limits = demand.limits;
-    if limits.max_records == 0 || sessions.values().any(|session| session.is_awaited(cx)) {
+    if sessions.values().any(|session| awaits(demand, session, cx)) {
         return false;
     }
+    let mut limits = demand.limits;
+    limits.max_wait = (limits.max_wait).min(demand.deadline.saturating_duration_since(cx.now));
+    if demand.idle_leaders == IdleLeaders::Watched {
+        limits = watch_idle_leaders(sessions, limits, cx);
+    }
+    limits.max_records > 0 && start_round(sessions, limits, cx)
+}
+
+/// Returns what all open watches leave of the limits.
+fn watch_idle_leaders(
+    sessions: &mut BTreeMap<NodeId, Session>,
+    mut limits: FetchLimits,
+    cx: &mut Context,
+) -> FetchLimits {
+    let leaders = sessions.len();
+    let mut watch = limits;
+    watch.max_records = 1;
+    watch.max_bytes /= leaders.max(1) as u64;
+    // A backlog needs all the room that watches would keep idle.
+    let has_backlog = (sessions.values()).any(|it| it.pace.has_backlog && it.can_fetch(cx));
+    let may_watch =
+        (2..=limits.max_records).contains(&leaders) && !has_backlog && !watch.max_wait.is_zero();
+    for session in sessions.values_mut() {
+        if may_watch && !session.pace.is_promising() && session.can_fetch(cx) {
+            session.fetch(watch, Purpose::Watch, cx);
+        }
+        if session.is_watching() && session.is_awaited(cx) {
+            limits.max_records = limits.max_records.saturating_sub(1);
+            limits.max_bytes -= watch.max_bytes;
+        }
+    }
+    limits
+}
+
+fn start_round(
+    sessions: &mut BTreeMap<NodeId, Session>,
+    mut limits: FetchLimits,
+    cx: &mut Context,
+) -> bool {
     let has_one_leader = sessions.len() == 1;
     let mut ready: Vec<_> = sessions
         .values_mut()
@@ -91,10 +142,7 @@ pub(super) fn start(
     };
     ready.sort_by_key(|session| session.pace.turn);
     ready.truncate(limits.max_records);
-    limits.max_wait = limits
-        .max_wait
-        .min(longest)
-        .min(demand.deadline.saturating_duration_since(cx.now));
+    limits.max_wait = limits.max_wait.min(longest);
     // Beside a leader that has records, one record suffices to find out whether another has some too.
     let has_promising = ready.iter().any(|session| session.pace.is_promising());
     let is_probed = |session: &Session| has_promising && !session.pace.is_promising();
@@ -108,7 +156,7 @@ pub(super) fn start(
             limits.max_records = records.div_ceil(leaders);
             (records, leaders) = (records - limits.max_records, leaders - 1);
         }
-        session.fetch(limits, cx);
+        session.fetch(limits, Purpose::Round, cx);
         session.pace.turn = cx.traffic.fetch_requests;
         has_turn |= session.selection.is_turn();
     }

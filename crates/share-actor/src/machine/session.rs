@@ -37,8 +37,18 @@ enum State {
     Disconnected,
     Connecting,
     Idle,
-    Fetching { max_wait: Duration },
+    Fetching {
+        max_wait: Duration,
+        purpose: Purpose,
+    },
     Acknowledging,
+}
+
+/// Why a ShareFetch was sent; see [`round`](super::round).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Round,
+    Watch,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,6 +127,16 @@ impl Session {
         matches!(self.state, State::Fetching { .. })
     }
 
+    pub(super) const fn is_watching(&self) -> bool {
+        matches!(
+            self.state,
+            State::Fetching {
+                purpose: Purpose::Watch,
+                ..
+            }
+        )
+    }
+
     pub(super) fn is_settled(&self) -> bool {
         self.ledgers.values().all(Ledger::is_settled)
     }
@@ -128,7 +148,7 @@ impl Session {
 
     fn overdue_at(&self) -> Option<Instant> {
         match self.state {
-            State::Fetching { max_wait } => Some(self.started + max_wait + GRACE),
+            State::Fetching { max_wait, .. } => Some(self.started + max_wait + GRACE),
             State::Acknowledging => Some(self.started + GRACE),
             State::Disconnected | State::Connecting | State::Idle => None,
         }
@@ -177,7 +197,7 @@ impl Session {
             }
             State::Idle if !self.is_needed && self.ledgers.is_empty() && self.epoch != OPEN => {
                 self.epoch = CLOSE;
-                self.send(ShareRequest::default(), cx);
+                self.send(ShareRequest::default(), Purpose::Round, cx);
             }
             State::Idle if !self.can_piggyback(cx) => self.flush(cx),
             _ => {}
@@ -203,11 +223,11 @@ impl Session {
             let mut request = ShareRequest::default();
             // Only a ShareFetch opens a session, and it must carry no acknowledgements.
             request.fetch = (self.epoch == OPEN).then(FetchLimits::default);
-            self.send(request, cx);
+            self.send(request, Purpose::Round, cx);
         }
     }
 
-    pub(super) fn fetch(&mut self, mut limits: FetchLimits, cx: &mut Context) {
+    pub(super) fn fetch(&mut self, mut limits: FetchLimits, purpose: Purpose, cx: &mut Context) {
         let mut request = self.selection.next_request(cx.now);
         let partition_bytes = cx
             .config
@@ -235,10 +255,10 @@ impl Session {
             );
         }
         request.fetch = Some(limits);
-        self.send(request, cx);
+        self.send(request, purpose, cx);
     }
 
-    fn send(&mut self, mut request: ShareRequest, cx: &mut Context) {
+    fn send(&mut self, mut request: ShareRequest, purpose: Purpose, cx: &mut Context) {
         request.epoch = self.epoch;
         if self.epoch != OPEN {
             let ready = self
@@ -252,7 +272,7 @@ impl Session {
         self.state = request
             .fetch
             .map_or(State::Acknowledging, |FetchLimits { max_wait, .. }| {
-                State::Fetching { max_wait }
+                State::Fetching { max_wait, purpose }
             });
         self.started = cx.now;
         cx.traffic.fetch_requests += u64::from(self.is_fetching());
@@ -352,7 +372,7 @@ impl Session {
                 });
             ledger.responded(code, self.lock_timeout, cx);
         }
-        if let State::Fetching { max_wait } = state {
+        if let State::Fetching { max_wait, purpose } = state {
             let is_requested = |key: &_| self.selection.requested(key).is_some();
             routes.fetched(self.node, is_requested, &partitions, cx);
             if !is_throttled {
@@ -363,7 +383,11 @@ impl Session {
                 let bulky = served
                     .clone()
                     .find(|found| found.records.len() as u64 > self.limits.max_bytes / 2);
-                if is_full || bulky.is_some() {
+                // A watch is full with one record, for which it has waited.
+                if is_full || !self.selection.is_turn() {
+                    self.pace.has_backlog = purpose == Purpose::Round && is_full;
+                }
+                if purpose == Purpose::Round && (is_full || bulky.is_some()) {
                     self.selection.turns.measured(cx.now - self.started);
                 }
                 (self.selection).responded(
