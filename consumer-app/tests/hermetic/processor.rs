@@ -56,6 +56,7 @@ mod retry_budgets;
 mod retry_topics;
 mod routes;
 mod share_attempts;
+mod share_batches;
 mod share_group;
 mod share_isolation;
 mod share_leaders;

@@ -156,7 +156,7 @@ impl Feed<'_> {
                 let end = Instant::now() + timeout + WATCH_GRACE;
                 self.watches_end = self.watches_end.max(Some(end));
             }
-            let mode = ShareAcquireMode::RecordLimit;
+            let mode = self.acquire_mode(allowed);
             let polled = (self.consumer.acquire(count, mode, idle_leaders, timeout)).await;
             shared.with_quietly(|state| state.scheduler.set_requested(0));
             match polled {
@@ -199,6 +199,14 @@ impl Feed<'_> {
         if let Some(end) = self.watches_end.take() {
             self.take_leftovers(end.saturating_duration_since(Instant::now()))
                 .await;
+        }
+    }
+
+    /// Whole batches would defeat the single polls that keep last deliveries apart.
+    fn acquire_mode(&self, allowed: Allowed) -> ShareAcquireMode {
+        match allowed {
+            Allowed::All => self.shared.consumer.config().share_acquire_mode(),
+            _ => ShareAcquireMode::RecordLimit,
         }
     }
 

@@ -13,7 +13,7 @@ use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, OffsetReset};
 
 pub(super) use self::processor::route_name;
 use super::axes::{
-    Api, Broker, Client, Cluster, Fetches, Group, Identity, Life, Load, Start, Topic,
+    Acquire, Api, Broker, Client, Cluster, Fetches, Group, Identity, Life, Load, Start, Topic,
 };
 use super::history::{EXTRA, LATE, MAIN, SIDE};
 use super::members::Process;
@@ -80,6 +80,9 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
             builder.set("client.rack", RACKS[(process.slot + 1) % RACKS.len()])
         }
     };
+    if scenario.acquire == Acquire::BatchOptimized {
+        builder = builder.set("share.acquire.mode", "batch_optimized");
+    }
     if scenario.life == Life::Ready {
         builder = builder.ready_when_caught_up(true);
     }

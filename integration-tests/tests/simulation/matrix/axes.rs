@@ -305,6 +305,8 @@ axes! {
         /// `give_up_when_full`.
         GiveUp,
     }
+    /// `share.acquire.mode`.
+    acquire: Acquire { RecordLimit, BatchOptimized, }
 }
 
 pub(super) const TROUBLES: [&str; 4] = ["handler", "topic", "broker", "member"];
@@ -381,6 +383,7 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(of([Broker::SlowNode, Broker::FrozenNode]), of([Fetches::FromFollowers])),
         // A share group has one protocol, and neither offsets nor static members.
         Rule::meaningless(of([SharePoll]), of([Subscription::Pattern])),
+        Rule::meaningless(not([ShareRun, ShareSink]), of([Acquire::BatchOptimized])),
         Rule::meaningless(share, not([Group::Range])),
         Rule::meaningless(share, of([Identity::Static])),
         Rule::meaningless(share, not([Cluster::Current])),

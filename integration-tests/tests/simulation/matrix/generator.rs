@@ -40,12 +40,14 @@ const MAIN_AXES: usize = 23;
 const EARLIER_AXES: usize = 26;
 const AXES_BEFORE_ACTORS: usize = 30;
 const AXES_BEFORE_GIVING_UP: usize = 31;
+const AXES_BEFORE_WHOLE_BATCHES: usize = 32;
 
 /// The groups after the earlier axes.
-const LATER_GROUPS: [Range<usize>; 3] = [
+const LATER_GROUPS: [Range<usize>; 4] = [
     EARLIER_AXES..AXES_BEFORE_ACTORS,
     AXES_BEFORE_ACTORS..AXES_BEFORE_GIVING_UP,
-    AXES_BEFORE_GIVING_UP..AXES.len(),
+    AXES_BEFORE_GIVING_UP..AXES_BEFORE_WHOLE_BATCHES,
+    AXES_BEFORE_WHOLE_BATCHES..AXES.len(),
 ];
 
 fn has_axis_from(first: usize) -> impl Fn(Choice, Choice) -> bool + Copy {
@@ -87,6 +89,7 @@ pub(super) fn pairs() -> Vec<Scenario> {
         EARLIER_AXES,
         AXES_BEFORE_ACTORS,
         AXES_BEFORE_GIVING_UP,
+        AXES_BEFORE_WHOLE_BATCHES,
         AXES.len(),
     ] {
         let rest = space_of(axes, has_expensive).pairs(|one, other| {

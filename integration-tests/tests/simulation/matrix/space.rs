@@ -19,7 +19,7 @@ type Axes = &'static [Axis];
 
 /// The first axis.
 pub(super) const API: usize = 0;
-const MOST_AXES: usize = 32;
+const MOST_AXES: usize = 33;
 
 /// No axis has more values.
 const WIDTH: usize = 20;
