@@ -347,3 +347,38 @@ fn the_retry_of_a_batch_omits_the_outputs_of_a_revoked_partition() {
         });
     }
 }
+
+/// The broker has neither the batch nor the latest attempt for the remaining outputs, but the attempt between them.
+#[test]
+fn outputs_in_doubt_are_written_once_after_two_withdrawals() {
+    run(async {
+        let broker = broker(1);
+        broker.create_topic("out", 1).unwrap();
+        let service = pipeline::start_with(processor(&broker), async |record| {
+            Ok(vec![
+                Output::to("out").value([record.offset() as u8].to_vec()),
+            ])
+        });
+        append(&broker, 0, [0], 1);
+        until(|| committed(&broker, 0) == 1).await;
+
+        let error = Fault::error(test_broker::ResponseError::RequestTimedOut).on(ApiKey::Produce);
+        append(&broker, 0, 1..10, 1);
+        for (fault, skipped) in [(error.clone(), 1), (error.after_applying(), 2)] {
+            broker.clear_faults();
+            broker.inject(fault);
+            sleep(SECOND * 3).await;
+            service
+                .handle
+                .skip(&crate::support::tp(0), skipped)
+                .await
+                .unwrap();
+            sleep(SECOND * 3).await;
+        }
+        broker.clear_faults();
+        until(|| committed(&broker, 0) == 10).await;
+        let outputs = broker.records("out").unwrap();
+        let values = Vec::from_iter(outputs.iter().map(|it| it.value().unwrap()[0]));
+        assert_eq!(values, [0, 2, 3, 4, 5, 6, 7, 8, 9]);
+    });
+}

@@ -264,6 +264,13 @@ impl Batch {
         self.taken(taken)
     }
 
+    /// Removes the runs of the first `count` records that have no result.
+    pub(super) fn take_first(&mut self, count: usize) -> Vec<Run> {
+        self.separate();
+        let taken = self.runs.drain(..count.min(self.runs.len())).collect();
+        self.taken(taken)
+    }
+
     pub(super) fn take_all(&mut self) -> Vec<Run> {
         let taken = std::mem::take(&mut self.runs).into();
         self.taken(taken)
@@ -279,12 +286,12 @@ impl Batch {
         self.take_where(|run| run.set == CallId::OUTPUTS && is_wanted[run.indices.first()])
     }
 
-    /// Whether it has only a processor's outputs, some of which have a result already.
-    pub(super) fn has_withdrawn_outputs(&self) -> bool {
-        self.has_gaps && self.tickets.len() == self.len()
+    /// Whether all its records are a processor's outputs.
+    pub(super) const fn has_only_outputs(&self) -> bool {
+        self.tickets.len() == self.len()
     }
 
-    /// The tickets of the outputs that have no result.
+    /// The tickets of the outputs that have no result, in order.
     pub(super) fn pending_tickets(&self) -> impl Iterator<Item = Ticket> {
         self.runs.iter().flat_map(|run| self.tickets(run)).copied()
     }
@@ -341,15 +348,8 @@ impl Batch {
         }
     }
 
-    /// Replaces the batch with its [parts](Self::parts).
+    /// Puts the records that have no result into closed batches of at most `limit` bytes. The first gets at most `first` records.
     pub(super) fn rebuild(self, pool: &mut Pool, limit: usize, first: usize) -> Vec<Self> {
-        let parts = self.parts(pool, limit, first);
-        self.recycle(pool);
-        parts
-    }
-
-    /// Copies the records that have no result into closed batches of at most `limit` bytes. The first gets at most `first` records.
-    pub(super) fn parts(&self, pool: &mut Pool, limit: usize, first: usize) -> Vec<Self> {
         let (mut batches, mut last) = (Vec::new(), Self::new(pool));
         self.read(&Arc::default(), &self.runs, |entry| {
             let is_first_full = batches.is_empty() && last.len() == first;
@@ -362,6 +362,7 @@ impl Batch {
             batches.push(last);
         }
         batches.iter_mut().for_each(|batch| batch.is_closed = true);
+        self.recycle(pool);
         batches
     }
 

@@ -7,7 +7,7 @@
 //! 2. It moves back only over batches that the broker has rejected before their append, in every transmission.
 //! 3. If any other batch leaves the pipeline without an acknowledgement, the epoch is spent.
 //!
-//! [`search`] describes the one case in which a batch is sent under the first number of another.
+//! [`search`] and [`withdrawn`] describe the two cases in which a batch is sent under the first number of another.
 //!
 //! # Rounds
 //!
@@ -30,6 +30,7 @@ use uuid::Uuid;
 pub(super) use self::counter::Lack;
 use self::counter::{Counter, Sequence};
 use self::search::Search;
+use self::withdrawn::Substitutes;
 use super::Rejection;
 use super::batch::{Batch, BatchId};
 use super::identity::{Epochs, Mode, ProducerId};
@@ -70,8 +71,6 @@ pub(super) struct Sent {
     attempt: Attempt,
     /// How often the broker has closed the connection at a request that had only this batch, and was its largest.
     closes: u32,
-    /// A search has shown that the broker has this batch, so a retry appends nothing.
-    is_found: bool,
 }
 
 impl Sent {
@@ -103,15 +102,7 @@ impl Sent {
 
     fn transmit(&mut self) -> Transmission {
         self.attempt = Attempt::InFlight;
-        let (mut fields, records) = self.batch.share();
-        if let Some(Sequence { producer, number }) = self.sequence {
-            fields.producer = (producer.id, producer.epoch, number);
-        }
-        Transmission {
-            batch: self.batch.id(),
-            fields,
-            records,
-        }
+        Transmission::new(&mut self.batch, self.sequence)
     }
 }
 
@@ -120,6 +111,20 @@ pub(super) struct Transmission {
     pub(super) batch: BatchId,
     pub(super) fields: BatchFields,
     pub(super) records: Vec<Bytes>,
+}
+
+impl Transmission {
+    fn new(batch: &mut Batch, sequence: Option<Sequence>) -> Self {
+        let (mut fields, records) = batch.share();
+        if let Some(Sequence { producer, number }) = sequence {
+            fields.producer = (producer.id, producer.epoch, number);
+        }
+        Self {
+            batch: batch.id(),
+            fields,
+            records,
+        }
+    }
 }
 
 /// What a pipeline keeps while its partition has no batch.
@@ -140,6 +145,8 @@ pub(super) struct Pipeline {
     /// The first failure of the current round, which is that of the first batch.
     failure: Option<Box<Rejection>>,
     search: Option<Box<Search>>,
+    /// Those of the first batch.
+    substitutes: Option<Box<Substitutes>>,
 }
 
 impl Pipeline {
@@ -151,6 +158,7 @@ impl Pipeline {
             numbering,
             failure: None,
             search: None,
+            substitutes: None,
         }
     }
 
@@ -160,8 +168,7 @@ impl Pipeline {
     }
 
     pub(super) fn memory(&self) -> usize {
-        let originals = self.search.iter().flat_map(|search| &search.originals);
-        self.memory + originals.map(|it| it.batch.memory()).sum::<usize>()
+        self.memory + self.substitutes.as_deref().map_or(0, Substitutes::memory)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -194,7 +201,7 @@ impl Pipeline {
     pub(super) fn next_retry(&self) -> Option<&Batch> {
         self.sent.last().filter(|it| it.attempt == Attempt::Due)?;
         let mut due = self.sent.iter().filter(|it| it.attempt == Attempt::Due);
-        due.next().map(Sent::batch)
+        self.substitute().or(due.next().map(Sent::batch))
     }
 
     /// Why a new batch could not be numbered.
@@ -252,7 +259,6 @@ impl Pipeline {
             fate: Fate::NotAppended,
             attempt: Attempt::Due,
             closes: 0,
-            is_found: false,
         };
         let transmission = sent.transmit();
         self.sent.push(sent);
@@ -261,8 +267,9 @@ impl Pipeline {
 
     /// Begins a round with the first batch in doubt, if there is one.
     pub(super) fn retransmit(&mut self) -> Option<Transmission> {
-        let first = self.sent.first_mut();
-        (first.filter(|it| it.attempt == Attempt::Due)).map(Sent::transmit)
+        self.first().filter(|it| it.attempt == Attempt::Due)?;
+        let substitute = self.transmit_substitute();
+        Some(substitute.unwrap_or_else(|| self.sent[0].transmit()))
     }
 
     /// Removes a batch that `node` has acknowledged, and returns it with the producer id that it had.
@@ -272,6 +279,10 @@ impl Pipeline {
         node: NodeId,
         now: Instant,
     ) -> Option<(Batch, Option<ProducerId>)> {
+        if self.is_substitute(id) {
+            let producer = self.first()?.producer();
+            return Some((self.substitute_acknowledged()?, producer));
+        }
         let index = self.sent.iter().position(|it| it.batch.id() == id)?;
         let written = self.sent.remove(index);
         self.memory -= written.batch.memory();
@@ -282,6 +293,7 @@ impl Pipeline {
         }
         if index == 0 {
             self.numbering.proof = written.sequence.map(|_| (node, now));
+            self.substitutes = None;
             self.end_search(&written);
         }
         let producer = written.producer();
@@ -290,14 +302,23 @@ impl Pipeline {
 
     /// Counts a close that the batch's size may have caused. Returns the batch, and its closes so far.
     pub(super) fn count_close(&mut self, id: BatchId) -> Option<(&Batch, u32)> {
-        let sent = self.sent.iter_mut().find(|it| it.batch.id() == id)?;
-        sent.closes += 1;
-        Some((&sent.batch, sent.closes))
+        let index = self.index_of_attempt(id)?;
+        self.sent[index].closes += 1;
+        let sent = &self.sent[index];
+        Some((self.substitute().unwrap_or(&sent.batch), sent.closes))
+    }
+
+    /// A substitute's attempt counts as that of the first batch.
+    fn index_of_attempt(&self, id: BatchId) -> Option<usize> {
+        match self.is_substitute(id) {
+            true => Some(0),
+            false => self.sent.iter().position(|it| it.batch.id() == id),
+        }
     }
 
     /// Ends a batch's attempt without an acknowledgement, and returns the batch.
     pub(super) fn failed(&mut self, id: BatchId, rejection: Box<Rejection>) -> Option<&Sent> {
-        let index = self.sent.iter().position(|it| it.batch.id() == id)?;
+        let index = self.index_of_attempt(id)?;
         let sent = &mut self.sent[index];
         sent.attempt = Attempt::Failed;
         if !rejection.error.precedes_append() {
@@ -361,6 +382,9 @@ impl Pipeline {
 
     fn release_after(&mut self, kept: usize) -> Vec<Batch> {
         assert!(!self.is_in_flight(), "a batch in flight keeps its numbers");
+        if kept == 0 {
+            self.substitutes = None;
+        }
         if kept == 0 && self.search.take().is_some() {
             self.numbering.counter.spend();
         }

@@ -159,6 +159,9 @@ impl Queue {
         id: BatchId,
         change: impl FnOnce(&mut Batch) -> R,
     ) -> Option<R> {
+        if self.pipeline.is_substitute(id) {
+            return self.pipeline.substitute_mut().map(change);
+        }
         if self.pipeline.get(id).is_some() {
             return self.pipeline.change(id, |batch, _| change(batch));
         }

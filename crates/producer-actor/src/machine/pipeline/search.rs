@@ -22,11 +22,9 @@ use crate::machine::identity::Epochs;
 #[derive(Debug)]
 pub(super) struct Search {
     /// The first number that the broker has not acknowledged.
-    pub(super) start: Sequence,
+    start: Sequence,
     /// Where the transmissions in doubt end that will not be repeated.
     ends: Vec<Sequence>,
-    /// The batches that the parts replace, if all could still be sent unchanged; see [`withdrawn`](super::withdrawn).
-    pub(super) originals: Vec<Sent>,
 }
 
 /// No request can show whether the batches in doubt are in the log.
@@ -69,14 +67,7 @@ impl Pipeline {
         if first.batch.has_gaps() && !has_epochs {
             return Err(Undecidable);
         }
-        (self.replace_first(pool, limit, first_records).batch).recycle(pool);
-        if let Some(search) = &mut self.search {
-            search.originals.clear();
-        }
-        self.begin_with_part(pool)
-    }
-
-    pub(super) fn begin_with_part(&mut self, pool: &mut Pool) -> Result<(), Undecidable> {
+        self.replace_first(pool, limit, first_records);
         match self.first().map(|first| first.fate) {
             Some(Fate::PartInDoubt) => self.move_first_to_start(pool),
             // The next batch becomes the probe, if there is one.
@@ -84,27 +75,18 @@ impl Pipeline {
         }
     }
 
-    /// Puts the parts of the first batch in its place, and returns it.
-    pub(super) fn replace_first(
-        &mut self,
-        pool: &mut Pool,
-        limit: usize,
-        first_records: usize,
-    ) -> Sent {
+    fn replace_first(&mut self, pool: &mut Pool, limit: usize, first_records: usize) {
         let whole = self.sent.remove(0);
         if let Some((start, end)) = whole.sequence.zip(whole.end()) {
-            let search = self.search.get_or_insert(Box::new(Search {
-                start,
-                ends: Vec::new(),
-                originals: Vec::new(),
-            }));
+            let ends = Vec::new();
+            let search = self.search.get_or_insert(Box::new(Search { start, ends }));
             if whole.fate == Fate::InDoubt {
                 search.ends.push(end);
             }
         }
         self.memory -= whole.batch.memory();
         let mut sequence = whole.sequence;
-        for (index, batch) in (0..).zip(whole.batch.parts(pool, limit, first_records)) {
+        for (index, batch) in (0..).zip(whole.batch.rebuild(pool, limit, first_records)) {
             self.memory += batch.memory();
             let part = Sent {
                 // The closes at a larger batch justify further halving, but not the failure of one of its records.
@@ -114,12 +96,10 @@ impl Pipeline {
                 topic_id: whole.topic_id,
                 fate: Fate::PartInDoubt,
                 attempt: Attempt::Due,
-                is_found: false,
             };
             sequence = part.end();
             self.sent.insert(index, part);
         }
-        whole
     }
 
     /// Gives the first part the first unacknowledged number, which it has already unless records before it were omitted.
@@ -133,7 +113,7 @@ impl Pipeline {
             if records == 1 {
                 return Err(Undecidable);
             }
-            (self.replace_first(pool, usize::MAX, records - 1).batch).recycle(pool);
+            self.replace_first(pool, usize::MAX, records - 1);
         }
         Ok(())
     }
@@ -161,7 +141,7 @@ impl Pipeline {
     }
 
     /// Notes that no batch is in the log. The new epoch keeps out the late copies that could follow the next batch.
-    fn rule_out_all(&mut self) {
+    pub(super) fn rule_out_all(&mut self) {
         (self.sent.iter_mut()).for_each(|sent| sent.fate = Fate::NotAppended);
         self.numbering.counter.spend();
     }

@@ -1,73 +1,159 @@
 //! Keeps the retry of a batch in doubt from appending outputs that the processor has withdrawn.
 //!
-//! Their input partition may have moved, so they would follow the newer outputs of its next owner. The other outputs are therefore
-//! sent as the part of a [search](super::search). If the broker rejects that part as out of order, it has the original batch. The
-//! original is then sent again after all, because only its acknowledgement confirms the other outputs without repeating them.
+//! Their input partition may have moved, so they would follow the newer outputs of its next owner. A *substitute* is sent under the
+//! batch's first number instead: a copy of the pipeline's first remaining outputs. No other transmission under that number has its
+//! length, so the broker cannot take it for a duplicate.
+//!
+//! - If the broker accepts it, no batch of the pipeline is in the log. The other outputs follow in a new epoch.
+//! - If the broker rejects it as out of order, the number is taken, so no transmission under it can append anything. The earlier
+//!   substitutes and then the batch itself are sent unchanged, until the broker acknowledges the one that it has.
+//!
+//! The outputs stay in their batches meanwhile, so that withdrawals and failures need not know of substitutes. If too few remain for
+//! an unused length, a [search](super::search) tries the next batch as a probe.
 
-use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use super::counter::Sequence;
 use super::search::Undecidable;
-use super::{Attempt, Pipeline, Sent};
+use super::{Attempt, Pipeline, Transmission};
+use crate::Ticket;
+use crate::machine::batch::{Batch, BatchId};
 use crate::machine::chunks::Pool;
 use crate::machine::identity::Epochs;
 
+#[derive(Debug, Default)]
+pub(super) struct Substitutes {
+    /// Those that the broker may have. The last is sent next.
+    batches: Vec<Batch>,
+    is_last_unsent: bool,
+    is_number_taken: bool,
+}
+
+impl Substitutes {
+    pub(super) fn memory(&self) -> usize {
+        self.batches.iter().map(Batch::memory).sum()
+    }
+}
+
 impl Pipeline {
+    /// The batch that is sent in place of the first.
+    pub(in crate::machine) fn substitute(&self) -> Option<&Batch> {
+        self.substitutes.as_ref()?.batches.last()
+    }
+
+    pub(in crate::machine) fn substitute_mut(&mut self) -> Option<&mut Batch> {
+        self.substitutes.as_mut()?.batches.last_mut()
+    }
+
+    pub(in crate::machine) fn is_substitute(&self, id: BatchId) -> bool {
+        self.substitute().is_some_and(|batch| batch.id() == id)
+    }
+
+    fn pending_tickets(&self) -> impl Iterator<Item = Ticket> {
+        self.sent.iter().flat_map(|it| it.batch.pending_tickets())
+    }
+
+    /// Whether the next attempt could append a withdrawn output. A transaction's outputs would still stay invisible.
+    fn needs_substitute(&self) -> bool {
+        let is_current =
+            |batch: &Batch| (batch.pending_tickets()).eq(self.pending_tickets().take(batch.len()));
+        self.epochs == Epochs::Producer
+            && (self.first()).is_some_and(|it| it.batch.has_gaps() && it.attempt == Attempt::Due)
+            && self.sent.iter().all(|it| it.batch.has_only_outputs())
+            && !(self.substitutes.as_ref()).is_some_and(|it| it.is_number_taken)
+            && !self.substitute().is_some_and(is_current)
+    }
+
     /// Between rounds, leaves the withdrawn outputs out of the next attempt.
     pub(in crate::machine) fn omit_withdrawn(
         &mut self,
         pool: &mut Pool,
     ) -> Result<(), Undecidable> {
-        // A transaction's outputs become visible only with their inputs' offsets.
-        while self.epochs == Epochs::Producer
-            && let Some(first) = self.first()
-            && first.batch.has_withdrawn_outputs()
-            && first.attempt == Attempt::Due
-            && !first.is_found
-        {
-            let sequence = first.sequence.ok_or(Undecidable)?;
-            let is_original = self.search.is_none() || self.end_of_originals() == Some(sequence);
-            let whole = self.replace_first(pool, usize::MAX, usize::MAX);
-            match &mut self.search {
-                Some(search) if is_original => search.originals.push(whole),
-                _ => whole.batch.recycle(pool),
+        while self.needs_substitute() {
+            let mut earlier = self.substitutes.take().unwrap_or_default();
+            if earlier.is_last_unsent {
+                earlier.batches.pop();
             }
-            self.begin_with_part(pool)?;
+            // A search and a substitute do not know each other's transmissions under the first number.
+            let can_substitute = self.search.is_none() && self.sent[0].sequence.is_some();
+            match self.unused_length(&earlier.batches) {
+                Some(length) if can_substitute => self.add_substitute(pool, earlier, length),
+                _ if earlier.batches.is_empty() => {
+                    self.divide_first(pool, usize::MAX, usize::MAX)?
+                }
+                _ => return Err(Undecidable),
+            }
         }
         Ok(())
     }
 
-    /// The number of the first batch that no part has replaced.
-    fn end_of_originals(&self) -> Option<Sequence> {
-        self.search.as_ref()?.originals.last()?.end()
+    fn add_substitute(
+        &mut self,
+        pool: &mut Pool,
+        mut substitutes: Box<Substitutes>,
+        length: usize,
+    ) {
+        let mut copy = Batch::new(pool);
+        for sent in &self.sent {
+            if copy.len() < length {
+                sent.batch
+                    .read(&Arc::default(), sent.batch.runs(), |entry| {
+                        if copy.len() < length {
+                            copy.push(pool, entry);
+                        }
+                    });
+            }
+        }
+        copy.is_closed = true;
+        substitutes.batches.push(copy);
+        substitutes.is_last_unsent = true;
+        self.substitutes = Some(substitutes);
     }
 
-    /// After the first batch was rejected as out of order, puts the originals back if it is their part. Returns whether it has.
-    pub(in crate::machine) fn restore_originals(&mut self, pool: &mut Pool) -> bool {
-        let Some(end) = self.end_of_originals() else {
-            return false;
+    /// If possible, the substitute does not end where a later batch begins. The broker would accept a late copy of that batch.
+    fn unused_length(&self, earlier: &[Batch]) -> Option<usize> {
+        let ends = Vec::from_iter(self.sent.iter().scan(0, |end, sent| {
+            *end += sent.batch.len();
+            Some(*end)
+        }));
+        let is_used = |length| length == ends[0] || earlier.iter().any(|it| it.len() == length);
+        let unused = (1..=self.pending_tickets().count()).filter(|length| !is_used(*length));
+        unused.min_by_key(|length| ends[..ends.len() - 1].contains(length))
+    }
+
+    pub(super) fn transmit_substitute(&mut self) -> Option<Transmission> {
+        let substitutes = self.substitutes.as_mut()?;
+        let (batch, first) = (substitutes.batches.last_mut()?, self.sent.first_mut()?);
+        substitutes.is_last_unsent = false;
+        first.attempt = Attempt::InFlight;
+        // No new batch may follow it.
+        self.numbering.proof = None;
+        Some(Transmission::new(batch, first.sequence))
+    }
+
+    /// Moves the substitute's outputs that still await a result out of their batches, and returns it with only those.
+    pub(super) fn substitute_acknowledged(&mut self) -> Option<Batch> {
+        let mut batch = self.substitutes.take()?.batches.pop()?;
+        let is_pending = {
+            let mut pending = self.pending_tickets().peekable();
+            let own = batch.pending_tickets();
+            Vec::from_iter(own.map(|ticket| pending.next_if_eq(&ticket).is_some()))
         };
-        let first = self.first().and_then(|it| it.sequence);
-        let Some(search) = self.search.take_if(|search| first == Some(search.start)) else {
-            return false;
-        };
-        let is_part = |sent: &&Sent| sent.sequence != Some(end);
-        let parts = self.sent.iter().take_while(is_part).count();
-        let mut pending = BTreeSet::new();
-        for part in self.sent.drain(..parts) {
-            pending.extend(part.batch.pending_tickets());
-            self.memory -= part.batch.memory();
-            part.batch.recycle(pool);
+        batch.separate();
+        batch.take_where(|run| !is_pending[run.position]);
+        let mut written = batch.runs().len();
+        for sent in &mut self.sent {
+            written -= sent.batch.take_first(written).len();
+            sent.attempt = Attempt::Due;
         }
-        for (index, mut original) in search.originals.into_iter().enumerate() {
-            // These have had their results as runs of a part.
-            let settled = (original.batch.pending_tickets()).filter(|it| !pending.contains(it));
-            let settled = settled.collect();
-            original.batch.take_outputs(&settled);
-            original.is_found = index == 0;
-            self.memory += original.batch.memory();
-            self.sent.insert(index, original);
+        self.rule_out_all();
+        Some(batch)
+    }
+
+    /// The broker has rejected the substitute as out of order.
+    pub(in crate::machine) fn rule_out_substitute(&mut self) {
+        if let Some(substitutes) = &mut self.substitutes {
+            substitutes.batches.pop();
+            substitutes.is_number_taken = true;
         }
-        true
     }
 }

@@ -24,6 +24,8 @@ enum Remedy {
     RenewEpoch,
     /// The broker rejects any batch that has sequence numbers, with this code.
     OmitSequences(ErrorCode),
+    /// The broker has another batch under the number of a substitute.
+    RuleOutSubstitute,
     /// The previous transaction has not written its markers yet.
     AwaitMarkers,
     Retry,
@@ -41,7 +43,10 @@ impl Writer {
         let Some(first) = self.queues[id].pipeline.first() else {
             return;
         };
-        let (remedy, batch) = (self.remedy(first, &rejection), first.batch());
+        let remedy = (self.queues[id].pipeline.substitute())
+            .and_then(|_| remedy_for_substitute(&rejection.error))
+            .unwrap_or_else(|| self.remedy(first, &rejection));
+        let batch = first.batch();
         let failed = Failed {
             queue: id,
             batch: batch.id(),
@@ -118,11 +123,6 @@ impl Writer {
                 }
             }
             Remedy::RenewEpoch => {
-                if error.rejection() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
-                    && self.queues[id].pipeline.restore_originals(&mut self.pool)
-                {
-                    return;
-                }
                 self.dissolve(id, &error);
                 self.queues[id].pipeline.renew_epoch();
                 self.back_off(id, error);
@@ -131,6 +131,7 @@ impl Writer {
                 self.refused(Some(Arc::clone(&self.queues[id].destination.topic)), code);
                 self.dissolve(id, &error);
             }
+            Remedy::RuleOutSubstitute => self.queues[id].pipeline.rule_out_substitute(),
             Remedy::AwaitMarkers => {
                 self.totals.retried += failed.records as u64;
                 self.results.events.push(Event::MetConcurrent);
@@ -217,6 +218,16 @@ impl Writer {
             }
         });
     }
+}
+
+/// `None` if the error would have met the batch itself too.
+fn remedy_for_substitute(error: &ProduceError) -> Option<Remedy> {
+    if error.rejection() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) {
+        return Some(Remedy::RuleOutSubstitute);
+    }
+    let concerns_records =
+        error.is_caused_by_record() || matches!(error, ProduceError::RequestTooLarge { .. });
+    concerns_records.then_some(Remedy::RenewEpoch)
 }
 
 /// The first batch of a round, as it was transmitted.

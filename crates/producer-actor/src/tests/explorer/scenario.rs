@@ -57,7 +57,7 @@ pub(super) enum Defect {
 pub(super) enum Limit {
     /// A valid record fails as `Unknown`, because no request can show whether its batch in doubt is in the log.
     UndecidableBatch,
-    /// A part of a batch in doubt is sent under that batch's first sequence number. The leader must still reject it.
+    /// A part or a substitute of a batch in doubt is sent under that batch's first sequence number. The leader must still reject it.
     RenumberedPart,
 }
 

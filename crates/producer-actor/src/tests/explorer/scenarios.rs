@@ -168,6 +168,7 @@ pub(super) const ALL: &[Scenario] = &[
         records: "aaaa",
         faults: 2,
         interruptions: 1,
+        known_limits: &[RenumberedPart],
         ..SAMPLE
     },
     Scenario {
@@ -176,6 +177,7 @@ pub(super) const ALL: &[Scenario] = &[
         records: "aaaa",
         faults: 1,
         interruptions: 2,
+        known_limits: &[RenumberedPart],
         ..SAMPLE
     },
     Scenario {
