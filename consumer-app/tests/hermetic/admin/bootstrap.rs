@@ -89,3 +89,16 @@ fn a_rejection_by_the_only_broker_does_not_lead_to_the_bootstrap_servers() {
         assert_eq!(network.bootstrap_connections.load(SeqCst), 1);
     });
 }
+
+#[test]
+fn brokers_that_have_recovered_precede_the_bootstrap_servers() {
+    run(async {
+        let (network, admin) = idle_admin(3, "10000").await;
+        network.are_old_hosts_silent.store(true, SeqCst);
+        admin.cluster().await.unwrap_err();
+        network.are_old_hosts_silent.store(false, SeqCst);
+        sleep(60 * SECOND).await;
+        admin.cluster().await.unwrap();
+        assert_eq!(network.bootstrap_connections.load(SeqCst), 1);
+    });
+}

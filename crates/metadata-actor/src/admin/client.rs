@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use super::peers::Peers;
 use super::probe::Probe;
-use super::round::first_response;
+use super::round::{any_response, first_response};
 use super::{RequestError, Throttled, text};
 use crate::refresh::FIRST_LIMIT;
 use crate::unavailable::report_after;
@@ -92,7 +92,7 @@ struct Lookup<'a> {
 
 impl Drop for Lookup<'_> {
     fn drop(&mut self) {
-        if now() - self.began >= FIRST_LIMIT.min(self.client.api_timeout() / 2) {
+        if now() - self.began >= self.client.patience() {
             (self.client.peers.borrow_mut()).record_failure(self.peer.clone());
         }
     }
@@ -136,6 +136,11 @@ impl ClusterClient {
         let mut peers = self.peers.borrow_mut();
         peers.set_brokers(brokers);
         self.pool.borrow_mut().retain(|address| peers.has(address));
+    }
+
+    /// A peer that is silent for this long counts as failed. A call has time for several of those.
+    fn patience(&self) -> Duration {
+        FIRST_LIMIT.min(self.api_timeout() / 4)
     }
 
     fn first(&self) -> Option<Peer> {
@@ -303,8 +308,12 @@ impl ClusterClient {
                 .inspect_err(|_| self.peers.borrow_mut().record_failure(peer.clone()))?;
             Ok((peer.address.clone(), metadata))
         };
-        let lists = self.peers.borrow_mut().rest_of_round();
-        let (address, metadata) = first_response(lists, request).await?;
+        let round = self.peers.borrow_mut().round();
+        let recovered = any_response(round.failed_brokers, self.patience(), request).await?;
+        let (address, metadata) = match recovered {
+            Some(response) => response,
+            None => first_response(round.untried, request).await?,
+        };
         let mut peers = self.peers.borrow_mut();
         peers.end_round();
         peers.prefer(&address);

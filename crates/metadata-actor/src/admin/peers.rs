@@ -78,14 +78,25 @@ impl Peers {
         self.failed.clear();
     }
 
-    /// The brokers and the bootstrap servers that remain of the current round, or else those of a new one.
-    pub(super) fn rest_of_round(&mut self) -> [Vec<Peer>; 2] {
+    /// Begins a new round if all peers have failed.
+    pub(super) fn round(&mut self) -> Round {
         if self.all().all(|peer| self.failed.contains(peer)) {
             self.end_round();
         }
-        [&self.brokers, &self.bootstrap].map(|list| {
-            let rest = list.iter().filter(|peer| !self.failed.contains(peer));
-            rest.cloned().collect()
-        })
+        let is_untried = |peer: &Peer| !self.failed.contains(peer);
+        let (brokers, failed_brokers) = self.brokers.iter().cloned().partition(is_untried);
+        let bootstrap = self.bootstrap.iter().cloned().filter(is_untried).collect();
+        Round {
+            failed_brokers,
+            untried: [brokers, bootstrap],
+        }
     }
+}
+
+/// The state of the current round.
+pub(super) struct Round {
+    /// They may have recovered since an earlier call, so they get another short attempt first.
+    pub(super) failed_brokers: Vec<Peer>,
+    /// The other brokers, and the bootstrap servers.
+    pub(super) untried: [Vec<Peer>; 2],
 }

@@ -6,6 +6,7 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Poll;
+use std::time::Duration;
 
 use kafka_types::{ErrorCode, Peer};
 use kafka_wire::WireError;
@@ -45,6 +46,26 @@ pub(super) async fn first_response<T, F: Future<Output = Result<T, RequestError>
         }
     }
     Err(failure.unwrap_or(RequestError::NO_BROKER))
+}
+
+/// Sends all requests at once, and returns the first successful response. `None` if none arrives within `limit`.
+pub(super) async fn any_response<T, F: Future<Output = Result<T, RequestError>>>(
+    peers: Vec<Peer>,
+    limit: Duration,
+    request: impl Fn(Peer) -> F,
+) -> Result<Option<T>, RequestError> {
+    let mut pending = Vec::from_iter(peers.into_iter().map(|peer| Box::pin(request(peer))));
+    let first = async {
+        while !pending.is_empty() {
+            match next_result(&mut pending).await {
+                Ok(response) => return Ok(Some(response)),
+                Err(error) if concerns_every_address(&error) => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(None)
+    };
+    timeout(limit, first).await.unwrap_or(Ok(None))
 }
 
 fn concerns_every_address(error: &RequestError) -> bool {
