@@ -175,6 +175,9 @@ impl Consumer {
     /// As [`poll`](Self::poll). With `enable.partition.eof=true`, [`Error::PartitionEof`] follows a partition's last record.
     /// With [`ConsumerConfig::librdkafka`], an empty [`assign`](ConsumerHandle::assign) is no error, and the call waits.
     pub async fn recv(&mut self) -> Result<Message> {
+        if self.reader.busy.is_yield_due() {
+            self.reader.busy.yield_if_due().await;
+        }
         if let Some(message) = self.reader.continue_turn() {
             return Ok(message);
         }

@@ -87,7 +87,7 @@ pub(crate) struct Reader {
     turns_left: usize,
     /// The turn that the next `recv` may continue.
     turn: Option<Turn>,
-    busy: Busy,
+    pub(crate) busy: Busy,
     /// The value of the shared change counter when the reader last applied changes.
     seen_changes: u64,
     /// Batches from `poll_batches` that failed to decode, on any thread.

@@ -12,24 +12,36 @@ const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The turns since the reader has last waited, or its caller has dropped a call that yielded.
 #[derive(Debug, Default)]
-pub(super) struct Busy {
+pub(crate) struct Busy {
     turns: u32,
     next_yield: Option<Instant>,
+    due_since: Option<Instant>,
 }
 
 impl Busy {
-    /// Returns whether a yield is due after the turn that ends `at` this time.
-    pub(super) fn end_turn(&mut self, at: Instant) -> bool {
+    /// Notes a turn that ends `at` this time.
+    pub(super) fn end_turn(&mut self, at: Instant) {
         self.turns = self.turns.saturating_add(1);
-        self.turns >= FREE_TURNS && self.next_yield.is_none_or(|next| next <= at)
+        if self.turns >= FREE_TURNS && self.next_yield.is_none_or(|next| next <= at) {
+            self.due_since = Some(at);
+        }
     }
 
-    /// Yields after that turn. If the caller has no task, the yield stays due.
-    pub(super) async fn yield_now(&mut self, at: Instant) {
+    #[inline]
+    pub(crate) const fn is_yield_due(&self) -> bool {
+        self.due_since.is_some()
+    }
+
+    /// If the caller has no task, the yield stays due for the next call.
+    pub(crate) async fn yield_if_due(&mut self) {
+        let Some(since) = self.due_since.take() else {
+            return;
+        };
         // The count starts again if this future is dropped.
         let turns = std::mem::take(&mut self.turns);
-        if yield_once().await {
-            self.next_yield = Some(at + YIELD_INTERVAL);
+        match yield_once().await {
+            true => self.next_yield = Some(since + YIELD_INTERVAL),
+            false => self.due_since = Some(since),
         }
         self.turns = turns;
     }

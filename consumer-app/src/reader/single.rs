@@ -34,10 +34,8 @@ impl Polled for Option<Message> {
 impl Reader {
     /// Polls for one record. Returns `None` at the timeout, or if a position has advanced without a record. Cancel-safe.
     pub(crate) async fn poll_one(&mut self, timeout: Duration) -> Result<Option<Message>> {
-        if let Some(turn) = self.turn.take()
-            && self.busy.end_turn(turn.until)
-        {
-            self.busy.yield_now(turn.until).await;
+        if let Some(turn) = self.turn.take() {
+            self.busy.end_turn(turn.until);
         }
         let mut message = None;
         self.poll_with(timeout, &mut message, Self::gather_one)

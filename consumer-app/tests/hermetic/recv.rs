@@ -577,9 +577,11 @@ fn caller_that_does_not_wait_gets_many_records_between_yields() {
 fn now_or_never_leaves_a_due_yield_to_the_next_call_that_waits() {
     run(async {
         let broker = broker_with(&[500]);
-        let mut consumer = with_backlog(&broker).await;
+        let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "2")]).await;
+        next(&mut consumer).await;
         let waker = Waker::from(Arc::new(Executor::default()));
-        for _ in 0..200 {
+        // The last of these calls begins a turn.
+        for _ in 0..400 {
             consumer.recv().now_or_never().unwrap().unwrap();
         }
         let call = pin!(consumer.recv());
