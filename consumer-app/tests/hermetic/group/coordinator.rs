@@ -72,7 +72,8 @@ fn no_record_is_delivered_from_the_end_of_the_session_until_its_renewal() {
         produce(&broker, 0, 100);
         broker.set_coordinator_loading("g", true);
         let (began, mut last) = (tokio::time::Instant::now(), Duration::ZERO);
-        while began.elapsed() < Duration::from_secs(58) {
+        // The renewal must come before a poll reports the failure, after 60 s.
+        while began.elapsed() < Duration::from_secs(55) {
             if !consumer.poll(STEP).await.unwrap().is_empty() {
                 last = began.elapsed();
             }

@@ -235,7 +235,9 @@ async fn asleep(consumer: &Consumer, broker: &TestBroker, protocol: Protocol) {
     tokio::time::sleep(Duration::from_secs(120)).await;
     let expected = match protocol {
         // `heartbeat.interval.ms` is 3 s.
-        Protocol::Eager | Protocol::Cooperative => 38..=41,
+        Protocol::Eager => 38..=41,
+        // Its first interval has twelve heartbeats instead of one.
+        Protocol::Cooperative => 49..=52,
         // The broker sets an interval of 5 s.
         Protocol::Consumer => 23..=25,
     };
