@@ -85,10 +85,10 @@ impl Peers {
         }
         let is_untried = |peer: &Peer| !self.failed.contains(peer);
         let (brokers, failed_brokers) = self.brokers.iter().cloned().partition(is_untried);
-        let bootstrap = self.bootstrap.iter().cloned().filter(is_untried).collect();
+        let bootstrap = self.bootstrap.iter().filter(|peer| is_untried(peer));
         Round {
             failed_brokers,
-            untried: [brokers, bootstrap],
+            untried: [brokers, bootstrap.cloned().collect()],
         }
     }
 }
