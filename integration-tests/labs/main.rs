@@ -61,8 +61,6 @@ enum Lab {
 /// Our client in a process of its own, so that the CPU time and memory of that process are the client's alone.
 #[derive(Serialize, Deserialize)]
 enum Child {
-    #[cfg(feature = "scale-lab")]
-    Scale(scale::reader::Task),
     /// A task, and the bootstrap servers.
     #[cfg(feature = "scale-lab")]
     ScaleSubject(scale::subject::Task, String),
@@ -87,8 +85,6 @@ impl Child {
 
     fn run(self) -> Result<()> {
         match self {
-            #[cfg(feature = "scale-lab")]
-            Self::Scale(task) => scale::reader::run(&task),
             #[cfg(feature = "scale-lab")]
             Self::ScaleSubject(task, servers) => scale::subject::run(task, &servers),
             #[cfg(feature = "real-kafka")]

@@ -3,7 +3,6 @@
 
 #[cfg(feature = "avro-lab")]
 mod avro;
-mod stuck;
 mod throughput;
 pub(crate) mod timed;
 
@@ -22,7 +21,7 @@ use serde_json::json;
 
 use crate::Child;
 
-/// Measures the processor's throughput, CPU time and memory, beside parallel-consumer 0.5.3.3.
+/// Measures the processor's throughput and CPU time, beside parallel-consumer 0.5.3.3.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// The parts to run.
@@ -40,12 +39,6 @@ pub(crate) struct Arguments {
     /// parallel-consumer's messageBufferSize; 0 is its adaptive default.
     #[arg(long, default_value_t = 10_000)]
     peer_buffer: u32,
-    /// The backlog behind the stuck key, which is written to disk uncompressed.
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..1_000_000))]
-    backlog_mb: u64,
-    /// buffer.memory with the stuck key.
-    #[arg(long, default_value_t = 64)]
-    budget_mib: u32,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
@@ -58,8 +51,6 @@ enum Part {
     Skewed,
     /// CPU time per record from 1,000 to 1,000,000 keys.
     Keys,
-    /// Resident memory with one stuck key.
-    Stuck,
 
     /// Avro orders, beside the Java consumer with Java Avro.
     #[cfg(feature = "avro-lab")]
@@ -70,7 +61,6 @@ enum Part {
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Run {
     Timed(timed::Task),
-    Stuck(stuck::Task),
     #[cfg(feature = "avro-lab")]
     Avro(timed::Task),
 }
@@ -80,7 +70,6 @@ impl Run {
     pub(crate) async fn run(self) -> Result<()> {
         let measured = match self {
             Self::Timed(task) => json!(task.run().await?),
-            Self::Stuck(task) => json!(task.run().await?),
             #[cfg(feature = "avro-lab")]
             Self::Avro(task) => json!(avro::run(task).await?),
         };
@@ -167,7 +156,6 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
             Part::Empty => throughput::empty(&mut lab)?,
             Part::Skewed => throughput::skewed(&mut lab)?,
             Part::Keys => throughput::keys(&mut lab)?,
-            Part::Stuck => stuck::report(&mut lab)?,
 
             #[cfg(feature = "avro-lab")]
             Part::Avro => avro::report(&mut lab)?,

@@ -11,16 +11,16 @@ use test_broker::{BatchBuilder, ProducerRecord, ShareGroupConfig, ShareOffsetRes
 
 use super::client::PATIENCE;
 use super::meter::Meter;
-use super::subject::{Measured, Message, Task};
+use super::subject::{Message, Task};
 use super::workload::{Activity, Backlog, GROUP, Layout, OUTPUT, Spread, Workload, topic};
 use crate::Child;
 
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(2);
 const PROFILE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Measures the task. A count of instructions ends early once it exceeds `limit`, because a quadratic algorithm could
-/// run for hours under valgrind.
-pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<Measured> {
+/// Measures the task, in its meter's unit. A count of instructions ends early once it exceeds `limit`, because a
+/// quadratic algorithm could run for hours under valgrind.
+pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<u64> {
     let broker = match task.workload {
         Workload::Consume(layout, _, activity) => Some(start_broker(layout, activity)?),
         Workload::Assign(_) | Workload::CreateTopics(_) => None,
@@ -49,12 +49,12 @@ pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<Measured> {
                     broker.produce(&topic(0), 0, [vec![b'x'; 100]])?;
                     subject.send("produced")?;
                 }
-                Message::Done(mut measured) => {
+                Message::Done(mut amount) => {
                     subject.close(PATIENCE)?;
                     if let Some(profile) = &profile {
-                        measured.amount = profile.cost()?.instructions;
+                        amount = profile.cost()?.instructions;
                     }
-                    return Ok(measured);
+                    return Ok(amount);
                 }
             }
         }
@@ -65,7 +65,7 @@ pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<Measured> {
         {
             let amount = profile.cost()?.instructions;
             if amount > limit {
-                return Ok(Measured { amount, records: 0 });
+                return Ok(amount);
             }
             profile_read = Instant::now();
         }

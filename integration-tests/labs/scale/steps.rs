@@ -64,7 +64,7 @@ pub(crate) fn run(only: &Selection) -> Result<bool> {
             workload: Workload::Consume(layout, api, activity),
             meter: Meter::LongestStep,
         };
-        let longest = Duration::from_micros(measure(task, "consumer", u64::MAX)?.amount);
+        let longest = Duration::from_micros(measure(task, "consumer", u64::MAX)?);
         targets.push(Target {
             description: format!("{name}: at most {LIMIT:?} at a time: {longest:.1?}"),
             is_met: longest <= LIMIT,

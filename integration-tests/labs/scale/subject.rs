@@ -34,37 +34,26 @@ pub(crate) struct Task {
 pub(crate) enum Message {
     /// The parent must produce one record, and then respond with a line.
     Produce,
-    Done(Measured),
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Measured {
-    /// The amount in the meter's unit.
-    pub(crate) amount: u64,
-    /// The records that were handled meanwhile.
-    pub(crate) records: u64,
+    /// The measured amount, in the meter's unit.
+    Done(u64),
 }
 
 /// A measurement in progress.
 struct Window {
     meter: Meter,
-    before: Measured,
+    before: u64,
 }
 
 impl Window {
     async fn open(meter: Meter, consumer: Option<&ConsumerHandle>) -> Result<Self> {
-        let amount = meter.start(consumer).await?;
-        let records = HANDLED.count();
-        let before = Measured { amount, records };
+        let before = meter.start(consumer).await?;
         Ok(Self { meter, before })
     }
 
     /// Prints the result and exits, so that callgrind counts no destructors.
     async fn close(self, consumer: Option<&ConsumerHandle>) -> Result<()> {
-        send(&Message::Done(Measured {
-            amount: self.meter.read(consumer).await? - self.before.amount,
-            records: HANDLED.count() - self.before.records,
-        }))?;
+        let amount = self.meter.read(consumer).await? - self.before;
+        send(&Message::Done(amount))?;
         process::exit(0)
     }
 }

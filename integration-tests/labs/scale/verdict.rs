@@ -57,12 +57,12 @@ fn counts(line: &Line, meter: Meter) -> Result<(f64, f64)> {
         let workload = (line.workload)(size);
         let calls = f64::from(workload.concurrent_calls().unwrap_or(1));
         let name = format!("{}-{size}", line.name);
-        let measured = measure(
+        let amount = measure(
             Task { workload, meter },
             &name,
             (limit * calls).ceil() as u64,
         )?;
-        Ok(measured.amount as f64 / calls)
+        Ok(amount as f64 / calls)
     };
     let small = count(line.n.0, f64::INFINITY)?;
     ensure!(small > 0.0, "nothing was counted");

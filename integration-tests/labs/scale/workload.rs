@@ -1,4 +1,4 @@
-//! Describes the work that `verdict`, `costs` and `steps` measure.
+//! Describes the work that `verdict` and `steps` measure.
 
 use std::time::Duration;
 

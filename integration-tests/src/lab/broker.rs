@@ -38,7 +38,7 @@ impl Broker {
 pub struct Embedded {
     broker: TestBroker,
     /// The runtime of the broker's nodes, which is dropped after the broker.
-    pub runtime: Runtime,
+    _runtime: Runtime,
 }
 
 impl Embedded {
@@ -49,7 +49,10 @@ impl Embedded {
     pub fn start(builder: test_broker::Builder) -> Result<Self> {
         let runtime = Runtime::new()?;
         let broker = runtime.block_on(builder.start())?;
-        Ok(Self { broker, runtime })
+        Ok(Self {
+            broker,
+            _runtime: runtime,
+        })
     }
 }
 
