@@ -87,7 +87,7 @@ final class Topics {
         Map<String, String> configs = new TreeMap<>();
         clients.admin().describeConfigs(List.of(resource)).all().get().get(resource).entries()
             .forEach(entry -> configs.put(entry.name(), entry.value()));
-        return Map.of("id", topic.topicId().toString(), "partitions", partitions, "configs", configs);
+        return Map.of("partitions", partitions, "configs", configs);
     }
 
     /** Changes settings. A null value restores the default. */

@@ -57,7 +57,6 @@ pub use assignors::{AssignCase, Assigned, CaseMember, JavaAssignors};
 pub(crate) use cache::RunFolder;
 pub use cluster::{Builder, Cluster};
 pub use consume::{ConsumeSpec, Consumed, Isolation, JavaRecord, JavaText, TimestampType};
-pub use control::Asked;
 pub(crate) use error::last_lines;
 pub use error::{Error, Result};
 pub use groups::{GroupDescription, GroupMember};

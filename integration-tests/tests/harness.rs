@@ -1,4 +1,4 @@
-//! Tests the harness itself, by checking each command against an independent source.
+//! Tests the harness itself, where no other suite would notice a fault.
 
 #![expect(
     clippy::disallowed_methods,
@@ -6,9 +6,7 @@
 )]
 
 mod harness {
-    pub(crate) mod data;
+    pub(crate) mod inputs;
     pub(crate) mod lifetime;
-    pub(crate) mod nodes;
     pub(crate) mod shared;
-    pub(crate) mod topics;
 }

@@ -207,7 +207,6 @@ mod tests {
     #[test]
     fn topic_settings_that_prevent_compaction_are_reported() {
         let topic = |configs: &[(&str, &str)]| TopicDescription {
-            id: String::new(),
             partitions: BTreeMap::new(),
             configs: configs
                 .iter()

@@ -1,18 +1,13 @@
 //! Stops, kills, freezes and restarts nodes.
 
-use std::io;
-use std::net::TcpStream;
-use std::time::Duration;
-
 use super::cluster::Cluster;
-use super::error::{Context, Error, Result};
-use super::probe;
+use super::error::Result;
 
 /// # Nodes
 ///
-/// Each command returns once it has taken effect. It fails with [`Error::UnknownNode`] if the node does not exist,
-/// [`Error::NodeState`] if the node is in the wrong state, and [`Error::NodeTimeout`] if the node does not exit or
-/// become ready within 90 s.
+/// Each command returns once it has taken effect. It fails with [`UnknownNode`](super::Error::UnknownNode) if the node
+/// does not exist, [`NodeState`](super::Error::NodeState) if the node is in the wrong state, and
+/// [`NodeTimeout`](super::Error::NodeTimeout) if the node does not exit or become ready within 90 s.
 impl Cluster {
     /// Shuts a node down gracefully (SIGTERM) and waits until it has exited. Leadership first moves to other replicas,
     /// where they exist.
@@ -92,53 +87,5 @@ impl Cluster {
     /// See above.
     pub fn is_running(&self, node: i32) -> Result<bool> {
         Ok(self.node(node)?.is_running())
-    }
-
-    /// Sends ApiVersions to a node on a new connection, without waiting for the response.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Io`] if the connection fails.
-    #[doc(alias = "probe")]
-    pub fn ask(&self, node: i32) -> Result<Asked> {
-        let address = self.address(node)?;
-        let stream = probe::send_request(address, CONNECT)
-            .context(|| format!("send ApiVersions to {address}"))?;
-        Ok(Asked { stream })
-    }
-}
-
-/// The timeout for connecting to a local port.
-const CONNECT: Duration = Duration::from_secs(10);
-
-/// An ApiVersions request in flight to a node. Created by [`Cluster::ask`].
-#[derive(Debug)]
-#[doc(alias = "PendingRequest")]
-pub struct Asked {
-    stream: TcpStream,
-}
-
-impl Asked {
-    /// Whether the response arrives within `limit`. After `false`, the method may be called again.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Io`] if the connection is closed or the data is not the expected response.
-    pub fn is_answered(&mut self, limit: Duration) -> Result<bool> {
-        match probe::read_response(&mut self.stream, limit) {
-            Ok(()) => Ok(true),
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut
-                ) =>
-            {
-                Ok(false)
-            }
-            Err(source) => Err(Error::Io {
-                what: "read the answer to ApiVersions".into(),
-                source,
-            }),
-        }
     }
 }

@@ -170,24 +170,6 @@ pub enum Error {
     },
 }
 
-impl Error {
-    /// The class name of the Java exception, if the cluster or the client rejected the command.
-    ///
-    /// ```no_run
-    /// # let kafka = integration_tests::kafka::Cluster::builder().start()?;
-    /// kafka.create_topic("orders", 1, 1, &[])?;
-    /// let error = kafka.create_topic("orders", 1, 1, &[]).unwrap_err();
-    /// assert_eq!(error.java_kind(), Some("TopicExistsException"));
-    /// # Ok::<(), integration_tests::kafka::Error>(())
-    /// ```
-    pub fn java_kind(&self) -> Option<&str> {
-        match self {
-            Self::Command { kind, .. } => Some(kind),
-            _ => None,
-        }
-    }
-}
-
 /// Adds a description of the operation to an I/O error.
 pub(crate) trait Context<T> {
     fn context(self, what: impl FnOnce() -> String) -> Result<T>;

@@ -94,8 +94,6 @@ impl Default for ProduceSpec {
 pub enum Key {
     /// No key.
     Null,
-    /// A zero-length key.
-    Empty,
     /// The record's index modulo `distinct`, in decimal digits, zero-padded to `size` bytes.
     Numbered {
         /// Number of different keys.

@@ -29,8 +29,6 @@ pub enum Offset {
 /// A topic as the cluster describes it.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct TopicDescription {
-    /// The topic's id in the base64 form of Kafka. A topic that is deleted and created again has a new one.
-    pub id: String,
     /// The partitions, by index.
     pub partitions: BTreeMap<i32, PartitionDescription>,
     /// Every setting in force, defaults included.
@@ -133,7 +131,7 @@ impl Cluster {
             .call("delete_topic", topic, json!({"topic": topic}), QUICK)
     }
 
-    /// The topic's id, settings, leaders and replicas.
+    /// The topic's settings, leaders and replicas.
     ///
     /// # Errors
     ///
@@ -166,15 +164,6 @@ impl Cluster {
     /// See above.
     pub fn alter_topic_configs(&self, topic: &str, configs: &[(&str, Option<&str>)]) -> Result<()> {
         self.alter_configs("TOPIC", topic, configs)
-    }
-
-    /// Changes settings of a running node; `None` restores the default. Kafka rejects settings that need a restart.
-    ///
-    /// # Errors
-    ///
-    /// See above.
-    pub fn alter_broker_configs(&self, node: i32, configs: &[(&str, Option<&str>)]) -> Result<()> {
-        self.alter_configs("BROKER", &node.to_string(), configs)
     }
 
     pub(super) fn alter_configs(
