@@ -5,19 +5,25 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// A source of connections for [`TestBroker::serve`](crate::TestBroker::serve): TCP or any other byte stream.
 ///
-/// For a simulated network:
+/// This listener accepts the in-memory pipes that are sent to it:
 ///
 /// ```
 /// use std::io;
 /// use test_broker::Listener;
+/// use tokio::io::DuplexStream;
+/// use tokio::sync::mpsc;
 ///
-/// struct Simulated(turmoil::net::TcpListener);
+/// struct Pipes(mpsc::UnboundedReceiver<DuplexStream>);
 ///
-/// impl Listener for Simulated {
-///     type Stream = turmoil::net::TcpStream;
+/// impl Listener for Pipes {
+///     type Stream = DuplexStream;
 ///
-///     async fn accept(&mut self) -> io::Result<Self::Stream> {
-///         self.0.accept().await.map(|(stream, _)| stream)
+///     async fn accept(&mut self) -> io::Result<DuplexStream> {
+///         match self.0.recv().await {
+///             Some(stream) => Ok(stream),
+///             // After an error, the broker would call `accept` again.
+///             None => std::future::pending().await,
+///         }
 ///     }
 /// }
 /// ```
