@@ -1,7 +1,7 @@
-//! Benchmarks of individual data path stages. Criterion measures their time (`cargo bench`) and callgrind counts their
-//! instructions, which `instruction-counts` compares with `counts.toml`.
+//! Benchmarks of individual data path stages. Criterion measures their time (`cargo bench --features criterion`) and
+//! callgrind counts their instructions, which `instruction-counts` compares with `counts.toml`.
 //!
-//! A benchmark is a target with `harness = false` whose `main` calls [`run`]:
+//! A benchmark is a target with `harness = false` and the required feature `criterion`, whose `main` calls [`run`]:
 //!
 //! ```no_run
 //! use stage_bench::Per;
@@ -17,6 +17,7 @@
 
 use std::hint::black_box;
 
+#[cfg(feature = "criterion")]
 use criterion::{BatchSize, Criterion, Throughput};
 
 /// The argument that makes a benchmark program list its stages, one per line: name, count and unit, separated by tabs.
@@ -65,9 +66,13 @@ pub struct Stages {
 }
 
 enum Mode {
+    #[cfg(feature = "criterion")]
     Time(Box<Criterion>),
     List,
-    Count { stage: String, found: bool },
+    Count {
+        stage: String,
+        found: bool,
+    },
 }
 
 impl Stages {
@@ -92,6 +97,7 @@ impl Stages {
                 watched_by_callgrind(&mut || output = Some(black_box(work(&mut input))));
             }
             Mode::Count { .. } => {}
+            #[cfg(feature = "criterion")]
             Mode::Time(criterion) => {
                 let mut group = criterion.benchmark_group(self.group);
                 group.throughput(match per.unit {
@@ -110,7 +116,7 @@ impl Stages {
 /// The `main` of a benchmark program. `group` is the prefix of its stage names.
 ///
 /// # Panics
-/// If the stage to count does not exist.
+/// If the stage to count does not exist, or if stages are to be timed without the feature `criterion`.
 pub fn run(group: &'static str, add_stages: impl FnOnce(&mut Stages)) {
     let mut arguments = std::env::args().skip(1);
     let mode = match arguments.next().as_deref() {
@@ -119,13 +125,17 @@ pub fn run(group: &'static str, add_stages: impl FnOnce(&mut Stages)) {
             stage: arguments.next().unwrap_or_default(),
             found: false,
         },
+        #[cfg(feature = "criterion")]
         _ => Mode::Time(Box::new(Criterion::default().configure_from_args())),
+        #[cfg(not(feature = "criterion"))]
+        _ => panic!("cannot time {group}: enable the feature `criterion`"),
     };
     let mut stages = Stages { group, mode };
     add_stages(&mut stages);
     match stages.mode {
         Mode::List => {}
         Mode::Count { stage, found } => assert!(found, "no stage {stage:?}"),
+        #[cfg(feature = "criterion")]
         Mode::Time(criterion) => criterion.final_summary(),
     }
 }
