@@ -245,6 +245,13 @@ impl ShareConsumer {
         self.read(count, actor_kit::now())
     }
 
+    /// Returns acquired records with a chosen delivery count, before those that have arrived earlier.
+    pub(crate) fn take_acquired_if(&mut self, is_chosen: fn(u16) -> bool) -> Option<ShareRecords> {
+        self.receive();
+        let count = self.reader.promote(is_chosen)?;
+        Some(self.read(count, actor_kit::now()))
+    }
+
     /// Whether acquired records are undelivered, or may arrive in a response that its poll did not wait for.
     pub(crate) async fn expects_records(&mut self) -> bool {
         let Ok(Some(report)) = self.base.ports.share_report().await else {

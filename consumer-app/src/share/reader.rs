@@ -62,6 +62,17 @@ impl ShareReader {
         !self.backlog.is_empty()
     }
 
+    /// Finds a partition whose next records have a chosen delivery count, and reads it first from now on. Returns their number.
+    pub(super) fn promote(&mut self, is_chosen: impl Fn(u16) -> bool) -> Option<usize> {
+        let (index, count) = self.backlog.iter().enumerate().find_map(|(index, part)| {
+            let range = (part.ranges.front()).filter(|range| is_chosen(range.delivery_count))?;
+            Some((index, range.offsets.end.abs_diff(range.offsets.start)))
+        })?;
+        let part = self.backlog.remove(index)?;
+        self.backlog.push_front(part);
+        Some(usize::try_from(count).unwrap_or(usize::MAX).max(1))
+    }
+
     pub(super) fn release_all(&mut self, outbox: &mut Outbox) {
         for mut part in self.backlog.drain(..) {
             part.release(outbox);

@@ -124,6 +124,9 @@ impl ProcessorHandle {
     /// Starts no further call until [`resume`](Self::resume). Running calls finish, commits continue and the member stays in its
     /// group. A pause outlasts rebalances. Like the other controls, it may be applied before the start.
     ///
+    /// A share group's processor that stops during a pause still calls the handler for an acquired record on its last delivery, which
+    /// the broker would otherwise drop.
+    ///
     /// ```
     /// # async fn migrate_database() {}
     /// # async fn example(handle: consumer_app::processor::ProcessorHandle) -> Result<(), consumer_app::processor::ControlError> {

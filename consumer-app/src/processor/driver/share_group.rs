@@ -3,6 +3,8 @@
 //! Every acquisition spends a delivery attempt. The feed therefore acquires only what can start, and a stop still runs all of that. A
 //! crash cannot, so a record that would be dropped by one runs apart from the others.
 
+mod last_deliveries;
+
 use std::collections::BTreeSet;
 use std::collections::btree_map::{BTreeMap, Entry};
 use std::sync::Arc;
@@ -67,13 +69,22 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
     // The last of these records need time to finish.
     feed.take_leftovers(drain_timeout / 2).await;
     shared.with(|state| state.scheduler.close_by(deadline.into_std()));
-    if !feed.drain(deadline).await {
+    let mut is_drained = feed.drain(deadline).await;
+    let mut unstarted = shared.metrics().waiting;
+    if is_drained
+        && let last = feed.untried_last_deliveries()
+        && !last.is_empty()
+    {
+        unstarted = unstarted.saturating_sub(last.len());
+        is_drained = feed.run_alone(last, deadline).await;
+    }
+    if !is_drained {
         warn!(
             ?drain_timeout,
             "cancelling handlers that did not finish in time; their records will be released"
         );
     }
-    if feed.consumer.has_backlog() || shared.metrics().waiting > 0 {
+    if feed.consumer.has_backlog() || unstarted > 0 {
         warn!(
             group = shared.group(),
             "releasing records that no handler has started; each has spent a delivery attempt"
@@ -113,6 +124,7 @@ impl Feed<'_> {
 
         let mut polled_at = Instant::now();
         while !shared.stopping.initialized() {
+            self.admit_last_deliveries();
             let count = self.demand();
             self.acknowledge();
             let allowed = self.last_deliveries.allowed(
@@ -268,6 +280,7 @@ impl Feed<'_> {
             && !self.shared.with(|state| state.scheduler.is_halted())
             && self.consumer.expects_records().await
         {
+            self.admit_last_deliveries();
             let records = self.consumer.take_acquired(self.demand());
             self.admit(&records);
             self.acknowledge();
@@ -370,14 +383,19 @@ impl Feed<'_> {
             *receipt = delivered.receipt();
             return None;
         }
-        let bytes = record.size() as u64 + RECORD_OVERHEAD + LOCK_OVERHEAD;
-        let record = Arc::new(Received {
+        let record = Received {
             delivery_count: Some(delivered.delivery_count()),
             ..Received::new(Arc::clone(assignment), record)
-        });
-        self.receipts
-            .insert(id, (Arc::clone(&record), delivered.receipt()));
-        Some(Arrival::new(Some(record), offset, None, None, bytes))
+        };
+        Some(self.hold(id, record, delivered.receipt()))
+    }
+
+    /// Keeps the record's receipt until the record has finished.
+    fn hold(&mut self, id: RecordId, record: Received, receipt: Receipt) -> Arrival<Input> {
+        let bytes = record.record.size() as u64 + RECORD_OVERHEAD + LOCK_OVERHEAD;
+        let (offset, record) = (id.0, Arc::new(record));
+        self.receipts.insert(id, (Arc::clone(&record), receipt));
+        Arrival::new(Some(record), offset, None, None, bytes)
     }
 
     fn acknowledge(&mut self) {

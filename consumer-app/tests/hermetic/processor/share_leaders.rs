@@ -1,6 +1,10 @@
 //! In a share group with several leaders, each leader waits for records by itself, and whatever it acquires can start.
 
+use std::ops::Range;
+
+use consumer_app::ShareConsumer;
 use consumer_app::share::AcknowledgeType::Release;
+use consumer_app::share::Receipt;
 use consumer_app::testing::{self, Link};
 use test_broker::ShareRecordState::Accepted;
 use test_broker::{ApiKey, Fault};
@@ -41,6 +45,51 @@ async fn warm(
     until(|| in_state(broker, Accepted).len() == 1).await;
     sleep(SECOND * 6).await;
     (service, started)
+}
+
+/// Another member, which holds the first record of some partitions and acquires nothing more.
+struct Holder {
+    consumer: ShareConsumer,
+    receipts: Vec<Receipt>,
+}
+
+impl Holder {
+    async fn of_fourth_deliveries(broker: &TestBroker, partitions: Range<i32>) -> Self {
+        let builder = testing::share_builder(broker, "g");
+        let builder = builder.set("share.acknowledgement.mode", "explicit");
+        let mut consumer = builder.spawn_share_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        let mut receipts = Vec::new();
+        for partition in partitions {
+            append(broker, partition, [0], 1);
+            for delivery in 1..=4 {
+                let records = consumer.poll(SECOND * 10).await.unwrap();
+                let receipt = records.iter().next().unwrap().receipt();
+                match delivery {
+                    4 => receipts.push(receipt),
+                    _ => consumer.acknowledge_receipt(&receipt, Release).unwrap(),
+                }
+            }
+        }
+        consumer.subscribe(Vec::<String>::new()).await.unwrap();
+        Self { consumer, receipts }
+    }
+
+    /// The next delivery of each record is its last.
+    async fn release(mut self) {
+        for receipt in &self.receipts {
+            self.consumer.acknowledge_receipt(receipt, Release).unwrap();
+        }
+        self.consumer.commit().await.unwrap().into_result().unwrap();
+    }
+}
+
+/// Waits until each leader has just received a long poll.
+async fn until_all_are_watched(broker: &TestBroker) {
+    broker.clear_requests();
+    while broker.requests_of(ApiKey::ShareFetch).len() < 3 {
+        sleep(MILLISECOND).await;
+    }
 }
 
 #[test]
@@ -105,34 +154,57 @@ fn a_short_drain_runs_the_records_of_idle_leaders() {
 fn a_last_delivery_from_an_idle_leader_starts_beside_an_earlier_one() {
     run(async {
         let broker = three_leaders();
-        let builder = testing::share_builder(&broker, "g");
-        let builder = builder.set("share.acknowledgement.mode", "explicit");
-        let mut holder = builder.spawn_share_local().unwrap();
-        holder.subscribe(["t"]).await.unwrap();
-        let mut fourth_deliveries = Vec::new();
-        for partition in 0..2 {
-            append(&broker, partition, [0], 1);
-            for delivery in 1..=4 {
-                let records = holder.poll(SECOND * 10).await.unwrap();
-                let receipt = records.iter().next().unwrap().receipt();
-                match delivery {
-                    4 => fourth_deliveries.push(receipt),
-                    _ => holder.acknowledge_receipt(&receipt, Release).unwrap(),
-                }
-            }
-        }
-        holder.subscribe(Vec::<String>::new()).await.unwrap();
-
+        let holder = Holder::of_fourth_deliveries(&broker, 0..2).await;
         let (service, started) = warm(&broker, worker(&broker), SECOND * 20).await;
         // The second leader acquires its record at the same time as the first, but responds later.
         let late = Fault::delay(MILLISECOND * 20).after_applying();
         broker.inject(late.on(ApiKey::ShareFetch).node(2));
-        for receipt in &fourth_deliveries {
-            holder.acknowledge_receipt(receipt, Release).unwrap();
-        }
-        holder.commit().await.unwrap().into_result().unwrap();
+        holder.release().await;
         sleep(SECOND).await;
         assert_eq!((started.len(), attempts(&broker)), (3, 1 + 2 * 5));
         service.stop().await;
+    });
+}
+
+#[test]
+fn a_stop_runs_a_last_delivery_that_arrived_during_a_pause_and_no_other_record() {
+    run(async {
+        for delay in [10, 300] {
+            let broker = three_leaders();
+            let holder = Holder::of_fourth_deliveries(&broker, 1..2).await;
+            let processor = worker(&broker);
+            let handle = processor.handle();
+            let (service, started) = warm(&broker, processor, MILLISECOND).await;
+            until_all_are_watched(&broker).await;
+            handle.pause().unwrap();
+            append(&broker, 0, [0], 1);
+            sleep(MILLISECOND * delay).await;
+            holder.release().await;
+            sleep(SECOND * 60).await;
+            assert_eq!((started.len(), attempts(&broker)), (1, 1 + 1 + 5));
+            service.stop().await;
+            assert_eq!((started.offsets(0), started.offsets(1)), (vec![], vec![0]));
+            assert_eq!(in_state(&broker, Accepted).len(), 2);
+        }
+    });
+}
+
+#[test]
+fn a_last_delivery_does_not_wait_behind_the_whole_batch_of_another_leader() {
+    run(async {
+        let broker = three_leaders();
+        let holder = Holder::of_fourth_deliveries(&broker, 1..2).await;
+        let builder = testing::share_builder(&broker, "g");
+        let builder = builder.set("share.acquire.mode", "batch_optimized");
+        let processor = builder.processor(["t"]).share_group();
+        let (service, started) = warm(&broker, processor, SECOND * 5).await;
+        until_all_are_watched(&broker).await;
+        append(&broker, 0, 0..500, 500);
+        sleep(MILLISECOND * 10).await;
+        holder.release().await;
+        sleep(SECOND).await;
+        assert_eq!(attempts(&broker), 1 + 500 + 5);
+        service.stop().await;
+        assert_eq!(started.offsets(1), [0]);
     });
 }

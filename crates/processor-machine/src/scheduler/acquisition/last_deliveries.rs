@@ -68,6 +68,10 @@ impl LastDeliveries {
         }
     }
 
+    pub const fn is_last(delivery_count: u16) -> bool {
+        delivery_count >= LAST_DELIVERY
+    }
+
     /// Notes a delivery. `partitions` returns the size of the assignment.
     #[inline]
     pub fn delivered(
@@ -77,7 +81,7 @@ impl LastDeliveries {
         now: Instant,
         partitions: impl FnOnce() -> usize,
     ) {
-        if delivery_count < LAST_DELIVERY {
+        if !Self::is_last(delivery_count) {
             self.suspects.remove(&id.1);
             return;
         }
