@@ -1,6 +1,7 @@
 //! The shell: sends the machine's requests on pooled connections and completes the callers' futures.
 
 pub(crate) mod commands;
+mod compression;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -10,19 +11,19 @@ use std::time::Instant;
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, ActorContext, AsyncContext, Context};
 use actor_kit::{Alarm, Vital, earlier, now};
+use bytes::Bytes;
 use kafka_types::Peer;
 use kafka_wire::WireError;
 use kafka_wire::connect::ClusterCheck;
 use kafka_wire::control::{ControlClient, LinkOptions, Pool};
 use metadata_actor::admin::ClusterClient;
-use record_batch::encode::compress_parts;
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
 use self::commands::Concluded;
 use crate::intake::Shared;
 use crate::intake::machine::Intake;
-use crate::machine::{Call, CallId, Effect, ProducerMachine, Wire};
+use crate::machine::{Call, CallId, CompressionJob, Effect, ProducerMachine, Wire};
 use crate::{Cause, ProducerConfig, RetriedError, SendFailure, Verdict, codec};
 
 /// The producer's actor. Start it with [`Producer::start`](crate::Producer::start).
@@ -104,11 +105,19 @@ impl ProducerActor {
                 }
                 intake.advance(&|address| self.leaders.open(address).is_some())
             });
-            let compresses = (round.effects.iter()).any(|it| matches!(it, Effect::Compress(..)));
-            (round.effects.drain(..)).for_each(|effect| self.perform(effect, ctx));
-            if !compresses {
+            let (mut jobs, mut batches) = (Vec::new(), Vec::new());
+            for effect in round.effects.drain(..) {
+                if let Effect::Compress(job, records) = effect {
+                    jobs.push(job);
+                    batches.push(records);
+                } else {
+                    self.perform(effect, ctx);
+                }
+            }
+            if jobs.is_empty() {
                 break round;
             }
+            self.compress(jobs, batches);
         };
         self.retried_error.send_replace(round.retried_error);
         let publish = |known: &mut CallId| std::mem::replace(known, round.resolved) != *known;
@@ -123,6 +132,17 @@ impl ProducerActor {
         self.alarm.set(next, ctx, |actor, ctx| {
             actor.alarm.rang();
             actor.advance(ctx);
+        });
+    }
+
+    fn compress(&self, jobs: Vec<CompressionJob>, batches: Vec<Vec<Bytes>>) {
+        let results = compression::compress(self.config.compression, &batches);
+        // A batch can reuse its buffers only if it has the last reference.
+        drop(batches);
+        self.shared.with(|intake| {
+            for (job, bytes) in jobs.into_iter().zip(results) {
+                intake.machine.writer.compressed(job, bytes);
+            }
         });
     }
 
@@ -152,14 +172,8 @@ impl ProducerActor {
                     machine.writer.connected(node, result);
                 });
             }
-            Effect::Compress(job, records) => {
-                let parts = Vec::from_iter(records.iter().map(|part| &**part));
-                let mut bytes = compress_parts(config.compression, &parts);
-                bytes.shrink_to_fit();
-                // The batch can reuse its buffers only if it has the last reference.
-                drop(records);
-                (self.shared).with(|intake| intake.machine.writer.compressed(job, bytes));
-            }
+            // `update` collects these.
+            Effect::Compress(..) => {}
             Effect::Produce(id, node, peer, batches, protocol) => {
                 let open = self.leaders.open(&peer.address);
                 let sent = open.map(|(_, it)| codec::produce(it, batches, protocol, config));

@@ -1,0 +1,79 @@
+//! Compresses the batches of one round of requests, on several threads if there is enough to do.
+//!
+//! The actor takes part, and waits for the others. The machine therefore sees the same inputs in the same order however many cores
+//! there are, and no thread outlives the call.
+
+use std::num::NonZero;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{LazyLock, OnceLock};
+use std::thread;
+
+use bytes::Bytes;
+use record_batch::Compression;
+use record_batch::encode::compress_parts;
+
+/// The fastest codec takes about ten times as long for this as a thread takes to start.
+const BYTES_PER_THREAD: usize = 512 << 10;
+
+/// Each thread needs a codec's context and two copies of a batch, outside `buffer.memory`.
+const MAX_THREADS: usize = 4;
+
+/// The lookup reads the process's cgroup from several files.
+static CORES: LazyLock<usize> =
+    LazyLock::new(|| thread::available_parallelism().map_or(1, NonZero::get));
+
+/// Returns the compressed records of each batch, in the order of `batches`.
+pub(super) fn compress(codec: Compression, batches: &[Vec<Bytes>]) -> Vec<Vec<u8>> {
+    let bytes: usize = batches.iter().flatten().map(Bytes::len).sum();
+    match batches.len().min(bytes / BYTES_PER_THREAD) {
+        0 | 1 => Vec::from_iter(batches.iter().map(|batch| compress_one(codec, batch))),
+        useful => compress_on(useful.min(MAX_THREADS).min(*CORES), codec, batches),
+    }
+}
+
+fn compress_on(threads: usize, codec: Compression, batches: &[Vec<Bytes>]) -> Vec<Vec<u8>> {
+    let results = Vec::from_iter(batches.iter().map(|_| OnceLock::new()));
+    let next = AtomicUsize::new(0);
+    let work = || {
+        loop {
+            let index = next.fetch_add(1, Ordering::Relaxed);
+            let Some(batch) = batches.get(index) else {
+                break;
+            };
+            results[index].get_or_init(|| compress_one(codec, batch));
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 1..threads {
+            // If the system refuses a thread, the others do its work.
+            let builder = thread::Builder::new().name("kafka-compress".to_owned());
+            drop(builder.spawn_scoped(scope, work));
+        }
+        work();
+    });
+    let results = results.into_iter().map(OnceLock::into_inner);
+    Vec::from_iter(results.map(|result| result.expect("the threads have taken every batch")))
+}
+
+fn compress_one(codec: Compression, batch: &[Bytes]) -> Vec<u8> {
+    let parts = Vec::from_iter(batch.iter().map(|part| &**part));
+    let mut bytes = compress_parts(codec, &parts);
+    bytes.shrink_to_fit();
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_batch_gets_its_own_result_on_any_number_of_threads() {
+        let batch = |index: u8| vec![Bytes::from(vec![index; 1000 << (index % 8)]); 2];
+        let batches = Vec::from_iter((0..20).map(batch));
+        let expected = Vec::from_iter(batches.iter().map(|it| compress_one(Compression::Lz4, it)));
+        for threads in [1, 2, MAX_THREADS, 30] {
+            assert_eq!(compress_on(threads, Compression::Lz4, &batches), expected);
+        }
+        assert_eq!(compress(Compression::Lz4, &batches), expected);
+    }
+}
