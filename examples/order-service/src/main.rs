@@ -6,6 +6,7 @@ use std::{env, io};
 
 use anyhow::{Context, Result, ensure};
 use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
+use consumer_app::config::GroupProtocol;
 use consumer_app::inspector::Inspector;
 use consumer_app::processor::{Delivery, FullMetadata, Output, Permanent, with_state};
 use consumer_app::{Consumer, ConsumerConfig, OffsetReset, Producer};
@@ -58,7 +59,14 @@ async fn main() -> Result<()> {
         .config(&kafka)
         .build()
         .await?;
-    let processor = Consumer::builder()
+    // A rebalance stops only the partitions that move. Under KIP-848 that is always so, and the broker assigns.
+    let member = match kafka.group_protocol() {
+        GroupProtocol::Classic => {
+            Consumer::builder().set("partition.assignment.strategy", "cooperative-sticky")
+        }
+        _ => Consumer::builder(),
+    };
+    let processor = member
         .group_id("order-service")
         .auto_offset_reset(OffsetReset::Earliest)
         .config(&kafka)
