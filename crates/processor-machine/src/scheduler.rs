@@ -363,7 +363,7 @@ impl<T> Scheduler<T> {
         self.routes[route.0].end_waits(self.limiter.as_mut(), now);
         self.grant_permits(route, now);
         self.check_next_gate(route);
-        if !self.closing.is_empty() {
+        if !self.closing.is_empty() && !self.routes[route.0].is_exempt() {
             self.close_late_partitions(now);
         }
         if !self.can_start(route) {
@@ -490,6 +490,8 @@ impl<T> Scheduler<T> {
                 self.suspects_succeeded(id, &batch);
             }
             self.finished(id, end);
+        } else if self.is_displaced(id, &batch) {
+            batch.jobs_mut().for_each(|job| self.remove(id, job));
         } else {
             self.retry(id, batch, end);
         }

@@ -52,7 +52,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         shared,
         consumer,
         kind,
-        receipts: BTreeMap::new(),
+        held: BTreeMap::new(),
         record_bytes: RECORD_OVERHEAD,
         excluded: BTreeSet::new(),
         short_polls: 0,
@@ -68,23 +68,15 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
     let deadline = Instant::now() + drain_timeout;
     // The last of these records need time to finish.
     feed.take_leftovers(drain_timeout / 2).await;
+    feed.advance_last_deliveries();
     shared.with(|state| state.scheduler.close_by(deadline.into_std()));
-    let mut is_drained = feed.drain(deadline).await;
-    let mut unstarted = shared.metrics().waiting;
-    if is_drained
-        && let last = feed.untried_last_deliveries()
-        && !last.is_empty()
-    {
-        unstarted = unstarted.saturating_sub(last.len());
-        is_drained = feed.run_alone(last, deadline).await;
-    }
-    if !is_drained {
+    if !feed.drain(deadline).await {
         warn!(
             ?drain_timeout,
             "cancelling handlers that did not finish in time; their records will be released"
         );
     }
-    if feed.consumer.has_backlog() || unstarted > 0 {
+    if feed.consumer.has_backlog() || shared.metrics().waiting > 0 {
         warn!(
             group = shared.group(),
             "releasing records that no handler has started; each has spent a delivery attempt"
@@ -96,12 +88,18 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
     consumer.close(CLOSE_TIMEOUT).await
 }
 
+/// An unfinished record, with its latest delivery.
+struct Held {
+    received: Arc<Received>,
+    receipt: Receipt,
+    delivery_count: u16,
+}
+
 struct Feed<'a> {
     shared: &'a Shared,
     consumer: &'a mut ShareConsumer,
     kind: HandlerKind,
-    /// Each unfinished record, with its latest delivery.
-    receipts: BTreeMap<RecordId, (Arc<Received>, Receipt)>,
+    held: BTreeMap<RecordId, Held>,
     /// The mean memory of the latest new records.
     record_bytes: u64,
     last_deliveries: LastDeliveries,
@@ -124,12 +122,12 @@ impl Feed<'_> {
 
         let mut polled_at = Instant::now();
         while !shared.stopping.initialized() {
-            self.admit_last_deliveries();
+            self.advance_last_deliveries();
             let count = self.demand();
             self.acknowledge();
             let allowed = self.last_deliveries.allowed(
                 actor_kit::now(),
-                |id| self.receipts.contains_key(id),
+                |id| self.held.contains_key(id),
                 |name| shared.with(|state| state.scheduler.is_only_retrying(name)),
             );
             // Nothing is acquired beside a last delivery, so a sink must not wait for a batch to fill.
@@ -158,7 +156,7 @@ impl Feed<'_> {
                 0 => Duration::ZERO,
                 _ if self.last_deliveries.is_prolonged(allowed) => BUSY_POLL,
                 _ if is_selective || self.last_deliveries.is_hurried(allowed) => Duration::ZERO,
-                _ if self.receipts.is_empty() => IDLE_POLL,
+                _ if self.held.is_empty() => IDLE_POLL,
                 _ => BUSY_POLL,
             };
             let fetches = self.fetches_in_turn(allowed).await;
@@ -236,7 +234,7 @@ impl Feed<'_> {
             && self.kind.batch_size() == 1
         {
             self.acknowledge();
-            self.latest.retain(|id| self.receipts.contains_key(id));
+            self.latest.retain(|id| self.held.contains_key(id));
             // The more slots are idle, the less the others are worth waiting for.
             let running = self.latest.len() as f64;
             let limit = round_trip
@@ -280,7 +278,7 @@ impl Feed<'_> {
             && !self.shared.with(|state| state.scheduler.is_halted())
             && self.consumer.expects_records().await
         {
-            self.admit_last_deliveries();
+            self.advance_last_deliveries();
             let records = self.consumer.take_acquired(self.demand());
             self.admit(&records);
             self.acknowledge();
@@ -377,35 +375,36 @@ impl Feed<'_> {
         let partitions = || self.shared.consumer.assignment().len();
         (self.last_deliveries).delivered(&id, delivered.delivery_count(), now, partitions);
         // After a truncation or in a recreated topic, the offset names another record.
-        if let Some((held, receipt)) = self.receipts.get_mut(&id)
-            && held.record == record
+        if let Some(held) = self.held.get_mut(&id)
+            && held.received.record == record
         {
-            *receipt = delivered.receipt();
+            held.receipt = delivered.receipt();
+            held.delivery_count = delivered.delivery_count();
             return None;
         }
-        let record = Received {
+        let bytes = record.size() as u64 + RECORD_OVERHEAD + LOCK_OVERHEAD;
+        let record = Arc::new(Received {
             delivery_count: Some(delivered.delivery_count()),
             ..Received::new(Arc::clone(assignment), record)
+        });
+        let held = Held {
+            received: Arc::clone(&record),
+            receipt: delivered.receipt(),
+            delivery_count: delivered.delivery_count(),
         };
-        Some(self.hold(id, record, delivered.receipt()))
-    }
-
-    /// Keeps the record's receipt until the record has finished.
-    fn hold(&mut self, id: RecordId, record: Received, receipt: Receipt) -> Arrival<Input> {
-        let bytes = record.record.size() as u64 + RECORD_OVERHEAD + LOCK_OVERHEAD;
-        let (offset, record) = (id.0, Arc::new(record));
-        self.receipts.insert(id, (Arc::clone(&record), receipt));
-        Arrival::new(Some(record), offset, None, None, bytes)
+        self.held.insert(id, held);
+        Some(Arrival::new(Some(record), offset, None, None, bytes))
     }
 
     fn acknowledge(&mut self) {
         let take = |state: &mut State| std::mem::take(&mut state.acknowledgements);
         for (finished, kind) in self.shared.with(take) {
             let id = (finished.offset(), finished.assignment.partition.clone());
-            if let Entry::Occupied(entry) = self.receipts.entry(id)
-                && Arc::ptr_eq(&entry.get().0, &finished)
+            if let Entry::Occupied(entry) = self.held.entry(id)
+                && Arc::ptr_eq(&entry.get().received, &finished)
             {
-                self.consumer.queue_acknowledgement(&entry.remove().1, kind);
+                self.consumer
+                    .queue_acknowledgement(&entry.remove().receipt, kind);
             }
         }
     }

@@ -208,3 +208,72 @@ fn a_last_delivery_does_not_wait_behind_the_whole_batch_of_another_leader() {
         assert_eq!(started.offsets(1), [0]);
     });
 }
+
+#[test]
+fn a_stop_starts_a_last_delivery_beside_calls_that_outlast_the_drain() {
+    run(async {
+        let hold_back: [fn(&ProcessorHandle) -> _; 3] = [
+            ProcessorHandle::pause,
+            |handle| handle.set_concurrency(1),
+            |handle| handle.set_rate_limit(1, SECOND * 3600),
+        ];
+        for hold_back in hold_back {
+            let broker = three_leaders();
+            let holder = Holder::of_fourth_deliveries(&broker, 1..2).await;
+            let processor = worker(&broker).rate_limit(100, SECOND * 3600);
+            let handle = processor.handle();
+            let (service, started) = warm(&broker, processor, SECOND * 600).await;
+            until_all_are_watched(&broker).await;
+            append(&broker, 0, [0], 1);
+            sleep(MILLISECOND * 10).await;
+            hold_back(&handle).unwrap();
+            holder.release().await;
+            sleep(SECOND * 5).await;
+            assert_eq!((started.len(), attempts(&broker)), (2, 1 + 1 + 5));
+            let stop = spawn_local(service.stop());
+            sleep(MILLISECOND * 200).await;
+            assert_eq!(started.offsets(1), [0]);
+            stop.await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_paused_stop_retries_a_last_delivery_but_no_other_record() {
+    run(async {
+        let broker = three_leaders();
+        let holder = Holder::of_fourth_deliveries(&broker, 1..2).await;
+        let (processor, started) = (worker(&broker), Journal::default());
+        let (handle, journal) = (processor.handle(), started.clone());
+        let service = Service::start(processor, move |record| {
+            journal.add(&record);
+            let is_first_call = journal.offsets(record.partition()).len() == 1;
+            async move {
+                match record.partition() {
+                    0 => sleep(SECOND * 7).await,
+                    1 if is_first_call => {}
+                    1 => {
+                        sleep(SECOND * 10).await;
+                        return Ok(());
+                    }
+                    _ => return Ok(()),
+                }
+                Err("unavailable".into())
+            }
+        });
+        append(&broker, 2, [0], 1);
+        sleep(SECOND * 7).await;
+        until_all_are_watched(&broker).await;
+        append(&broker, 0, [0], 1);
+        sleep(MILLISECOND * 10).await;
+        handle.pause().unwrap();
+        holder.release().await;
+        sleep(SECOND).await;
+        service.stop().await;
+        assert_eq!(
+            (started.offsets(0), started.offsets(1)),
+            (vec![0], vec![0, 0])
+        );
+        assert_eq!(in_state(&broker, Accepted).len(), 2);
+    });
+}

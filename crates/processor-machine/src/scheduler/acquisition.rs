@@ -8,6 +8,7 @@
 //! - Each record that begins to fail lowers the number of untried ones that may be acquired, and each success raises it. An outage
 //!   of everything thus holds one set of calls, and one more record of each partition.
 
+mod exemption;
 pub(super) mod last_deliveries;
 
 use std::time::{Duration, Instant};
@@ -115,7 +116,7 @@ fn tolerance(route: &Route) -> usize {
 /// The calls that the route's pauses and the rate limits allow.
 fn allowed_calls(route: &Route, shared: Option<&Limiter>) -> usize {
     let available = route.limiter.iter().chain(shared).map(Limiter::available);
-    match route.is_stopped() {
+    match route.is_stopped() || route.is_exempt() {
         true => 0,
         false => available.min().map_or(usize::MAX, |calls| calls as usize),
     }

@@ -1,9 +1,11 @@
 //! The partitions that share a handler, its slots and its limits. A processor without routes has one.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, earlier};
 
+use super::acquisition::last_deliveries::RecordId;
 use super::adaptive::{Adaptive, OverloadSignal};
 use super::crowding::{Relief, WhenFull};
 use super::dependency::{Dependency, Slots};
@@ -175,6 +177,8 @@ pub(super) struct Route {
     pub(super) running: usize,
     /// A bound on `running` so far. It doubles when it is exceeded.
     pub(super) busiest: usize,
+    /// The last deliveries that a stopping share group [starts regardless](Scheduler::exempt) of the route's waits.
+    pub(super) exempt: BTreeSet<RecordId>,
     /// Its handler has returned outputs that are written outside a transaction.
     pub(super) has_outputs: bool,
     /// The running calls that are no retries.
@@ -217,6 +221,7 @@ impl Route {
             slot_time: Duration::ZERO,
             running: 0,
             busiest: FIRST_WORKERS / 2,
+            exempt: BTreeSet::new(),
             has_outputs: false,
             first_attempts: 0,
             fresh: 0,
@@ -299,6 +304,11 @@ impl Route {
     #[inline]
     pub(super) fn adapt<R>(&mut self, change: impl FnOnce(&mut Adaptive) -> R) -> Option<R> {
         self.adaptive.as_deref_mut().map(change)
+    }
+
+    #[inline]
+    pub(super) fn is_exempt(&self) -> bool {
+        !self.exempt.is_empty()
     }
 
     pub(super) const fn is_paused(&self) -> bool {
@@ -419,7 +429,7 @@ impl Route {
     #[inline]
     pub(super) fn next_wait_end(&self) -> Option<Instant> {
         let reopens_at = self.limiter.as_ref().and_then(Limiter::reopens_at);
-        let hold = self.hold.filter(|_| !self.is_paused());
+        let hold = self.hold.filter(|_| !self.is_paused() || self.is_exempt());
         let mut next = earlier(hold.map(|hold| hold.until), reopens_at);
         next = earlier(earlier(next, self.turn.next_check()), self.next_permit());
         next = earlier(next, self.relief.next_turn());
@@ -465,7 +475,10 @@ impl<T> Scheduler<T> {
     /// The tasks that the route needs for its calls. There are spare ones, since a task can be busy without a slot.
     pub fn workers(&self, route: RouteId) -> usize {
         let route = &self.routes[route.0];
-        route.limits.concurrency.min(2 * route.busiest)
+        match route.is_exempt() {
+            true => 2 * route.busiest,
+            false => route.limits.concurrency.min(2 * route.busiest),
+        }
     }
 
     /// Reports that the handler of a [metered](super::Work::is_metered) call has been entered, or never will be.

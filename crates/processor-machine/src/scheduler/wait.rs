@@ -114,8 +114,14 @@ impl Wait {
 impl Route {
     /// The waits that depend on nothing but the route.
     pub(super) const fn own_wait(&self) -> Option<Wait> {
+        match self.is_paused() {
+            true => Some(Wait::Paused),
+            false => self.hold_wait(),
+        }
+    }
+
+    const fn hold_wait(&self) -> Option<Wait> {
         match self.hold {
-            _ if self.is_paused() => Some(Wait::Paused),
             Some(hold) if hold.is_outage => Some(Wait::StoreDown(hold.until)),
             Some(hold) => Some(Wait::Hold(hold.until)),
             None => None,
@@ -161,6 +167,9 @@ impl<T> Scheduler<T> {
         };
         if route.turn.partition().is_some() {
             Some(Wait::Turn)
+        } else if route.is_exempt() {
+            // Only the hold spaces a sink's failed writes.
+            route.hold_wait().filter(|_| !self.has_untried())
         } else if let Some(wait) = route.own_wait() {
             Some(wait)
         } else if self.is_suspended {
@@ -218,7 +227,7 @@ impl<T> Scheduler<T> {
     pub(super) fn wait_of(&self, id: usize) -> Option<Wait> {
         let (partition, route) = (&self.partitions[id], self.route_of(id));
         // A pause explains everything else, also a retry that does not start.
-        if route.is_paused() {
+        if route.is_paused() && !route.is_exempt() {
             return Some(Wait::Paused);
         }
         let is_next =

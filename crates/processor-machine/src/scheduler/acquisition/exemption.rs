@@ -1,0 +1,65 @@
+//! Starts a stopping share group's last deliveries, whatever holds its route back. The broker would drop one that is released.
+//!
+//! Once the route has *exempt* records, no pause or limit applies for the rest of the stop, and a hold delays only retries. The
+//! route therefore takes no other records, and forgets those that wait or fail. Each of them has a further delivery.
+
+use std::collections::BTreeSet;
+
+use super::last_deliveries::RecordId;
+use crate::queue::{Batch, PendingRecord};
+use crate::scheduler::partition::Partition;
+use crate::scheduler::{RouteId, Scheduler};
+
+impl<T> Scheduler<T> {
+    /// Exempts the unfinished `records`, if one of them may have had no call yet. Returns whether that exempts a new one.
+    #[doc(hidden)]
+    pub fn exempt(&mut self, records: BTreeSet<RecordId>) -> bool {
+        let is_waiting = |record: &RecordId| {
+            !self.routes[RouteId::ONLY.0].exempt.contains(record)
+                && self.get(&record.1).is_some_and(|it| it.untried() > 0)
+        };
+        if self.is_halted() || !records.iter().any(is_waiting) {
+            return false;
+        }
+        self.revision += 1;
+        self.end_turn(RouteId::ONLY);
+        let is_other = |_, partition: &_, batch: &_| !includes(&records, partition, batch);
+        for (id, mut batch) in self.extract_backoffs(is_other) {
+            batch.jobs_mut().for_each(|job| self.remove(id, job));
+        }
+        for id in Vec::from_iter(self.by_name.values().copied()) {
+            for mut job in self.partitions[id].queue.take_all() {
+                match contains(&records, &self.partitions[id], &job) {
+                    true => self.partitions[id].queue.push(job),
+                    false => self.remove(id, &mut job),
+                }
+            }
+            self.refresh(id);
+        }
+        self.routes[RouteId::ONLY.0].exempt = records;
+        true
+    }
+
+    /// Whether a record waits for its first call.
+    pub(in crate::scheduler) fn has_untried(&self) -> bool {
+        self.occupied().any(|partition| partition.untried() > 0)
+    }
+
+    /// Whether a failed call gets no retry, because only exempt records may start.
+    pub(in crate::scheduler) fn is_displaced(&self, id: usize, batch: &Batch<T>) -> bool {
+        let route = self.route_of(id);
+        route.is_exempt() && !includes(&route.exempt, &self.partitions[id], batch)
+    }
+}
+
+fn includes<T>(records: &BTreeSet<RecordId>, partition: &Partition<T>, batch: &Batch<T>) -> bool {
+    batch.jobs().any(|job| contains(records, partition, job))
+}
+
+fn contains<T>(
+    records: &BTreeSet<RecordId>,
+    partition: &Partition<T>,
+    job: &PendingRecord<T>,
+) -> bool {
+    records.contains(&(job.receipt.offset, partition.name.clone()))
+}
