@@ -254,10 +254,13 @@ impl ShareConsumer {
 
     /// Whether acquired records are undelivered, or may arrive in a response that its poll did not wait for.
     pub(crate) async fn expects_records(&mut self) -> bool {
-        let Ok(Some(report)) = self.base.ports.share_report().await else {
-            return false;
-        };
-        self.has_backlog() || report.sessions.values().any(|session| session.is_fetching)
+        (self.is_fetching().await).is_some_and(|is_fetching| is_fetching || self.has_backlog())
+    }
+
+    /// Whether a ShareFetch awaits its response; `None` if the share actor has stopped.
+    pub(crate) async fn is_fetching(&mut self) -> Option<bool> {
+        let report = self.base.ports.share_report().await.ok()??;
+        Some(report.sessions.values().any(|session| session.is_fetching))
     }
 
     /// The number of ShareFetch requests so far, unless no partition outside `excluded` has a session that could send one soon.

@@ -68,8 +68,8 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
     let deadline = Instant::now() + drain_timeout;
     // The last of these records need time to finish.
     feed.take_leftovers(drain_timeout / 2).await;
-    feed.advance_last_deliveries();
     shared.with(|state| state.scheduler.close_by(deadline.into_std()));
+    feed.await_last_deliveries(deadline).await;
     if !feed.drain(deadline).await {
         warn!(
             ?drain_timeout,

@@ -277,3 +277,21 @@ fn a_paused_stop_retries_a_last_delivery_but_no_other_record() {
         assert_eq!(in_state(&broker, Accepted).len(), 2);
     });
 }
+
+#[test]
+fn a_stop_runs_a_last_delivery_whose_response_arrives_late_in_the_drain() {
+    run(async {
+        let broker = three_leaders();
+        let holder = Holder::of_fourth_deliveries(&broker, 1..2).await;
+        let (service, started) = warm(&broker, worker(&broker), MILLISECOND).await;
+        until_all_are_watched(&broker).await;
+        let late = Fault::delay(SECOND * 12).after_applying();
+        broker.inject(late.on(ApiKey::ShareFetch).node(2));
+        until_all_are_watched(&broker).await;
+        holder.release().await;
+        sleep(MILLISECOND * 10).await;
+        assert_eq!((started.len(), attempts(&broker)), (1, 1 + 5));
+        service.stop().await;
+        assert_eq!(started.offsets(1), [0]);
+    });
+}

@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use processor_machine::LastDeliveries;
+use tokio::time::Instant;
 use tracing::warn;
 
-use super::Feed;
+use super::{Feed, RESPONSE_CHECK_INTERVAL};
 
 impl Feed<'_> {
     /// Admits the acquired last deliveries before all other records, and whatever the demand is. A stop also starts them.
@@ -18,6 +19,25 @@ impl Feed<'_> {
         }
         if self.shared.stopping.initialized() {
             self.start_last_deliveries();
+        }
+    }
+
+    /// Starts the last deliveries that a stop still has, and those of the responses that arrive by `deadline`.
+    pub(super) async fn await_last_deliveries(&mut self, deadline: Instant) {
+        loop {
+            let is_fetching = self.consumer.is_fetching().await == Some(true);
+            self.advance_last_deliveries();
+            let is_halted = self.shared.with(|state| state.scheduler.is_halted());
+            if !is_fetching || is_halted || Instant::now() >= deadline {
+                return;
+            }
+            self.acknowledge();
+            self.consumer.commit_async();
+            let next_check = deadline.min(Instant::now() + RESPONSE_CHECK_INTERVAL);
+            let woken = self.is_woken_by(next_check);
+            if self.shared.exit.unless_cut_short(woken).await.is_none() {
+                return;
+            }
         }
     }
 

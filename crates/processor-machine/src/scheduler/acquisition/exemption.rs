@@ -34,6 +34,8 @@ impl<T> Scheduler<T> {
                     false => self.remove(id, &mut job),
                 }
             }
+            // The drain may have closed it, because a call as long as the recent ones would not end in time.
+            self.partitions[id].assigned.is_open = true;
             self.refresh(id);
         }
         self.routes[RouteId::ONLY.0].exempt = records;
