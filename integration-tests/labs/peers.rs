@@ -21,6 +21,7 @@ mod run;
 #[cfg(test)]
 mod sample;
 mod setup;
+mod shares;
 mod table;
 mod topic;
 mod verdict;
@@ -42,7 +43,7 @@ pub(crate) struct Arguments {
     /// The production suite instead of large batches: one-record batches, TLS, many partitions, commits and the log end.
     #[arg(long)]
     production: bool,
-    /// Compares the producers instead, in these workloads or in all.
+    /// Compares the producers instead, in these workloads or in all that need one broker.
     #[arg(long, num_args = 0.., value_delimiter = ',', value_name = "WORKLOADS", value_parser = writes::workload)]
     #[arg(conflicts_with_all = ["production", "only", "render", "against", "out"])]
     write: Option<Vec<&'static writes::Workload>>,
@@ -50,6 +51,9 @@ pub(crate) struct Arguments {
     #[arg(long, num_args = 0.., value_delimiter = ',', value_name = "ROWS")]
     #[arg(conflicts_with_all = ["production", "write", "only", "against"])]
     distance: Option<Vec<distance::Row>>,
+    /// Compares the members of a share group on three brokers instead.
+    #[arg(long, conflicts_with_all = ["production", "write", "distance", "only", "peers", "render", "against", "out"])]
+    share: bool,
     /// Runs the other clients at a distance only with these settings.
     #[arg(long, requires = "distance")]
     settings: Option<distance::Settings>,
@@ -141,6 +145,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
         (Some(rows), ..) => distance::compare(arguments, rows),
         (None, Some(workloads), _) => writes::compare(arguments, workloads),
         (None, None, Some(checkout)) => regression::check(arguments, checkout),
+        (None, None, None) if arguments.share => shares::compare(arguments),
         (None, None, None) => compare_clients(arguments),
     }
 }
@@ -175,7 +180,8 @@ fn measure(arguments: &Arguments, folder: &std::path::Path) -> Result<Measured> 
             topic.log / 1e6
         );
         // The first client would otherwise read from a broker whose code for this workload is not compiled yet.
-        if let Some(floor) = peers.iter().find(|peer| peer.name == peer::FLOOR) {
+        let floor = peers.iter().find(|peer| peer.name == peer::FLOOR);
+        if let Some(floor) = floor.filter(|it| it.properties(topic.topic.workload).is_some()) {
             run::run(&kafka, &programs, (floor, &topic), (0, true))?;
         }
         filled.push(topic);

@@ -18,6 +18,10 @@ pub(crate) fn start() -> Result<Cluster> {
     start_from(Cluster::builder())
 }
 
+pub(crate) fn start_three() -> Result<Cluster> {
+    start_from(Cluster::builder().nodes(3).short_share_timeouts())
+}
+
 /// Starts a broker that serves all connections on one thread. With several threads, the order of a client's connections selects the
 /// one that sends the records, and the client's CPU time depends on the core on which that thread runs.
 pub(crate) fn start_with_one_network_thread() -> Result<Cluster> {

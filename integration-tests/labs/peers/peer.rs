@@ -13,6 +13,7 @@ pub(crate) enum Program {
     Librdkafka,
     Franz,
     Krafka,
+    Confluent,
 }
 
 /// How many passes a process makes.
@@ -32,6 +33,7 @@ impl Program {
             Self::Librdkafka => "librdkafka",
             Self::Franz => "franz-go",
             Self::Krafka => "krafka",
+            Self::Confluent => "confluent-kafka",
         }
     }
 
@@ -79,12 +81,18 @@ pub(crate) const PROCESSOR: &str = "ours-processor";
 pub(crate) const FRANZ: &str = "franz-default";
 const FRANZ_POOLS: &str = "franz-pools";
 const KRAFKA: &str = "krafka";
+const CONFLUENT: &str = "confluent";
 
 /// With this limit, a response holds only the first batch of one partition (KIP-74).
 const ONE_BATCH: (&str, &str) = ("max.partition.fetch.bytes", "1");
 const CRC: (&str, &str) = ("check.crcs", "true");
 
-pub(crate) static PEERS: [Peer; 16] = [
+/// The tuning guide's settings for the log end, with which the broker collects records for 5 ms.
+const MIN_BYTES: (&str, &str) = ("fetch.min.bytes", "65536");
+const PACED: Properties = &[MIN_BYTES, ("fetch.max.wait.ms", "5")];
+const PACED_LIBRDKAFKA: Properties = &[MIN_BYTES, ("fetch.wait.max.ms", "5")];
+
+pub(crate) static PEERS: [Peer; 18] = [
     Peer {
         name: FLOOR,
         label: "bare reader (baseline)",
@@ -229,6 +237,24 @@ pub(crate) static PEERS: [Peer; 16] = [
         large: Some(&[]),
         single: None,
     },
+    Peer {
+        name: CONFLUENT,
+        label: "confluent-kafka",
+        what: "`poll` with `BytesDeserializer`, on one thread",
+        program: Program::Confluent,
+        mode: "",
+        large: Some(&[]),
+        single: None,
+    },
+    Peer {
+        name: "confluent-tuned",
+        label: "confluent-kafka, tuned",
+        what: "the same with polls of 5,000 records and the system's socket buffers",
+        program: Program::Confluent,
+        mode: "",
+        large: Some(&[("max.poll.records", "5000"), ("receive.buffer.bytes", "-1")]),
+        single: None,
+    },
 ];
 
 impl Peer {
@@ -237,7 +263,11 @@ impl Peer {
         let takes_part = match (self.name, workload) {
             (_, Workload::Bulk) => return self.large,
             (_, Workload::Single) => return self.single,
+            (OURS | LOCAL | PROCESSOR, Workload::PacedLogEnd) => return Some(PACED),
+            (LIBRDKAFKA, Workload::PacedLogEnd) => return Some(PACED_LIBRDKAFKA),
+            (_, Workload::PacedLogEnd) => false,
             (FLOOR | OURS | JAVA | FRANZ_POOLS | KRAFKA, _) => true,
+            (CONFLUENT, Workload::Backlog | Workload::LogEnd) => true,
             // The batch API waits until its batch is full, so it neither follows the log end nor polls 500 records.
             (LIBRDKAFKA_BATCH, Workload::Backlog | Workload::Tls) => true,
             (LIBRDKAFKA, Workload::LogEnd | Workload::Commits) => true,
@@ -249,7 +279,7 @@ impl Peer {
 
     /// Whether it takes part in the comparison of producers, which has one variant of each client.
     pub(crate) fn writes(&self) -> bool {
-        [OURS, JAVA, LIBRDKAFKA, FRANZ, KRAFKA].contains(&self.name)
+        [OURS, JAVA, LIBRDKAFKA, FRANZ, KRAFKA, CONFLUENT].contains(&self.name)
     }
 
     /// Whether this is our consumer with another API or other settings than its defaults.

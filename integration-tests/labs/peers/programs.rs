@@ -56,6 +56,7 @@ impl Programs {
             Program::Ours => cargo("peer-ours"),
             Program::Librdkafka => cargo("peer-librdkafka"),
             Program::Krafka => cargo("peer-krafka"),
+            Program::Confluent => cargo("peer-confluent"),
             Program::Java => {
                 let mut javac = Command::new("javac");
                 javac.args(["--release", "17", "-d"]).arg(self.folder());
@@ -102,6 +103,7 @@ impl Programs {
             Program::Ours => binary("peer-ours"),
             Program::Librdkafka => binary("peer-librdkafka"),
             Program::Krafka => binary("peer-krafka"),
+            Program::Confluent => binary("peer-confluent"),
             Program::Franz => Command::new(self.folder().join("franz")),
             Program::Java => {
                 let classes = std::env::join_paths([self.folder(), self.jars.folder().join("*")])?;

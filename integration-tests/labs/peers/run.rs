@@ -67,7 +67,7 @@ pub(crate) fn run(
         after,
         took,
     } = match filled.topic.workload {
-        Workload::LogEnd => job.follow()?,
+        Workload::LogEnd | Workload::PacedLogEnd => job.follow()?,
         _ => job.read(peer.program.passes(short).all)?,
     };
     let count = passes.len() as f64;

@@ -111,12 +111,16 @@ fn of_topic(results: &Results<'_>, topic: &str, detail: Detail) -> String {
 
 /// CPU ns per record: a row per topic, with the cheapest variant of each other client.
 pub(crate) fn cpu_time(results: &Results<'_>) -> String {
-    use Program::{Floor, Franz, Java, Krafka, Librdkafka, Ours};
-    let programs = [Ours, Java, Librdkafka, Franz, Krafka, Floor];
-    let mut text = head("CPU ns per record", programs.map(Program::label));
+    use Program::{Confluent, Floor, Franz, Java, Krafka, Librdkafka, Ours};
+    let mut programs = vec![Ours, Java, Librdkafka, Franz, Krafka, Confluent, Floor];
+    programs.retain(|program| {
+        (PEERS.iter()).any(|peer| peer.program == *program && results.client(peer.name).is_some())
+    });
+    let mut text = head("CPU ns per record", programs.iter().map(|it| it.label()));
     for topic in results.topics() {
-        let cell = |program| cpu_ns(results, topic, program).map_or("-".to_owned(), rounded);
-        text += &row(&topic.label(), programs.map(cell));
+        let cell =
+            |program: &Program| cpu_ns(results, topic, *program).map_or("-".to_owned(), rounded);
+        text += &row(&topic.label(), programs.iter().map(cell));
     }
     text
 }
@@ -179,7 +183,7 @@ mod tests {
         ]
         .map(|(peer, ns)| sample::run(1, "single", peer, ns, 1.0));
         let table = cpu_time(&Results::of(&runs));
-        let row = "| one record per fetch | 500 | 4,320 | - | - | - | - |\n";
+        let row = "| one record per fetch | 500 | 4,320 |\n";
         assert!(table.ends_with(row), "{table}");
     }
 }

@@ -38,6 +38,8 @@ pub(crate) enum Workload {
     Commits,
     /// The topic is read while it is written, at 1,000 records per second.
     LogEnd,
+    /// The same, with settings that trade latency for fewer fetches.
+    PacedLogEnd,
     /// One record per fetch.
     Single,
 }
@@ -85,6 +87,7 @@ impl Topic {
             Workload::Tls => format!("{size} records over TLS"),
             Workload::Commits => "a commit after every poll".to_owned(),
             Workload::LogEnd => "reading at the log end".to_owned(),
+            Workload::PacedLogEnd => "the log end, with a fetch every 5 ms".to_owned(),
             Workload::Single => "one record per fetch".to_owned(),
         }
     }
@@ -94,7 +97,7 @@ impl Topic {
     }
 }
 
-pub(crate) const TOPICS: [Topic; 18] = [
+pub(crate) const TOPICS: [Topic; 19] = [
     Topic::large("100B-none", 100, Codec::None, 6_000_000, 400_000),
     Topic::large("100B-lz4", 100, Codec::Lz4, 1_500_000, 200_000),
     Topic::large("100B-zstd", 100, Codec::Zstd, 1_500_000, 200_000),
@@ -135,6 +138,13 @@ pub(crate) const TOPICS: [Topic; 18] = [
         ..Topic::unbatched(LOG_END, Codec::None, 3_000, 0.75)
     },
     Topic {
+        partitions: 12,
+        workload: Workload::PacedLogEnd,
+        // The baseline takes no part, so the target has a verdict of its own.
+        target: None,
+        ..Topic::unbatched(PACED_LOG_END, Codec::None, 3_000, 0.0)
+    },
+    Topic {
         batch_size: 0,
         workload: Workload::Single,
         target: Some(0.9),
@@ -143,6 +153,7 @@ pub(crate) const TOPICS: [Topic; 18] = [
 ];
 pub(crate) const TLS: &str = "tls";
 pub(crate) const LOG_END: &str = "log-end";
+pub(crate) const PACED_LOG_END: &str = "log-end-paced";
 pub(crate) const SINGLE: &str = "single";
 
 /// A topic whose records have been produced.

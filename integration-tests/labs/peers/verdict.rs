@@ -5,7 +5,7 @@ use crate::peers::peer::{
     self, BACKLOG, FLOOR, JAVA, LIBRDKAFKA, LIBRDKAFKA_RECV, LOCAL, OURS, OURS_8_MIB, PROCESSOR,
     Program, RECV,
 };
-use crate::peers::topic::{LOG_END, SINGLE, TLS, Topic, Workload};
+use crate::peers::topic::{LOG_END, PACED_LOG_END, SINGLE, TLS, Topic, Workload};
 
 /// Per topic, the maximum CPU time per record, relative to the baseline and to the best other client.
 const CPU: [(&str, f64, Option<f64>); 6] = [
@@ -27,6 +27,8 @@ const NEAR_FLOOR: f64 = 1.25;
 const LOCAL_AT_LOG_END: f64 = 0.65;
 /// The maximum CPU time per record of the processor at the log end, relative to our own poll loop.
 const PROCESSOR_AT_LOG_END: f64 = 1.3;
+/// The maximum CPU time per record at the log end, relative to librdkafka, if both have the tuning guide's settings.
+const PACED_AT_LOG_END: f64 = 0.75;
 /// The maximum CPU time per record of `recv` on a backlog, relative to rdkafka's `StreamConsumer::recv`.
 const RECV_ON_BACKLOG: f64 = 0.5;
 /// The maximum CPU time per record of our first pass over TLS, relative to Java after its warm-up.
@@ -105,6 +107,7 @@ pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
     verdicts.extend(first_tls_pass(results));
     verdicts.extend(local_at_log_end(results));
     verdicts.extend(processor_at_log_end(results));
+    verdicts.extend(paced_at_log_end(results));
     small_fetches(results, &mut verdicts);
     verdicts
 }
@@ -149,6 +152,15 @@ fn processor_at_log_end(results: &Results<'_>) -> Option<Verdict> {
         format!("{LOG_END}, CPU per record, {PROCESSOR} of {OURS}"),
         ns / polling,
         PROCESSOR_AT_LOG_END,
+    ))
+}
+
+fn paced_at_log_end(results: &Results<'_>) -> Option<Verdict> {
+    let cpu = |peer| Some(results.get(PACED_LOG_END, peer)?.cpu_ns.median);
+    Some(Verdict::at_most(
+        format!("{PACED_LOG_END}, CPU per record, {OURS} of {LIBRDKAFKA}"),
+        cpu(OURS)? / cpu(LIBRDKAFKA)?,
+        PACED_AT_LOG_END,
     ))
 }
 
@@ -336,6 +348,19 @@ mod tests {
         for (ns, reached) in [(129.0, true), (131.0, false)] {
             let runs = [(PROCESSOR, ns), (OURS, 100.0)]
                 .map(|(peer, ns)| sample::run(1, LOG_END, peer, ns, 1.0));
+            let verdicts = verdicts(&Results::of(&runs));
+            assert!(
+                matches!(&verdicts[..], [only] if only.reached == reached),
+                "{ns}"
+            );
+        }
+    }
+
+    #[test]
+    fn paced_fetches_are_compared_with_librdkafkas() {
+        for (ns, reached) in [(74.0, true), (76.0, false)] {
+            let runs = [(OURS, ns), (LIBRDKAFKA, 100.0)]
+                .map(|(peer, ns)| sample::run(1, PACED_LOG_END, peer, ns, 1.0));
             let verdicts = verdicts(&Results::of(&runs));
             assert!(
                 matches!(&verdicts[..], [only] if only.reached == reached),

@@ -21,7 +21,6 @@ use crate::peers::{Arguments, broker, output};
 /// This client's target for its peak memory, in MB: the default `buffer.memory`, plus 30 MB.
 pub(crate) const MOST_MEMORY: f64 = (64 << 20) as f64 / 1e6 + 30.0;
 
-const PARTITIONS: i32 = 4;
 const ROUND_TRIP: Duration = Duration::from_millis(100);
 const OUTAGE: Duration = Duration::from_secs(5);
 /// Far more than lz4's window, and little beside a client's memory.
@@ -37,6 +36,8 @@ enum Kind {
     Distant,
     /// The broker refuses connections for a time, once the first records are written.
     Outage,
+    /// Three brokers have four partitions each, so a client can compress several batches at once.
+    Cluster,
 }
 
 /// A figure that a pass yields.
@@ -80,7 +81,7 @@ pub(crate) struct Workload {
     records: u64,
 }
 
-static WORKLOADS: [Workload; 9] = [
+static WORKLOADS: [Workload; 10] = [
     Workload::new("100B-none", Kind::Enqueue, 100, "none", 1_000_000),
     Workload::new("100B-lz4", Kind::Enqueue, 100, "lz4", 500_000),
     Workload::new("1KiB-none", Kind::Enqueue, 1024, "none", 200_000),
@@ -90,6 +91,7 @@ static WORKLOADS: [Workload; 9] = [
     Workload::new("single-distant", Kind::DistantSingle, 100, "none", 20),
     Workload::new("distant", Kind::Distant, 10_000, "none", 16_000),
     Workload::new("outage", Kind::Outage, 1024, "none", 150_000),
+    Workload::new("1KiB-zstd", Kind::Cluster, 1024, "zstd", 200_000),
 ];
 
 pub(crate) fn workload(name: &str) -> Result<&'static Workload> {
@@ -144,7 +146,7 @@ impl Kind {
     /// The value of the peers' `--write`.
     const fn style(self) -> &'static str {
         match self {
-            Self::Enqueue | Self::Distant | Self::Outage => "enqueue",
+            Self::Enqueue | Self::Distant | Self::Outage | Self::Cluster => "enqueue",
             Self::Single | Self::DistantSingle => "single",
             Self::Concurrent => "concurrent",
         }
@@ -152,12 +154,22 @@ impl Kind {
 
     /// The targets of the other kinds do not depend on other clients.
     const fn is_compared(self) -> bool {
-        matches!(self, Self::Enqueue | Self::Single | Self::Distant)
+        matches!(
+            self,
+            Self::Enqueue | Self::Single | Self::Distant | Self::Cluster
+        )
+    }
+
+    const fn partitions(self) -> i32 {
+        match self {
+            Self::Cluster => 12,
+            _ => 4,
+        }
     }
 
     fn passes(self, program: Program, short: bool) -> Passes {
         match self {
-            Self::Enqueue | Self::Concurrent => program.passes(short),
+            Self::Enqueue | Self::Concurrent | Self::Cluster => program.passes(short),
             // Latencies include the broker's own warm-up, so every client gets as many passes as Java.
             Self::Single => Program::Java.passes(short),
             Self::Distant => Passes { all: 2, counted: 1 },
@@ -172,6 +184,7 @@ impl Kind {
             Self::DistantSingle => &[Measure::DistantMedian],
             Self::Distant => &[Measure::Rate, Measure::Memory],
             Self::Outage => &[Measure::Memory],
+            Self::Cluster => &[Measure::Rate, Measure::Cpu, Measure::Memory],
         }
     }
 }
@@ -187,15 +200,25 @@ struct Bench {
 pub(crate) fn compare(arguments: &Arguments, only: &[&Workload]) -> Result<bool> {
     let peers = Vec::from_iter(arguments.peers().into_iter().filter(|peer| peer.writes()));
     let (programs, line) = (Programs::build(&peers)?, Line::with_delay(ROUND_TRIP / 2)?);
+    let is_cluster = |workload: &&Workload| workload.kind == Kind::Cluster;
+    let on_three = only.iter().any(is_cluster);
+    ensure!(
+        !on_three || only.iter().all(is_cluster),
+        "a workload for three brokers cannot run together with those for one"
+    );
     let bench = Bench {
-        kafka: broker::start_behind(&[&line])?.0,
+        kafka: match on_three {
+            true => broker::start_three()?,
+            false => broker::start_behind(&[&line])?.0,
+        },
         line,
         programs,
         short: arguments.short,
     };
     let mut report = report::Report::default();
     for workload in WORKLOADS.iter().filter(|workload| {
-        only.is_empty() || only.iter().any(|chosen| chosen.name == workload.name)
+        is_cluster(workload) == on_three
+            && (only.is_empty() || only.iter().any(|chosen| chosen.name == workload.name))
     }) {
         let input = input(&bench.kafka, workload.name, workload.size)?;
         for round in 0..=arguments.rounds() {
@@ -221,7 +244,9 @@ pub(crate) fn compare(arguments: &Arguments, only: &[&Workload]) -> Result<bool>
     }
     let table = report.table(&Setup::now(bench.short)?);
     print!("{table}");
-    if only.is_empty() && arguments.is_whole() {
+    if on_three && arguments.is_whole() {
+        output::publish_block(" --write 1KiB-zstd", &table)?;
+    } else if only.is_empty() && arguments.is_whole() {
         output::publish_block(" --write", &table)?;
     }
     Ok(bench.short || report.meets_targets())
@@ -246,14 +271,14 @@ impl Bench {
             workload.records / if self.short { 4 } else { 1 },
         );
         let address = match kind {
-            Kind::Enqueue | Kind::Concurrent | Kind::Single => kafka.address(1)?,
+            Kind::Enqueue | Kind::Concurrent | Kind::Single | Kind::Cluster => kafka.address(1)?,
             Kind::DistantSingle | Kind::Distant | Kind::Outage => self.line.address(),
         };
         fs::write(&file, input)?;
-        kafka.create_topic(topic, PARTITIONS, 1, &[])?;
+        kafka.create_topic(topic, kind.partitions(), 1, &[])?;
         let mut command = self.programs.launcher(peer, passes.all)?;
         command.args(["--bootstrap-server", &address.to_string(), "--topic", topic]);
-        command.args(["--partitions", &PARTITIONS.to_string()]);
+        command.args(["--partitions", &kind.partitions().to_string()]);
         command.args(["--records", &records.to_string()]);
         command.args(["--write", kind.style(), "--codec", workload.codec]);
         command

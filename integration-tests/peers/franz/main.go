@@ -28,7 +28,8 @@ const (
 
 type arguments struct {
 	bootstrapServer, topic, mode string
-	ca, group                    string
+	ca, group, shareGroup        string
+	stamped                      bool
 	partitions, passes           int
 	records, limit               int64
 	write, input, codec          string
@@ -62,7 +63,9 @@ func main() {
 	flag.StringVar(&a.group, "group", "", "prefix of the groups to join and commit to")
 	flag.StringVar(&a.write, "write", "", "enqueue or single; writes instead of reading")
 	flag.StringVar(&a.input, "input", "", "the file with the keys and values to write")
-	flag.StringVar(&a.codec, "codec", "none", "none or lz4")
+	flag.StringVar(&a.codec, "codec", "none", "none, lz4 or zstd")
+	flag.StringVar(&a.shareGroup, "share-group", "", "reads as a member of this share group")
+	flag.BoolVar(&a.stamped, "stamped", false, "each value begins with the time of its send")
 	flag.IntVar(&a.size, "size", 100, "bytes of each value")
 	a.timing.register()
 	flag.Parse()
@@ -74,6 +77,12 @@ func main() {
 	}
 	if len(a.options) > 0 {
 		log.Fatal("--set needs --timed")
+	}
+	if a.shareGroup != "" {
+		if err := accept(a); err != nil {
+			log.Fatal(err)
+		}
+		return
 	}
 	if a.write != "" {
 		if err := write(a); err != nil {

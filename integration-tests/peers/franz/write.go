@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"os"
 	"time"
 
@@ -17,9 +18,10 @@ func write(a arguments) error {
 	if err != nil {
 		return err
 	}
-	codec := kgo.NoCompression()
-	if a.codec == "lz4" {
-		codec = kgo.Lz4Compression()
+	codecs := map[string]kgo.CompressionCodec{"none": kgo.NoCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression()}
+	codec, found := codecs[a.codec]
+	if !found {
+		return fmt.Errorf("no codec %q: there are none, lz4 and zstd", a.codec)
 	}
 	options := []kgo.Opt{kgo.SeedBrokers(a.bootstrapServer), kgo.ProducerBatchCompression(codec)}
 	if a.write == "single" {

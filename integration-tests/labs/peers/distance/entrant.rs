@@ -16,6 +16,9 @@ const TUNED_POLL_RECORDS: &str = "250000";
 )]
 pub(crate) enum Settings {
     Default,
+    /// This client with its defaults, which copies with `poll` and `enqueue` instead of `run_transform`.
+    #[value(skip)]
+    PollLoop,
     Tuned,
 }
 
@@ -30,6 +33,7 @@ impl fmt::Display for Column {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.settings {
             Settings::Default => f.write_str(self.program.label()),
+            Settings::PollLoop => write!(f, "{}, poll loop", self.program.label()),
             Settings::Tuned => write!(f, "{}, tuned", self.program.label()),
         }
     }
@@ -47,11 +51,12 @@ impl Entrant {
         let peers = peers.iter().filter(|peer| NAMES.contains(&peer.name));
         peers
             .flat_map(|&peer| {
-                [Settings::Default, Settings::Tuned].map(|settings| Self { peer, settings })
-            })
-            .filter(|entrant| match entrant.peer.program {
-                Program::Ours => entrant.settings == Settings::Default,
-                _ => only.is_none_or(|only| entrant.settings == only),
+                let settings = match (peer.program, only) {
+                    (Program::Ours, _) => vec![Settings::Default, Settings::PollLoop],
+                    (_, Some(only)) => vec![only],
+                    (_, None) => vec![Settings::Default, Settings::Tuned],
+                };
+                (settings.into_iter()).map(move |settings| Self { peer, settings })
             })
             .collect()
     }
@@ -65,13 +70,19 @@ impl Entrant {
 
     pub(super) fn runs(self, workload: Workload) -> bool {
         let has_transactions = matches!(self.peer.program, Program::Ours | Program::Franz);
-        workload != Workload::ExactlyOnce || has_transactions && self.settings == Settings::Default
+        match workload {
+            Workload::Read(_) | Workload::Produce => self.settings != Settings::PollLoop,
+            Workload::Pipeline => true,
+            Workload::ExactlyOnce => has_transactions && self.settings != Settings::Tuned,
+        }
     }
 
     /// The peer's arguments that apply its settings.
     pub(super) fn arguments(self, workload: Workload) -> Vec<&'static str> {
-        if self.settings == Settings::Default {
-            return Vec::from_iter((workload == Workload::ExactlyOnce).then_some("--exactly-once"));
+        if self.settings != Settings::Tuned {
+            let exactly_once = (workload == Workload::ExactlyOnce).then_some("--exactly-once");
+            let poll_loop = (self.settings == Settings::PollLoop).then_some("--poll-loop");
+            return exactly_once.into_iter().chain(poll_loop).collect();
         }
         let Tuning { consumer, producer } = Tuning::of(self.peer.program);
         let consumer = consumer.iter().flat_map(|&set| ["--set", set]);
@@ -123,7 +134,9 @@ impl Tuning {
                 consumer: &["FetchMaxPartitionBytes=52428800"],
                 producer: &["MaxBufferedRecords=250000"],
             },
-            Program::Ours | Program::Floor | Program::Krafka => Self::default(),
+            Program::Ours | Program::Floor | Program::Krafka | Program::Confluent => {
+                Self::default()
+            }
         }
     }
 }
@@ -136,12 +149,13 @@ mod tests {
     #[test]
     fn only_the_other_clients_are_tuned() {
         let among = |only| Entrant::among(&Vec::from_iter(&PEERS), only);
-        assert_eq!(among(None).len(), 7);
+        assert_eq!(among(None).len(), 8);
         for (only, expected) in [
-            (Settings::Default, [true; 4]),
-            (Settings::Tuned, [true, false, false, false]),
+            (Settings::Default, [true; 5]),
+            (Settings::Tuned, [true, true, false, false, false]),
         ] {
-            let has_defaults = |entrant: Entrant| entrant.arguments(Workload::Pipeline).is_empty();
+            let has_defaults =
+                |entrant: Entrant| !entrant.arguments(Workload::Pipeline).contains(&"--set");
             assert!(among(Some(only)).into_iter().map(has_defaults).eq(expected));
         }
     }

@@ -148,7 +148,7 @@ impl<'a> Report<'a> {
                 value: rate,
                 role: match (column.program, column.settings) {
                     (Program::Ours, _) => Role::Ours,
-                    (_, Settings::Default) => Role::Other,
+                    (_, Settings::Default | Settings::PollLoop) => Role::Other,
                     (_, Settings::Tuned) => Role::Reference,
                 },
             }

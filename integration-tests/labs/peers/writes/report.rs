@@ -60,7 +60,13 @@ impl Report {
             Measure::DistantMedian => 1.1 * ROUND_TRIP.as_secs_f64() * 1e3,
             Measure::Memory => MOST_MEMORY,
             Measure::Rate => {
-                let least = 1.2 * franz?;
+                let others = self.clients.keys().filter(|it| **it != Program::Ours);
+                let least = match workload.kind {
+                    Kind::Cluster => {
+                        (others.filter_map(|it| self.figure(row, *it))).reduce(f64::max)?
+                    }
+                    _ => 1.2 * franz?,
+                };
                 return Some((least, ours >= least));
             }
         };
@@ -105,7 +111,7 @@ fn heading((workload, measure): Row) -> String {
     } = workload;
     let distance = ROUND_TRIP.as_millis();
     let what = match kind {
-        Kind::Enqueue => format!(
+        Kind::Enqueue | Kind::Cluster => format!(
             "`enqueue`, {size} B, {}",
             codec.replace("none", "uncompressed")
         ),
@@ -131,11 +137,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn targets_follow_franz_go_although_another_client_is_better() -> anyhow::Result<()> {
+    fn targets_follow_franz_go_although_another_client_needs_less() -> anyhow::Result<()> {
         for (name, targets) in [
             ("100B-none", &[Some((50.0, false))][..]),
             ("1KiB-none", &[Some((60.0, false))]),
             ("100B-lz4", &[None]),
+            ("1KiB-zstd", &[Some((100.0, false)), None, None]),
             ("single", &[Some((100.0, true)), Some((200.0, true))]),
             (
                 "distant",

@@ -3,7 +3,9 @@
 //! A peer is a program that reads a whole topic several times through one Kafka client's public API, and prints a JSON
 //! line for each pass ([`Pass`]). It fails with a message on stderr if a pass does not receive all records within the
 //! time limit. With `--write`, it [writes](mod@write) the records instead. With `--timed`, it works for a [fixed time](timed).
+//! With `--share-group`, it reads as a [member of a share group](share).
 
+pub mod share;
 pub mod timed;
 pub mod write;
 
@@ -54,6 +56,9 @@ pub struct Arguments {
     /// The options of a timed pass.
     #[command(flatten)]
     pub timing: timed::Timing,
+    /// The options of a share group's member.
+    #[command(flatten)]
+    pub sharing: share::Sharing,
 }
 
 /// Java's default `max.poll.records`. A client without such polls commits after this many records.
@@ -102,7 +107,7 @@ pub struct Pass {
     pub checksum: String,
     /// The number of poll calls.
     pub polls: u64,
-    /// The time of each awaited send, in seconds.
+    /// The time of each awaited send, or the latency of each stamped record, in seconds.
     pub latencies_s: Vec<f64>,
     /// The progress of a timed pass. Other passes may omit it.
     pub progress: timed::Progress,

@@ -37,6 +37,9 @@ pub struct Timing {
     /// A copy uses transactions. Only this client and franz-go support it.
     #[arg(long)]
     pub exactly_once: bool,
+    /// This client copies with a poll loop, as the others do, instead of with its processor.
+    #[arg(long)]
+    pub poll_loop: bool,
 }
 
 impl Timing {

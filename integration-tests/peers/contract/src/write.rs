@@ -26,7 +26,7 @@ pub struct Writing {
     /// The size of each value.
     #[arg(long, default_value_t = 100)]
     pub size: usize,
-    /// `none` or `lz4`.
+    /// `none`, `lz4` or `zstd`.
     #[arg(long, default_value = "none")]
     pub codec: String,
 }

@@ -16,7 +16,8 @@ pub(crate) async fn run(arguments: &Arguments, style: Style) -> Result<()> {
         match arguments.writing.codec.as_str() {
             "none" => Compression::None,
             "lz4" => Compression::Lz4,
-            other => bail!("no codec {other:?}: there are none and lz4"),
+            "zstd" => Compression::Zstd,
+            other => bail!("no codec {other:?}: there are none, lz4 and zstd"),
         },
     );
     let producer = match style {

@@ -2,8 +2,10 @@
 //!
 //! The modes are `poll` (borrowed records), `local` (the same, with the actors on the application's thread), `batches`
 //! (`poll_batches`, decoded on the polling thread), `backlog` (polls without waiting, and sleeps when nothing is
-//! buffered), `recv` (one owned record per call) and `processor` (one pass through a handler, in a group).
+//! buffered), `recv` (one owned record per call) and `processor` (one pass through a handler, in a group). A share group's
+//! member also uses the processor.
 
+mod copy_loop;
 mod timed;
 mod write;
 
@@ -40,7 +42,7 @@ async fn main() -> Result<()> {
 }
 
 async fn run(arguments: Arguments) -> Result<()> {
-    if arguments.mode == "processor" {
+    if arguments.mode == "processor" || arguments.sharing.share_group.is_some() {
         return process(&arguments).await;
     }
     if arguments.group.is_some() {
@@ -60,14 +62,16 @@ async fn run(arguments: Arguments) -> Result<()> {
 }
 
 fn builder(arguments: &Arguments, group: Option<String>) -> ConsumerBuilder {
-    let mut builder = Consumer::builder()
-        .bootstrap_servers(&arguments.bootstrap_server)
-        .auto_offset_reset(OffsetReset::Earliest);
-    if let Some(group) = group {
-        builder = builder
-            .set("group.id", &group)
-            .set("enable.auto.commit", "false");
+    let builder = connected(arguments).auto_offset_reset(OffsetReset::Earliest);
+    match group {
+        Some(group) => builder.group_id(&group).set("enable.auto.commit", "false"),
+        None => builder,
     }
+}
+
+/// A builder without the settings that a share group rejects.
+fn connected(arguments: &Arguments) -> ConsumerBuilder {
+    let mut builder = Consumer::builder().bootstrap_servers(&arguments.bootstrap_server);
     if let Some(ca) = &arguments.ca {
         builder = builder
             .set("security.protocol", "SSL")
@@ -89,15 +93,21 @@ async fn open(arguments: &Arguments, group: Option<String>) -> Result<Consumer> 
     })
 }
 
-/// Runs the processor with its default settings, in a group that is named after the topic.
+/// Runs the processor with its default settings, in the share group or else in a group that is named after the topic.
 async fn process(arguments: &Arguments) -> Result<()> {
     ensure!(arguments.passes == 1, "the mode processor makes one pass");
     let meter = Meter::begin(arguments)?;
     let shared = Arc::new((Mutex::new(Tally::default()), Notify::new()));
     let (records, counting) = (arguments.records, Arc::clone(&shared));
     let limit = Duration::from_secs(arguments.limit);
-    builder(arguments, Some(arguments.topic.clone()))
-        .processor([&arguments.topic])
+    let is_stamped = arguments.sharing.stamped;
+    let processor = match &arguments.sharing.share_group {
+        Some(group) => (connected(arguments).group_id(group))
+            .processor([&arguments.topic])
+            .share_group(),
+        None => builder(arguments, Some(arguments.topic.clone())).processor([&arguments.topic]),
+    };
+    processor
         .shutdown_on(tokio::time::timeout(limit, shared.1.notified()))
         .run(move |record: Delivery| {
             let (tally, all_counted) = &*counting;
@@ -110,7 +120,10 @@ async fn process(arguments: &Arguments) -> Result<()> {
             if tally.records() == records {
                 all_counted.notify_one();
             }
-            async { anyhow::Ok(()) }
+            std::future::ready(match is_stamped {
+                true => tally.add_latency(record.value().unwrap_or_default()),
+                false => Ok(()),
+            })
         })
         .await?;
     let tally = shared.0.lock().unwrap_or_else(PoisonError::into_inner);

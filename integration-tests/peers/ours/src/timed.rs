@@ -11,7 +11,7 @@ use contract::write::Input;
 use contract::{Arguments, crate_version};
 use tokio::sync::Notify;
 
-use crate::{WAIT, builder};
+use crate::{WAIT, builder, copy_loop};
 
 pub(crate) async fn run(arguments: &Arguments, task: Task) -> Result<()> {
     ensure!(
@@ -22,6 +22,7 @@ pub(crate) async fn run(arguments: &Arguments, task: Task) -> Result<()> {
     match task {
         Task::Read => read(arguments, pass, &client).await,
         Task::Write => write(arguments, pass, &client).await,
+        Task::Copy if arguments.timing.poll_loop => copy_loop::run(arguments, pass, &client).await,
         Task::Copy => copy(arguments, pass, &client).await,
     }
 }
