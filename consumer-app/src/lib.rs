@@ -254,4 +254,5 @@ pub use gap::GapCheck;
 #[doc = include_str!("../../docs/guide/share-groups.md")]
 #[doc = include_str!("../../docs/guide/sinks.md")]
 #[doc = include_str!("../../docs/guide/testing.md")]
+#[doc = include_str!("../../docs/guide/tuning.md")]
 struct Examples;
