@@ -12,7 +12,7 @@ use crate::matrix::axes::{
     WhenFull,
 };
 use crate::matrix::handler::FAN_OUT_BYTES;
-use crate::matrix::history::{Call, End, Finish, History, Input, Pause, Record};
+use crate::matrix::history::{Call, End, Finish, History, Input, Pause, Record, RecordId};
 use crate::matrix::world::{CONCURRENCY, DELAY, RATE, RETRY_FOR, SECOND};
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
@@ -55,7 +55,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     };
     let mut by_process: BTreeMap<_, Vec<&Call>> = BTreeMap::new();
     let mut running: BTreeMap<_, Vec<&Call>> = BTreeMap::new();
-    for call in &history.calls {
+    for call in (history.calls.iter()).filter(|call| !is_exempt(history, call)) {
         let (process, at, topic) = (
             call.process,
             call.started,
@@ -165,6 +165,15 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             }
         }
     }
+}
+
+/// A stop starts a share group's last deliveries despite a pause or a limit, because the broker would drop them.
+fn is_exempt(history: &History, call: &Call) -> bool {
+    let lately = call.started.saturating_sub(SECOND)..call.started;
+    let is_last =
+        |id: &RecordId| history.has_last_delivery(history.records[*id].input, lately.clone());
+    (history.processes[call.process].signalled).is_some_and(|at| at <= call.started)
+        && call.records.iter().all(is_last)
 }
 
 /// Whether the open records of the record's partition may take most of its commit metadata or of its memory.
