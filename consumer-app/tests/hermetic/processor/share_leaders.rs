@@ -284,12 +284,14 @@ fn a_stop_runs_a_last_delivery_whose_response_arrives_late_in_the_drain() {
         let broker = three_leaders();
         let holder = Holder::of_fourth_deliveries(&broker, 1..2).await;
         let (service, started) = warm(&broker, worker(&broker), MILLISECOND).await;
-        until_all_are_watched(&broker).await;
+        // The record is released during a pause, so the next request acquires it.
+        service.handle.pause().unwrap();
+        sleep(SECOND).await;
+        holder.release().await;
         let late = Fault::delay(SECOND * 12).after_applying();
         broker.inject(late.on(ApiKey::ShareFetch).node(2));
-        until_all_are_watched(&broker).await;
-        holder.release().await;
-        sleep(MILLISECOND * 10).await;
+        service.handle.resume().unwrap();
+        sleep(SECOND).await;
         assert_eq!((started.len(), attempts(&broker)), (1, 1 + 5));
         service.stop().await;
         assert_eq!(started.offsets(1), [0]);
