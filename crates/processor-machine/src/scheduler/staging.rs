@@ -49,13 +49,18 @@ const EARLY_COMMIT: u64 = 4;
 /// The allocation of a record's outputs, and its entries in the lists of a transaction.
 const STAGED_OVERHEAD: u64 = 96;
 
+/// This much of a transaction's copy of the outputs counts too. Counting all of it would halve the large outputs that can wait.
+const COUNTED_COPY: u64 = 224;
+
 impl State {
-    /// What a staged record's outputs add to its memory. The copy that a transaction sends does not count: it exists only until the
-    /// broker has responded, and would take a third or more from each transaction.
+    /// What a staged record's outputs add to its memory.
     pub(crate) fn added_bytes(&self) -> u64 {
         match self {
             Self::Writing(write) => write.bytes.into(),
-            Self::Staged(outputs) => outputs.messages.bytes() as u64 + STAGED_OVERHEAD,
+            Self::Staged(outputs) => {
+                let size = outputs.messages.bytes() as u64;
+                size + size.min(COUNTED_COPY) + STAGED_OVERHEAD
+            }
             Self::Pending | Self::Recalled(_) | Self::Finished => 0,
         }
     }

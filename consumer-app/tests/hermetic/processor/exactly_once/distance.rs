@@ -29,21 +29,3 @@ fn transactions_on_a_backlog_take_most_of_the_memory() {
         service.stop().await;
     });
 }
-
-#[test]
-fn a_small_output_counts_only_once_against_the_memory() {
-    run(async {
-        let (broker, each) = (cluster(TestBroker::builder(), 4, 0), 2_500);
-        broker.set_link(Link::default().round_trip(SECOND / 10));
-        (0..4).for_each(|partition| append(&broker, partition, 0..each, 1));
-        let builder = member(&broker).set("buffer.memory", "1048576");
-        let service = start_with(pipeline(builder), |_| async {
-            Ok(vec![Output::to("out").key("k").value(vec![0; 200])])
-        });
-        until(|| (0..4).all(|partition| committed(&broker, partition) == each)).await;
-        // With its overheads, a record takes 380 bytes, so all of them fill the processor's half between seven and eight times.
-        let count = commits(&broker);
-        assert!(count <= 15, "{count} transactions");
-        service.stop().await;
-    });
-}
