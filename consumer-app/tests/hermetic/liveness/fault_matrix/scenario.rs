@@ -187,7 +187,19 @@ pub(super) fn inject(broker: &TestBroker, cell: Cell) -> Rc<OnceCell<FaultId>> {
     if cell.failure != Failure::Authentication {
         return Rc::new(broker.inject(limited(fault)).into());
     }
-    broker.inject(fault.times(1));
+    let any_node_serves = match cell.api {
+        ApiKey::Metadata | ApiKey::FindCoordinator => true,
+        ApiKey::InitProducerId => cell.mode == Mode::Pipeline(Writes::Idempotent),
+        _ => false,
+    };
+    if any_node_serves {
+        // Otherwise the retry could use the other node's open connection, and would not authenticate.
+        for node in [LEADER, COORDINATOR] {
+            broker.inject(fault.clone().node(node).times(1));
+        }
+    } else {
+        broker.inject(fault.times(1));
+    }
     broker.clear_requests();
     let id = Rc::new(OnceCell::new());
     let (broker, injected) = (broker.clone(), Rc::clone(&id));
@@ -201,11 +213,10 @@ pub(super) fn inject(broker: &TestBroker, cell: Cell) -> Rc<OnceCell<FaultId>> {
         arrived.await;
         let rejection =
             Fault::error(ResponseError::SaslAuthenticationFailed).on(ApiKey::SaslAuthenticate);
-        // Any node serves these, so the retry need not return to the same one.
-        let rejection = match cell.api {
-            ApiKey::Metadata | ApiKey::FindCoordinator => rejection,
-            ApiKey::InitProducerId if cell.mode == Mode::Pipeline(Writes::Idempotent) => rejection,
-            _ => rejection.node(node.unwrap()),
+        let rejection = if any_node_serves {
+            rejection
+        } else {
+            rejection.node(node.unwrap())
         };
         injected.set(broker.inject(limited(rejection))).unwrap();
     });
