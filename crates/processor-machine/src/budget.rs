@@ -33,7 +33,13 @@ impl Budget {
     /// Moves half of the shares to the pool if one record's `outputs` exceed a share, since those of idle partitions would stay unused.
     /// Returns whether the budget must be [divided](Self::divided) again.
     pub(crate) const fn favour_pool(&mut self, outputs: u64) -> bool {
-        outputs > self.share && std::mem::replace(&mut self.shares, self.limit / 4) != self.shares
+        if outputs <= self.share {
+            return false;
+        }
+        let reduced = self.limit / 4;
+        let has_changed = self.shares != reduced;
+        self.shares = reduced;
+        has_changed
     }
 
     /// Whether each of these partitions could have a larger share, if they held less.
@@ -44,7 +50,8 @@ impl Budget {
     /// The same budget for partitions that hold these bytes.
     pub(crate) fn divided(&self, held: &[u64]) -> Self {
         let Self { limit, shares, .. } = *self;
-        let (count, used) = (held.len().max(1) as u64, held.iter().sum());
+        let count = held.len().max(1) as u64;
+        let used = held.iter().sum();
         let ceiling = limit - limit.saturating_sub(used) / HEADROOM;
         let beyond = |share| -> u64 { held.iter().map(|held| held.saturating_sub(share)).sum() };
         let mut share = shares / count;

@@ -44,7 +44,9 @@ impl Version {
 
     /// The most bytes of a body in `limit` characters.
     pub(crate) fn capacity(self, limit: usize) -> usize {
-        let characters = (limit.min(LONGEST_METADATA)).saturating_sub(self.prefix().len());
+        let characters = limit
+            .min(LONGEST_METADATA)
+            .saturating_sub(self.prefix().len());
         (characters * 3 / 4).saturating_sub(CHECKSUM_BYTES)
     }
 }
@@ -120,7 +122,7 @@ impl Finished {
         limit: usize,
     ) -> (String, usize) {
         let Fitted { text, end } = self.fit(partition, committed, limit);
-        let count = (self.ranges).partition_point(|range| Some(range.end) <= end);
+        let count = self.ranges.partition_point(|range| Some(range.end) <= end);
         (text, count)
     }
 
@@ -176,7 +178,8 @@ impl Finished {
 
     /// Writes version 1 or 2.
     fn fit_ranges(&self, partition: &TopicPartition, committed: i64, limit: usize) -> Fitted {
-        let (capacity, mut body) = (Version::V1.capacity(limit), Vec::new());
+        let capacity = Version::V1.capacity(limit);
+        let mut body = Vec::new();
         if let Some(since) = self.failing_since {
             put_varint(&mut body, since.as_nanos());
         }
@@ -226,30 +229,39 @@ impl Finished {
             .into_iter()
             .find(|version| text.starts_with(version.prefix()))
             .ok_or(Unreadable::Foreign)?;
-        let body = unseal(version, text, partition, committed);
-        (body.and_then(|body| Self::parse(version, &body, committed))).ok_or(Unreadable::Damaged)
+        let body = unseal(version, text, partition, committed).ok_or(Unreadable::Damaged)?;
+        Self::parse(version, &body, committed).ok_or(Unreadable::Damaged)
     }
 
     fn parse(version: Version, mut body: &[u8], committed: i64) -> Option<Self> {
         let nanos = match version {
             Version::V1 => None,
-            _ => Some(take_varint(&mut body)?).filter(|nanos| *nanos > 0 || version == Version::V2),
+            Version::V2 => Some(take_varint(&mut body)?),
+            // Version 3 always has the field, and stores 0 if there was no failure.
+            Version::V3 | Version::Seen => Some(take_varint(&mut body)?).filter(|nanos| *nanos > 0),
         };
-        let (failing_since, leader_epoch) =
-            (nanos.map(WallTime::from_nanos), take_epoch(&mut body)?);
+        let failing_since = nanos.map(WallTime::from_nanos);
+        let leader_epoch = take_epoch(&mut body)?;
         let entries = match version {
             Version::V3 => take_entries(&mut body, committed)?,
             _ => Vec::new(),
         };
         let may_begin_at_once = entries.first().is_some_and(|entry| entry.from == committed);
-        let (mut ranges, mut end) = (Vec::new(), committed);
+        let mut ranges = Vec::new();
+        let mut end = committed;
         while !body.is_empty() {
             let start = end.checked_add_unsigned(take_varint(&mut body)?)?;
             let has_hole = start > end || (ranges.is_empty() && may_begin_at_once);
             end = start.checked_add_unsigned(take_varint(&mut body)?)?;
-            ranges.push((has_hole && start < end).then_some(start..end)?);
+            if !has_hole || start >= end {
+                return None;
+            }
+            ranges.push(start..end);
         }
-        (entries.last().is_none_or(|entry| entry.from < end)).then_some(Self {
+        if entries.last().is_some_and(|entry| entry.from >= end) {
+            return None;
+        }
+        Some(Self {
             ranges,
             entries,
             leader_epoch,
@@ -278,11 +290,20 @@ pub(crate) fn room_for_holes(limit: usize, unfinished: usize, span: u64) -> usiz
 
 /// Reads at least one entry, and rejects a second one for the same key.
 fn take_entries(body: &mut &[u8], committed: i64) -> Option<Vec<KeyEntry>> {
-    let (mut entries, mut keys, mut from) = (Vec::new(), BTreeSet::new(), committed);
-    for _ in 0..take_varint(body).filter(|count| *count > 0)? {
+    let mut entries = Vec::new();
+    let mut keys = BTreeSet::new();
+    let mut from = committed;
+    let count = take_varint(body)?;
+    if count == 0 {
+        return None;
+    }
+    for _ in 0..count {
         from = from.checked_add_unsigned(take_varint(body)?)?;
         let key = Fingerprint(body.split_off(..Fingerprint::BYTES)?.try_into().ok()?);
-        entries.push(keys.insert(key).then_some(KeyEntry { from, key })?);
+        if !keys.insert(key) {
+            return None;
+        }
+        entries.push(KeyEntry { from, key });
     }
     Some(entries)
 }
@@ -300,7 +321,9 @@ pub(crate) fn unseal(
     name: &TopicPartition,
     at: i64,
 ) -> Option<Vec<u8>> {
-    (text.len() <= LONGEST_METADATA).then_some(())?;
+    if text.len() > LONGEST_METADATA {
+        return None;
+    }
     let bytes = URL_SAFE_NO_PAD
         .decode(text.strip_prefix(version.prefix())?)
         .ok()?;

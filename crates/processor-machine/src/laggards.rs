@@ -41,7 +41,8 @@ impl Laggards {
     ) -> bool {
         self.checked = partitions.len();
         self.partitions.clear();
-        (self.partitions).extend(partitions.iter().filter(|name| lags(name)).cloned());
+        self.partitions
+            .extend(partitions.iter().filter(|name| lags(name)).cloned());
         !self.partitions.is_empty()
     }
 }
@@ -55,15 +56,17 @@ mod tests {
         for is_thorough in [false, true] {
             let [few, many] = [500, 5000].map(|count| {
                 let names = Vec::from_iter((0..count).map(|at| TopicPartition::new("t", at)));
-                let (mut laggards, mut checks) = (Laggards::default(), 0);
+                let mut laggards = Laggards::default();
+                let mut checks = 0;
                 let mut lags = |name: &TopicPartition| {
                     checks += 1;
                     name.partition() == 7
                 };
                 for _ in 0..100 {
-                    let remain = match is_thorough {
-                        true => laggards.check_again(&mut lags),
-                        false => laggards.remain(&mut lags),
+                    let remain = if is_thorough {
+                        laggards.check_again(&mut lags)
+                    } else {
+                        laggards.remain(&mut lags)
                     };
                     assert!(remain || laggards.check_all(&names, &mut lags));
                 }

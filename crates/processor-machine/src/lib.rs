@@ -30,7 +30,9 @@
 //!
 //! let backoff = Backoff { base: Duration::from_secs(1), max: Duration::from_secs(30) };
 //! let mut scheduler = Scheduler::new(Limits::new(1 << 20, 500), [RouteLimits::new(16, backoff)], Jitter::new(1));
-//! let (orders, route, now) = (TopicPartition::new("orders", 0), RouteId::ONLY, actor_kit::now());
+//! let orders = TopicPartition::new("orders", 0);
+//! let route = RouteId::ONLY;
+//! let now = actor_kit::now();
 //! scheduler.assign([(orders.clone(), route, Tracker::default())]);
 //!
 //! let records = [(0, 7, "debit"), (1, 8, "refund"), (2, 7, "credit")];

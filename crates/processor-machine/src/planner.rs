@@ -155,7 +155,8 @@ impl TransactionPlanner {
         if self.fenced_at.is_some_and(is_stale) {
             return false;
         }
-        (self.member, self.fenced_at) = (Some(member.clone()), None);
+        self.member = Some(member.clone());
+        self.fenced_at = None;
         true
     }
 
@@ -171,7 +172,9 @@ impl TransactionPlanner {
         self.failed_partitions.advance_to(now);
         self.omitted_until.retain(|_, until| *until > now);
         partitions.retain(|partition| !self.omitted_until.contains_key(partition));
-        (self.omitted_until.keys()).for_each(|partition| scheduler.commit_again(partition));
+        for partition in self.omitted_until.keys() {
+            scheduler.commit_again(partition);
+        }
         let scope = match self.accepted {
             0 => Scope::All,
             _ => Scope::Accepted,
@@ -186,8 +189,11 @@ impl TransactionPlanner {
         // A small claim goes before a large one, which gets the rest of its share. Its outputs are also written first.
         partitions.sort_by_cached_key(|partition| {
             let claim = scheduler.claim(partition);
-            self.draft.claimants += u64::from(claim > 0);
-            (starved.get(partition).map_or(usize::MAX, |at| *at), claim)
+            if claim > 0 {
+                self.draft.claimants += 1;
+            }
+            let starved_place = starved.get(partition).copied().unwrap_or(usize::MAX);
+            (starved_place, claim)
         });
         if std::mem::take(&mut self.has_timed_out) && self.draft.claimants > 1 {
             self.draft.room /= 4;
@@ -206,7 +212,8 @@ impl TransactionPlanner {
 
     /// Decides about a record of a partition that has `taken` bytes of its `share`.
     pub(crate) fn choose(&mut self, record: &Taken, taken: u64, share: u64) -> Choice {
-        let (draft, outputs) = (&self.draft, &record.outputs);
+        let draft = &self.draft;
+        let outputs = &record.outputs;
         if self.outages.hold(&outputs.messages) || (outputs.timeouts > 0 && draft.is_resting) {
             return Choice::Hold;
         }
@@ -234,14 +241,17 @@ impl TransactionPlanner {
         let draft = &mut self.draft;
         draft.records += records.len();
         draft.cutoff = draft.cutoff.max(cutoff);
-        draft.held.extend(is_held.then(|| partition.clone()));
+        if is_held {
+            draft.held.push(partition.clone());
+        }
         for record in records {
             draft.room = draft.room.saturating_sub(record.weight());
         }
         if cutoff.is_some() && records.is_empty() {
             self.starved.push_back(partition.clone());
         }
-        (self.outages).include(records.iter().map(|record| &record.outputs.messages));
+        self.outages
+            .include(records.iter().map(|record| &record.outputs.messages));
     }
 
     /// The partitions that the producer should distrust in this transaction.

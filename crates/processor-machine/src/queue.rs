@@ -258,13 +258,14 @@ impl<T> Queue<T> {
         shrink(&mut self.arrived);
         loop {
             let mut job = self.arrived.pop_front()?;
-            match job.key {
-                Some(key) if !self.held_keys.insert(key) => self.block(key, job),
-                _ => {
-                    job.holds_key = true;
-                    return Some(job);
-                }
+            if let Some(key) = job.key
+                && !self.held_keys.insert(key)
+            {
+                self.block(key, job);
+                continue;
             }
+            job.holds_key = true;
+            return Some(job);
         }
     }
 
@@ -281,33 +282,45 @@ impl<T> Queue<T> {
     /// limit, one key's backlog would otherwise get all calls.
     pub(crate) fn pop_alternating(&mut self) -> Option<Batch<T>> {
         self.is_arrivals_turn = !self.is_arrivals_turn;
+        if !self.is_arrivals_turn {
+            return self.pop_single();
+        }
         let newest = self.fresh.values().next_back();
-        let arrival = match newest.map(|job| job.receipt.number) == self.examined {
-            _ if !self.is_arrivals_turn => None,
-            true => self.take_fresh(self.fresh.len().saturating_sub(1)),
-            false => self.next_arrived(),
+        let is_newest_an_arrival = newest.map(|job| job.receipt.number) == self.examined;
+        let arrival = if is_newest_an_arrival {
+            self.take_fresh(self.fresh.len().saturating_sub(1))
+        } else {
+            self.next_arrived()
         };
         arrival.map(Batch::single).or_else(|| self.pop_single())
     }
 
     /// Adds a job that does not hold its key.
     pub(crate) fn push(&mut self, job: PendingRecord<T>) {
-        match job.key {
-            _ if self.dispatch == Dispatch::Sink => self.insert_fresh(job),
-            Some(key) if !self.held_keys.insert(key) => self.block(key, job),
-            _ => self.make_ready(job),
+        if self.dispatch == Dispatch::Sink {
+            self.insert_fresh(job);
+        } else if let Some(key) = job.key
+            && !self.held_keys.insert(key)
+        {
+            self.block(key, job);
+        } else {
+            self.make_ready(job);
         }
     }
 
     fn block(&mut self, key: OrderKey, job: PendingRecord<T>) {
-        self.suspects += usize::from(job.is_suspect());
+        if job.is_suspect() {
+            self.suspects += 1;
+        }
         self.blocked.push(key, job);
     }
 
     /// Takes the key's blocked job that has `index` older ones.
     fn take_blocked(&mut self, key: OrderKey, index: usize) -> Option<PendingRecord<T>> {
         let job = self.blocked.take(key, index)?;
-        self.suspects -= usize::from(job.is_suspect());
+        if job.is_suspect() {
+            self.suspects -= 1;
+        }
         Some(job)
     }
 
@@ -318,7 +331,7 @@ impl<T> Queue<T> {
 
     /// Returns since when the job's key has been failing.
     pub(crate) fn key_failed(&mut self, job: &PendingRecord<T>, now: Onset) -> Onset {
-        (job.key).map_or(now, |key| self.blocked.key_failed(key, now))
+        job.key.map_or(now, |key| self.blocked.key_failed(key, now))
     }
 
     #[inline]
@@ -334,7 +347,9 @@ impl<T> Queue<T> {
     }
 
     fn insert_fresh(&mut self, job: PendingRecord<T>) {
-        self.suspects += usize::from(job.is_suspect());
+        if job.is_suspect() {
+            self.suspects += 1;
+        }
         if !job.holds_key {
             self.unclaimed.add(&job);
         }
@@ -377,14 +392,20 @@ impl<T> Queue<T> {
     pub(crate) fn next_retries(&self, most: usize) -> impl Iterator<Item = &PendingRecord<T>> {
         let batches = self.retries.calls().take(most);
         let delayed = batches.take_while(|batch| batch.first.is_delayed).count();
-        (self.retries.calls().take(delayed.max(1))).flat_map(Batch::jobs)
+        self.retries
+            .calls()
+            .take(delayed.max(1))
+            .flat_map(Batch::jobs)
     }
 
     /// Takes the waiting call that has the record at `offset`. This takes linear time.
     pub(crate) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
         self.examine(usize::MAX);
         let is_wanted = |job: &PendingRecord<T>| job.receipt.offset == offset;
-        let retry = (self.retries.calls()).find(|batch| batch.jobs().any(is_wanted));
+        let retry = self
+            .retries
+            .calls()
+            .find(|batch| batch.jobs().any(is_wanted));
         if let Some(number) = retry.map(|batch| batch.first.receipt.number) {
             return self.retries.take(number);
         }
@@ -399,7 +420,9 @@ impl<T> Queue<T> {
     #[inline]
     fn take_fresh(&mut self, index: usize) -> Option<PendingRecord<T>> {
         let job = self.fresh.remove_nth(index)?;
-        self.suspects -= usize::from(job.is_suspect());
+        if job.is_suspect() {
+            self.suspects -= 1;
+        }
         if !job.holds_key {
             self.unclaimed.remove(&job);
         }
@@ -445,7 +468,9 @@ impl<T> Queue<T> {
                 Some(fresh) if fresh.receipt.number < oldest && fresh.batch_limit == limit => {
                     self.take_fresh(0)
                 }
-                _ => (successors.pop_first()).and_then(|(_, key)| self.take_blocked(key, 0)),
+                _ => successors
+                    .pop_first()
+                    .and_then(|(_, key)| self.take_blocked(key, 0)),
             };
             let Some(next) = next else { break };
             rest.push(next);
@@ -458,7 +483,10 @@ impl<T> Queue<T> {
         if self.dispatch == Dispatch::Sink && (job.holds_key || job.is_delayed) {
             self.unblock_after(job);
         }
-        let Some(key) = job.key.filter(|_| job.holds_key) else {
+        if !job.holds_key {
+            return;
+        }
+        let Some(key) = job.key else {
             return;
         };
         if let Some(next) = self.take_blocked(key, 0) {

@@ -76,7 +76,10 @@ impl Tracker {
 
     /// The unfinished offsets, ascending.
     pub fn unfinished(&self) -> impl Iterator<Item = i64> {
-        let offsets = self.unfinished.from(0).map(|it| it.receipt().offset);
+        let offsets = self
+            .unfinished
+            .from(0)
+            .map(|record| record.receipt().offset);
         std::collections::BTreeSet::from_iter(offsets).into_iter()
     }
 }

@@ -235,13 +235,17 @@ impl<T> Scheduler<T> {
 
     /// Adds partitions that are not assigned.
     pub fn assign(&mut self, added: impl IntoIterator<Item = (TopicPartition, RouteId, Tracker)>) {
-        let mut routes = vec![false; self.routes.len()];
+        let mut has_gained = vec![false; self.routes.len()];
         for (name, route, mut tracker) in added {
             if let Some(failures) = self.revoked_failures.remove(&name) {
                 tracker.inherit(failures);
             }
-            self.routes[route.0].turns.has_new_partitions |=
-                std::mem::replace(&mut routes[route.0], true);
+            // A route that gains several partitions keeps slots free for those whose records arrive
+            // later.
+            if has_gained[route.0] {
+                self.routes[route.0].turns.has_new_partitions = true;
+            }
+            has_gained[route.0] = true;
             let id = match self.by_name.get(&name) {
                 Some(id) => *id,
                 None => self.insert(name, route),
@@ -269,8 +273,13 @@ impl<T> Scheduler<T> {
         let known = sibling.map(|(_, id)| self.partitions[*id].topic);
         let entry = self.partitions.vacant_entry();
         let id = entry.key();
-        self.topics += usize::from(known.is_none());
-        let topic = known.unwrap_or(self.topics);
+        let topic = match known {
+            Some(topic) => topic,
+            None => {
+                self.topics += 1;
+                self.topics
+            }
+        };
         let queue = Queue::new(self.routes[route.0].dispatch);
         entry.insert(Partition::new(name.clone(), topic, route, queue));
         self.by_name.insert(name, id);
@@ -314,7 +323,9 @@ impl<T> Scheduler<T> {
         });
         for (_, id) in Vec::from_iter(unused) {
             self.partitions.remove(id);
-            self.acquisition.iter_mut().for_each(|own| own.forget(id));
+            if let Some(acquisition) = &mut self.acquisition {
+                acquisition.forget(id);
+            }
         }
         self.reviews.commands.retain(|(name, _)| {
             let id = self.by_name.get(name);
@@ -351,7 +362,9 @@ impl<T> Scheduler<T> {
 
     /// Holds back all calls while the membership is [unconfirmed](Wait::Unconfirmed). Returns the previous value.
     pub const fn set_suspended(&mut self, is_suspended: bool) -> bool {
-        self.revision += (self.is_suspended != is_suspended) as u64;
+        if self.is_suspended != is_suspended {
+            self.revision += 1;
+        }
         std::mem::replace(&mut self.is_suspended, is_suspended)
     }
 
@@ -369,9 +382,11 @@ impl<T> Scheduler<T> {
         if !self.can_start(route) {
             return None;
         }
-        let work = match &self.routes[route.0] {
-            own if own.is_sink() => self.start_write(route, now),
-            own => self.start_call(own.turns.first()?.partition, now),
+        let work = if self.routes[route.0].is_sink() {
+            self.start_write(route, now)
+        } else {
+            let id = self.routes[route.0].turns.first()?.partition;
+            self.start_call(id, now)
         };
         // The next permit lets another worker start at once.
         self.grant_permits(route, now);
@@ -383,13 +398,18 @@ impl<T> Scheduler<T> {
         self.calls += 1;
         let route = &mut self.routes[id.0];
         route.running += 1;
-        route.first_attempts += usize::from(purpose != Purpose::Retry);
+        if purpose != Purpose::Retry {
+            route.first_attempts += 1;
+        }
         route.last_call = self.calls;
         route.turns.started(now);
         route.adapt(|adaptive| adaptive.started(self.calls, now));
         let mut call = Call::new(id, self.calls, purpose, records, now);
-        call.wants_workers = route.running > route.busiest;
-        route.busiest <<= u32::from(call.wants_workers);
+        // The bound doubles, so a route that grows to n calls requests workers only log n times.
+        if route.running > route.busiest {
+            route.busiest *= 2;
+            call.wants_workers = true;
+        }
         call.is_metered = route.meter(self.limiter.as_mut(), Limiter::reserve);
         call
     }
@@ -432,7 +452,9 @@ impl<T> Scheduler<T> {
     fn end_call(&mut self, call: &mut Call, outcome: Outcome, now: Instant) {
         self.end_handler(call, now);
         let route = &mut self.routes[call.route.0];
-        match std::mem::replace(&mut call.stage, Stage::WithoutSlot) {
+        let stage = call.stage;
+        call.stage = Stage::WithoutSlot;
+        match stage {
             Stage::InHandler | Stage::Returned => route.running -= 1,
             Stage::Detached => {}
             Stage::WithoutSlot => return,
@@ -456,7 +478,8 @@ impl<T> Scheduler<T> {
         let call = &mut work.call;
         let had_slot = call.stage != Stage::WithoutSlot;
         self.end_call(call, outcome, now);
-        let (first, rest) = (work.first, work.rest);
+        let first = work.first;
+        let rest = work.rest;
         let end = CallEnd { call, outcome, now };
         self.settle_part(work.owner, Batch { first, rest }, end);
         call.is_detached = false;
@@ -474,7 +497,9 @@ impl<T> Scheduler<T> {
         let id = owner.partition;
         self.end_part(id, &mut batch, end);
         if self.partitions[id].revocations != owner.revocations {
-            batch.jobs_mut().for_each(|job| self.remove(id, job));
+            for job in batch.jobs_mut() {
+                self.remove(id, job);
+            }
         } else if outcome.is_finish() {
             for job in batch.jobs_mut() {
                 if outcome == Outcome::Succeeded {
@@ -491,7 +516,9 @@ impl<T> Scheduler<T> {
             }
             self.finished(id, end);
         } else if self.is_displaced(id, &batch) {
-            batch.jobs_mut().for_each(|job| self.remove(id, job));
+            for job in batch.jobs_mut() {
+                self.remove(id, job);
+            }
         } else {
             self.retry(id, batch, end);
         }
@@ -504,9 +531,10 @@ impl<T> Scheduler<T> {
         self.revision += 1;
         self.running_records -= batch.len();
         let duration = now.saturating_duration_since(call.started);
-        match call.is_detached {
-            true => self.partitions[id].detached -= 1,
-            false => self.charge_slot(id, duration),
+        if call.is_detached {
+            self.partitions[id].detached -= 1;
+        } else {
+            self.charge_slot(id, duration);
         }
         // Another partition may be waiting for the overdraft.
         self.is_intake_due |= self.holds_overdraft(id);
@@ -561,7 +589,8 @@ impl<T> Scheduler<T> {
         // The running call of a long turn would block the records of its key, although it has ended before the next one starts.
         if route.turn.partition() != Some(id) {
             let is_probing = partition.permits.is_probing();
-            (partition.queue).examine(if is_probing { usize::MAX } else { 1 });
+            let wanted = if is_probing { usize::MAX } else { 1 };
+            partition.queue.examine(wanted);
         }
         partition.charge_waste(&mut self.budget);
 
@@ -578,14 +607,17 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
         let fresh = partition.startable_fresh();
-        route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
+        route.fresh = route.fresh - partition.counted_fresh + fresh;
+        partition.counted_fresh = fresh;
         partition.wait = partition.wait_with(fresh, self.staging.wait());
         let is_expected = self.request_records(id);
 
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
         let has_turn = partition.wait.is_none() || is_expected;
-        if !std::mem::replace(&mut partition.is_active, has_turn || partition.running > 0) {
+        let was_active = partition.is_active;
+        partition.is_active = has_turn || partition.running > 0;
+        if !was_active {
             let earliest = route.slot_time.saturating_sub(HEAD_START);
             partition.slot_time = partition.slot_time.max(earliest);
         }

@@ -25,9 +25,10 @@ pub(crate) struct Seen {
 /// Splits commit metadata into the list of finished offsets and the encoded observed log ends.
 pub(crate) fn split(text: &str) -> (&str, Option<&str>) {
     let (finished, last) = text.split_once(SEPARATOR).unwrap_or(("", text));
-    match last.starts_with(Version::Seen.prefix()) {
-        true => (finished, Some(last)),
-        false => (text, None),
+    if last.starts_with(Version::Seen.prefix()) {
+        (finished, Some(last))
+    } else {
+        (text, None)
     }
 }
 
@@ -40,29 +41,43 @@ impl Seen {
         committed: i64,
         limit: usize,
     ) {
-        let used = text.len() + usize::from(!text.is_empty());
+        let used = if text.is_empty() {
+            0
+        } else {
+            text.len() + SEPARATOR.len_utf8()
+        };
         let capacity = Version::Seen.capacity(limit.min(LONGEST_METADATA).saturating_sub(used));
         let mut body = Vec::from(self.log.topic.to_be_bytes());
         put_epoch(&mut body, self.log.leader_epoch);
         put_varint(&mut body, self.needed_end.abs_diff(committed));
-        let (mut length, mut previous) = (None, (committed, 0));
+        let mut length = None;
+        let mut previous_end = committed;
+        let mut previous_millis = 0;
         for &(end, millis) in &self.ends {
-            put_varint(&mut body, end.abs_diff(previous.0));
-            put_varint(&mut body, millis - previous.1);
+            put_varint(&mut body, end.abs_diff(previous_end));
+            put_varint(&mut body, millis - previous_millis);
             if body.len() > capacity {
                 break;
             }
-            (length, previous) = (Some(body.len()), (end, millis));
+            length = Some(body.len());
+            previous_end = end;
+            previous_millis = millis;
         }
         let Some(length) = length else { return };
         body.truncate(length);
-        text.extend((!text.is_empty()).then_some(SEPARATOR));
+        if !text.is_empty() {
+            text.push(SEPARATOR);
+        }
         text.push_str(&seal(Version::Seen, body, partition, committed));
     }
 
     /// Reads the observed log ends in the metadata of the offset `committed`; `None` if it has none, or they are damaged.
     pub(crate) fn decode(text: &str, partition: &TopicPartition, committed: i64) -> Option<Self> {
-        let encoded = split(text).1.filter(|_| text.len() <= LONGEST_METADATA)?;
+        if text.len() > LONGEST_METADATA {
+            return None;
+        }
+        let (_, encoded) = split(text);
+        let encoded = encoded?;
         let body = unseal(Version::Seen, encoded, partition, committed)?;
         let (topic, mut body) = body.split_first_chunk()?;
         let log = LogId {
@@ -70,9 +85,15 @@ impl Seen {
             leader_epoch: take_epoch(&mut body)?,
         };
         let needed_end = committed.checked_add_unsigned(take_varint(&mut body)?)?;
-        let (mut ends, mut end, mut millis) = (Vec::new(), committed, 0_u64);
+        let mut ends = Vec::new();
+        let mut end = committed;
+        let mut millis = 0_u64;
         while !body.is_empty() {
-            end = end.checked_add_unsigned(take_varint(&mut body).filter(|step| *step > 0)?)?;
+            let step = take_varint(&mut body)?;
+            if step == 0 {
+                return None;
+            }
+            end = end.checked_add_unsigned(step)?;
             millis = millis.checked_add(take_varint(&mut body)?)?;
             ends.push((end, millis));
         }

@@ -97,21 +97,28 @@ impl Segment {
     #[inline]
     fn distances(&self, new: &Reception, length: usize, limit: usize) -> Option<(i32, u32, u32)> {
         let base = &self.base;
-        let (entries, bytes) = (&self.entries, &self.bytes);
+        let entries = &self.entries;
+        let bytes = &self.bytes;
         // Growing a large segment would copy it, and leave a hole in the heap.
         let may_grow = entries.len() < MAX_ENTRIES / 2 && bytes.len() < limit / 2;
         let fits = entries.len() < entries.capacity().min(MAX_ENTRIES)
             && bytes.len() + length <= bytes.capacity().min(MAX_BYTES);
-        (fits || may_grow).then_some(())?;
-        ((base.leader_epoch, base.previous_epoch) == (new.leader_epoch, new.previous_epoch))
-            .then_some(())?;
+        if !fits && !may_grow {
+            return None;
+        }
+        // An entry stores no epochs, so all records of a segment must have those of its base.
+        if base.leader_epoch != new.leader_epoch || base.previous_epoch != new.previous_epoch {
+            return None;
+        }
         let offset = new.receipt.offset.checked_sub(base.receipt.offset)?;
         let number = new.receipt.number - base.receipt.number;
-        let micros = match new.at == base.at {
-            true => 0,
-            false => new.at.checked_duration_since(base.at)?.as_micros(),
+        let micros = if new.at == base.at {
+            0
+        } else {
+            new.at.checked_duration_since(base.at)?.as_micros()
         };
-        let (offset, number) = (offset.try_into().ok()?, number.try_into().ok()?);
+        let offset = offset.try_into().ok()?;
+        let number = number.try_into().ok()?;
         Some((offset, number, micros.try_into().ok()?))
     }
 
@@ -132,7 +139,9 @@ impl Segment {
         let distance = number.saturating_sub(self.base.receipt.number);
         match self.entries.get(distance as usize) {
             Some(entry) if u64::from(entry.number) == distance => distance as usize,
-            _ => (self.entries).partition_point(|entry| u64::from(entry.number) < distance),
+            _ => self
+                .entries
+                .partition_point(|entry| u64::from(entry.number) < distance),
         }
     }
 }
@@ -177,11 +186,13 @@ impl<'a> Stored<'a> {
 
     #[inline]
     pub(crate) fn contents(self) -> Contents<'a> {
-        let (start, length) = (self.entry.start as usize, self.entry.length as usize);
+        let start = self.entry.start as usize;
+        let length = self.entry.length as usize;
         if length == 0 {
             return Contents::Own(self.segment.own[start].clone());
         }
-        let (bytes, base) = (&self.segment.bytes[start..][..length], &self.segment.base);
+        let bytes = &self.segment.bytes[start..][..length];
+        let base = &self.segment.base;
         Record::unpack(bytes, self.receipt().offset, base.leader_epoch)
             .map_or(Contents::Own(None), Contents::Packed)
     }
@@ -239,7 +250,8 @@ impl Segments {
         &mut self,
         reception: Reception,
         contents: Contents<'_>,
-        (key, state): (Option<OrderKey>, State),
+        key: Option<OrderKey>,
+        state: State,
     ) {
         let length = match &contents {
             Contents::Packed(record) => Record::PACKED_HEADER + record.packed_size(),
@@ -250,8 +262,10 @@ impl Segments {
             0 => MAX_BYTES,
             _ => ((self.unfinished + expected) * length / MIN_SEGMENTS).clamp(MIN_BYTES, MAX_BYTES),
         };
-        let distances =
-            (self.list.back()).and_then(|last| last.distances(&reception, length, limit));
+        let distances = self
+            .list
+            .back()
+            .and_then(|last| last.distances(&reception, length, limit));
         let (offset, number, micros) = distances.unwrap_or_else(|| {
             self.append(Segment {
                 base: reception,
@@ -310,7 +324,9 @@ impl Segments {
     /// The index of the last segment whose base is not after a record.
     #[inline]
     fn segment(&self, is_before: impl Fn(Receipt) -> bool) -> usize {
-        let after = self.list.partition_point(|it| is_before(it.base.receipt));
+        let after = self
+            .list
+            .partition_point(|segment| is_before(segment.base.receipt));
         after.saturating_sub(1)
     }
 
@@ -324,21 +340,24 @@ impl Segments {
             (is_wanted && !entry.is_finished()).then_some((at, index))
         };
         let latest = self.latest.load(Ordering::Relaxed);
-        let (at, index) = (latest / MAX_ENTRIES, latest % MAX_ENTRIES);
+        let at = latest / MAX_ENTRIES;
+        let index = latest % MAX_ENTRIES;
         let (at, index) = check(at, index)
             .or_else(|| check(at, index + 1))
             .or_else(|| {
                 let at = self.segment(|base| base.number <= number);
                 check(at, self.list.get(at)?.index(number))
             })?;
-        (self.latest).store(at * MAX_ENTRIES + index, Ordering::Relaxed);
+        self.latest
+            .store(at * MAX_ENTRIES + index, Ordering::Relaxed);
         Some((at, index))
     }
 
     #[inline]
     pub(crate) fn get(&self, number: u64) -> Option<Stored<'_>> {
         let (at, index) = self.find(number)?;
-        let (segment, entry) = (&self.list[at], &self.list[at].entries[index]);
+        let segment = &self.list[at];
+        let entry = &self.list[at].entries[index];
         Some(Stored { segment, entry })
     }
 
@@ -353,7 +372,9 @@ impl Segments {
     pub(crate) fn at_offset(&self, offset: i64) -> Option<Stored<'_>> {
         let segment = self.list.get(self.segment(|base| base.offset <= offset))?;
         let distance = i32::try_from(offset.checked_sub(segment.base.receipt.offset)?).ok()?;
-        let index = (segment.entries).binary_search_by_key(&distance, |entry| entry.offset);
+        let index = segment
+            .entries
+            .binary_search_by_key(&distance, |entry| entry.offset);
         let entry = &segment.entries[index.ok()?];
         (!entry.is_finished()).then_some(Stored { segment, entry })
     }
@@ -367,10 +388,14 @@ impl Segments {
 
     /// The unfinished records from this number on.
     pub(crate) fn from(&self, number: u64) -> impl Iterator<Item = Stored<'_>> + Clone {
-        let segments = (self.list).range(self.segment(|base| base.number <= number)..);
+        let segments = self
+            .list
+            .range(self.segment(|base| base.number <= number)..);
         segments.flat_map(move |segment| {
             let entries = segment.entries[segment.index(number).max(segment.first)..].iter();
-            (entries.filter(|entry| !entry.is_finished())).map(|entry| Stored { segment, entry })
+            entries
+                .filter(|entry| !entry.is_finished())
+                .map(|entry| Stored { segment, entry })
         })
     }
 
@@ -379,11 +404,13 @@ impl Segments {
         let segments = self.list.range(self.segment(|base| base.offset <= from)..);
         segments.flat_map(move |segment| {
             let entries = &segment.entries[segment.first..];
-            let span = (entries[entries.len() - 1].offset).abs_diff(entries[0].offset);
+            let span = entries[entries.len() - 1]
+                .offset
+                .abs_diff(entries[0].offset);
             let is_whole = segment.finished == segment.first && span as usize == entries.len() - 1;
             let runs = entries.chunks(if is_whole { entries.len() } else { 1 });
             let offset = |entry: &Entry| segment.base.receipt.offset + i64::from(entry.offset);
-            (runs.filter(move |run| !run[0].is_finished() && offset(&run[run.len() - 1]) >= from))
+            runs.filter(move |run| !run[0].is_finished() && offset(&run[run.len() - 1]) >= from)
                 .map(move |run| {
                     offset(&run[0]).max(from)..offset(&run[run.len() - 1]).saturating_add(1)
                 })
@@ -413,9 +440,14 @@ impl Segments {
             segment.own[usize::from(entry.start)] = None;
             self.tombstones += 1;
         }
-        (self.waste, self.unfinished) = (self.waste + entry.bytes(), self.unfinished - 1);
+        self.waste += entry.bytes();
+        self.unfinished -= 1;
         segment.finished += 1;
-        while (segment.entries.get(segment.first)).is_some_and(Entry::is_finished) {
+        while segment
+            .entries
+            .get(segment.first)
+            .is_some_and(Entry::is_finished)
+        {
             segment.first += 1;
         }
         if segment.first == segment.entries.len() {
@@ -450,11 +482,12 @@ impl Segments {
             let entries = std::mem::take(&mut segment.entries).into_iter();
             for mut entry in entries.filter(|entry| !entry.is_finished()) {
                 let state = std::mem::replace(&mut entry.state, State::Finished);
-                let (segment, entry) = (&segment, &entry);
+                let segment = &segment;
+                let entry = &entry;
                 let record = Stored { segment, entry };
                 let is_moved = from.is_some_and(|from| record.receipt().offset >= from);
                 let target = if is_moved { &mut moved } else { &mut *self };
-                target.push(record.reception(), record.contents(), (entry.key, state));
+                target.push(record.reception(), record.contents(), entry.key, state);
             }
         }
         self.trim();

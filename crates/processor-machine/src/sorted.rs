@@ -45,7 +45,9 @@ impl<V> SortedMap<V> {
     }
 
     pub(crate) fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
-        (self.head.values()).chain(self.tail.iter().map(|(_, value)| value))
+        self.head
+            .values()
+            .chain(self.tail.iter().map(|(_, value)| value))
     }
 }
 
@@ -64,7 +66,8 @@ mod tests {
     #[test]
     fn it_behaves_like_a_b_tree() {
         let mut random = fastrand::Rng::with_seed(1);
-        let (mut ours, mut model) = (SortedMap::new(), BTreeMap::new());
+        let mut ours = SortedMap::new();
+        let mut model = BTreeMap::new();
         for step in 100..5_000 {
             let key = step - random.u64(..100) * random.u64(..2);
             if random.bool() {

@@ -115,7 +115,7 @@ impl Tracker {
         if cause == JumpCause::Lookup && known == Some(to.offset) {
             return;
         }
-        self.fold.take();
+        self.fold = OnceLock::new();
         self.restored_failures.clear();
         let is_new_topic = cause == JumpCause::NewTopic;
         let is_rewind = is_new_topic || known > Some(to.offset);
@@ -155,7 +155,9 @@ impl Tracker {
             self.restored_epoch.is_some() && end.leader_epoch > self.restored_epoch;
         let is_foreign = self.restored.end() > Some(end.offset) && !is_later_leader;
         if is_foreign {
-            (self.restored, self.restored_epoch, self.written_end) = (Restored::default(), None, 0);
+            self.restored = Restored::default();
+            self.restored_epoch = None;
+            self.written_end = 0;
         }
         is_foreign
     }
@@ -196,12 +198,14 @@ impl Tracker {
         contents: Contents<'_>,
         at: Instant,
     ) -> Option<Receipt> {
-        let (offset, leader_epoch) = (position.offset, position.leader_epoch);
+        let offset = position.offset;
+        let leader_epoch = position.leader_epoch;
         let raw_key = || match &contents {
             Contents::Packed(record) => Some(record.key()),
             Contents::Own(record) => Some(record.as_ref()?.key()),
         };
-        let (previous, is_received) = (self.position, self.is_received(offset));
+        let previous = self.position;
+        let is_received = self.is_received(offset);
         let is_restored = self.is_restored(offset, leader_epoch)
             && match raw_key() {
                 Some(key) => !self.restored.excepts(offset, key),
@@ -235,7 +239,8 @@ impl Tracker {
             leader_epoch,
             previous_epoch,
         };
-        (self.unfinished).push(reception, contents, (key, State::Pending));
+        self.unfinished
+            .push(reception, contents, key, State::Pending);
         Some(receipt)
     }
 
@@ -253,7 +258,10 @@ impl Tracker {
 
     /// The first failures of its unfinished records, including those that it has yet to receive again.
     pub(crate) fn first_failures(&self) -> FirstFailures {
-        let own = (self.failing_since.iter()).filter(|(receipt, _)| self.is_unfinished(**receipt));
+        let own = self
+            .failing_since
+            .iter()
+            .filter(|(receipt, _)| self.is_unfinished(**receipt));
         let mut all = self.restored_failures.clone();
         all.extend(own.map(|(receipt, since)| (receipt.offset, *since)));
         all
@@ -290,19 +298,29 @@ impl Tracker {
     /// Forgets a record, so that commits can pass it. A stale receipt leaves the offset's new record unfinished.
     #[inline]
     pub fn finish(&mut self, receipt: Receipt) {
-        if (self.fold.get()).is_some_and(|fold| !self.outlasts(fold, receipt.offset)) {
+        if self
+            .fold
+            .get()
+            .is_some_and(|fold| !self.outlasts(fold, receipt.offset))
+        {
             self.fold.take();
         }
         if !self.is_unordered
-            && self.first().is_some_and(|it| it.number < receipt.number)
+            && self
+                .first()
+                .is_some_and(|first| first.number < receipt.number)
             && let Some(record) = self.unfinished.get(receipt.number)
         {
             self.overtakers.add(receipt.offset, record.key());
             self.overtakers.prune(&self.unfinished);
         }
-        self.all_mut().for_each(|all| all.finish(receipt.number));
+        self.unfinished.finish(receipt.number);
+        for stale in &mut self.stale {
+            stale.finish(receipt.number);
+        }
         if !self.overtakers.is_empty() {
-            self.overtakers.release(self.first().map(|it| it.offset));
+            self.overtakers
+                .release(self.first().map(|first| first.offset));
         }
         self.failing_since.remove(&receipt);
     }
@@ -320,19 +338,24 @@ impl Tracker {
 
     #[inline]
     pub(crate) fn get(&self, number: u64) -> Option<Stored<'_>> {
-        (self.unfinished.get(number)).or_else(|| self.stale.iter().find_map(|it| it.get(number)))
+        self.unfinished
+            .get(number)
+            .or_else(|| self.stale.iter().find_map(|records| records.get(number)))
     }
 
     #[inline]
     pub(crate) fn state_mut(&mut self, number: u64) -> Option<(&mut State, Option<OrderKey>)> {
         let mut stale = self.stale.iter_mut();
-        (self.unfinished.state_mut(number)).or_else(|| stale.find_map(|it| it.state_mut(number)))
+        self.unfinished
+            .state_mut(number)
+            .or_else(|| stale.find_map(|records| records.state_mut(number)))
     }
 
     /// Returns the record's part of its segment's memory.
     #[inline]
     pub(crate) fn set_state(&mut self, number: u64, state: State) -> Option<u64> {
-        *self.state_mut(number)?.0 = state;
+        let (current, _) = self.state_mut(number)?;
+        *current = state;
         Some(self.get(number)?.bytes())
     }
 
@@ -357,7 +380,8 @@ impl Tracker {
 
     /// Whether a checkpoint would not list records that finish out of order, because they may belong to a previous topic.
     pub(crate) fn omits_ranges(&self) -> bool {
-        self.first().is_some_and(|it| it.offset < self.foreign_end)
+        self.first()
+            .is_some_and(|first| first.offset < self.foreign_end)
     }
 
     /// Registers a failure of an unfinished record, and keeps the time of its first. Another host's clock may be ahead.
@@ -403,9 +427,12 @@ impl Tracker {
     }
 
     pub(crate) fn lowest(&self) -> Option<Stored<'_>> {
-        match self.is_unordered {
-            true => self.unfinished.from(0).min_by_key(|it| it.receipt()),
-            false => self.unfinished.first(),
+        if self.is_unordered {
+            self.unfinished
+                .from(0)
+                .min_by_key(|record| record.receipt())
+        } else {
+            self.unfinished.first()
         }
     }
 }

@@ -27,7 +27,10 @@ impl FailedPartitions {
 
     /// Notes a rejection. `was_rewrite` says that its transaction had outputs that were accepted before.
     pub(super) fn add(&mut self, partition: usize, was_rewrite: bool, now: Instant) {
-        self.is_widespread |= self.partitions.insert(partition) && was_rewrite;
+        let was_trusted = self.partitions.insert(partition);
+        if was_trusted && was_rewrite {
+            self.is_widespread = true;
+        }
         self.latest = Some(now);
     }
 

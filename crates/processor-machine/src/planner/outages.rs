@@ -41,9 +41,10 @@ pub(super) struct Outages(BTreeMap<Arc<str>, Partitions>);
 impl Outages {
     pub(super) fn begin(&mut self, now: Instant) {
         self.retain(|outage| {
-            outage.role = match outage.retry_at <= now {
-                true => Role::Due,
-                false => Role::Closed,
+            outage.role = if outage.retry_at <= now {
+                Role::Due
+            } else {
+                Role::Closed
             };
             now < outage.retry_at + MEMORY
         });
@@ -54,7 +55,8 @@ impl Outages {
         let mut is_held = false;
         self.visit([outputs], |outage| {
             if matches!(outage.role, Role::Closed | Role::Holding) {
-                (outage.role, is_held) = (Role::Holding, true);
+                outage.role = Role::Holding;
+                is_held = true;
             }
         });
         is_held
@@ -78,13 +80,17 @@ impl Outages {
             let Some(partitions) = self.0.get_mut(output.topic) else {
                 return;
             };
-            partitions.get_mut(&None).into_iter().for_each(&mut visit);
+            if let Some(whole_topic) = partitions.get_mut(&None) {
+                visit(whole_topic);
+            }
             let Some(last) = partitions.values().next_back().map(|outage| &outage.found) else {
                 return;
             };
             match (last.partition_of(output), last.partition) {
                 (Some(partition), _) => {
-                    (partitions.get_mut(&Some(partition)).into_iter()).for_each(&mut visit);
+                    if let Some(outage) = partitions.get_mut(&Some(partition)) {
+                        visit(outage);
+                    }
                 }
                 // A record without a key goes to an available partition if there is one.
                 (None, Some((_, count))) if partitions.len() >= count as usize => {
@@ -99,17 +105,21 @@ impl Outages {
     pub(super) fn end(&mut self, report: &WriteReport, now: Instant) -> bool {
         // A retry that has taken long, as with a silent leader, must leave the other records as much time. Only the timeout
         // counts, because a slow abort is no fault of the partition.
-        let least = match report.unavailable.iter().any(|found| found.error.is_none()) {
-            true => report.total_time.min(report.timeout),
-            false => Duration::ZERO,
+        let least = if report.unavailable.iter().any(|found| found.error.is_none()) {
+            report.total_time.min(report.timeout)
+        } else {
+            Duration::ZERO
         };
-        let (mut is_omitted, mut latest) = (false, now);
+        let mut is_omitted = false;
+        let mut latest = now;
         for found in &report.unavailable {
             let partitions = self.0.entry(Arc::clone(&found.topic)).or_default();
             let key = found.partition.map(|(partition, _)| partition);
             let earlier = partitions.get(&key);
             is_omitted |= earlier.is_none_or(|earlier| earlier.role == Role::Retried);
-            let backoff = earlier.map_or(FIRST_BACKOFF, |it| MAX_BACKOFF.min(it.backoff * 2));
+            let backoff = earlier.map_or(FIRST_BACKOFF, |earlier| {
+                MAX_BACKOFF.min(earlier.backoff * 2)
+            });
             latest = latest.max(now + backoff.max(least));
             let outage = UnavailableOutput {
                 found: found.clone(),

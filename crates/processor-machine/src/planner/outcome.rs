@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use actor_kit::Backoff;
+use actor_kit::{Backoff, earlier};
 use kafka_types::{ErrorCode, TopicPartition};
 use producer_actor::{AbortCause, ProduceError, TransactionError, TransientCause, WriteReport};
 
@@ -21,6 +21,10 @@ const MAX_THROTTLED_TIMEOUTS: u8 = 5;
 
 /// A record counts as alone if the others have at most this fraction of the transaction's bytes.
 const COMPANY: u64 = 16;
+
+/// After a search for rejections that left outputs unwritten, the size limit keeps at least one
+/// part in this many of the written bytes.
+const LEAST_SEARCH_PARTS: u64 = 16;
 
 const BACKOFF: Backoff = Backoff {
     base: Duration::from_millis(20),
@@ -164,7 +168,8 @@ impl TransactionPlanner {
             self.draft.cutoff == Some(Cutoff::SizeLimit) && self.draft.scope == Scope::All;
         match ending {
             _ if !rejections.is_empty() => {
-                (self.accepted, is_corrected) = (count_accepted(selections), true);
+                self.accepted = count_accepted(selections);
+                is_corrected = true;
                 for rejection in &rejections {
                     let partition = selections[rejection.selection].owner.partition;
                     self.failed_partitions
@@ -173,7 +178,7 @@ impl TransactionPlanner {
                 // What lies beyond the search's reach would be written needlessly, again and again.
                 if !report.unwritten.is_empty() && report.requests > 0 {
                     self.size
-                        .lower_to(progress.leading.max(progress.written / 16));
+                        .lower_to(progress.leading.max(progress.written / LEAST_SEARCH_PARTS));
                 } else if report.unwritten.is_empty() && is_filled {
                     self.size.searched(report);
                 }
@@ -181,7 +186,8 @@ impl TransactionPlanner {
             Ending::Committed if is_filled => self.size.filled(bytes, report, now),
             // The later records of a partition wait until its rejected ones have been given up.
             Ending::Committed if accepted_before > 0 => {
-                if let committed @ 1.. = count_accepted(selections) {
+                let committed = count_accepted(selections);
+                if committed > 0 {
                     self.accepted = accepted_before.saturating_sub(committed);
                 }
             }
@@ -193,7 +199,8 @@ impl TransactionPlanner {
             Ending::Fenced => self.fenced_at = Some(now),
             Ending::UnknownInputs(gone) => {
                 let until = now + UNKNOWN_TOPIC_BACKOFF;
-                (self.omitted_until).extend(gone.iter().map(|gone| (gone.clone(), until)));
+                self.omitted_until
+                    .extend(gone.iter().map(|gone| (gone.clone(), until)));
                 is_corrected |= !gone.is_empty();
             }
             Ending::Committed | Ending::Aborted => {}
@@ -212,8 +219,8 @@ impl TransactionPlanner {
         if !is_committed || self.draft.cutoff.is_some() || self.draft.scope == Scope::Accepted {
             return NextTransaction::Now;
         }
-        let rest = Some(self.rest_until).filter(|_| self.draft.is_resting);
-        NextTransaction::Complete(rest.into_iter().chain(self.outages.next_retry()).min())
+        let rest_end = self.draft.is_resting.then_some(self.rest_until);
+        NextTransaction::Complete(earlier(rest_end, self.outages.next_retry()))
     }
 
     /// Counts a timeout against the record that has nearly all `bytes` of the transaction, if the brokers were taking its outputs without
@@ -225,25 +232,30 @@ impl TransactionPlanner {
         report: &WriteReport,
         now: Instant,
     ) -> Option<Rejection> {
-        let was_writing = match report.unwritten.is_empty() {
-            true => report.requests > 1 && report.write_time > Some(report.timeout / 2),
-            false => report.requests > 0,
+        let was_writing = if report.unwritten.is_empty() {
+            report.requests > 1 && report.write_time > Some(report.timeout / 2)
+        } else {
+            report.requests > 0
         };
         let is_healthy = !report.has_retried && report.unavailable.is_empty();
         if !was_writing || !is_healthy {
             return None;
         }
         let (selection, record) =
-            (selections.iter_mut().enumerate()).find_map(|(index, selection)| {
-                let mut records = selection.taken.iter_mut();
-                let lone = records.find(|record| record.bytes >= bytes - bytes / COMPANY)?;
-                Some((index, lone))
-            })?;
+            selections
+                .iter_mut()
+                .enumerate()
+                .find_map(|(index, selection)| {
+                    let mut records = selection.taken.iter_mut();
+                    let lone = records.find(|record| record.bytes >= bytes - bytes / COMPANY)?;
+                    Some((index, lone))
+                })?;
         record.outputs.timeouts += 1;
         let is_throttled = !report.throttle_time.is_zero();
-        let most = match is_throttled {
-            true => MAX_THROTTLED_TIMEOUTS,
-            false => MAX_TIMEOUTS,
+        let most = if is_throttled {
+            MAX_THROTTLED_TIMEOUTS
+        } else {
+            MAX_TIMEOUTS
         };
         if record.outputs.timeouts < most {
             self.rest_until = now + report.total_time.min(report.timeout) + report.throttle_left;
@@ -255,7 +267,7 @@ impl TransactionPlanner {
             receipt: record.receipt,
             cause: RejectionCause::TooSlow {
                 outputs: outputs.len(),
-                bytes: outputs.iter().map(|it| it.size()).sum(),
+                bytes: outputs.iter().map(|output| output.size()).sum(),
                 timeout: report.timeout,
                 attempts: record.outputs.timeouts,
                 is_throttled,
@@ -271,27 +283,38 @@ fn count_accepted<T>(selections: &[&mut Selection<T>]) -> usize {
 
 /// Maps the report's indices to records. After a rejection, it marks those whose outputs were all accepted.
 fn attribute<T>(selections: &mut [&mut Selection<T>], report: &WriteReport) -> Progress {
-    let (mut progress, mut end) = (Progress::default(), 0);
-    let (mut rejected, mut unwritten) = (&report.rejected[..], &report.unwritten[..]);
+    let mut progress = Progress::default();
+    let mut end = 0;
+    let mut rejected = &report.rejected[..];
+    let mut unwritten = &report.unwritten[..];
     for (index, selection) in selections.iter_mut().enumerate() {
         let mut is_leading = true;
         for record in &mut selection.taken {
             let outputs = record.outputs.messages.count();
             end += outputs;
-            let (failures, missing);
-            (failures, rejected) = rejected.split_at(rejected.partition_point(|it| it.index < end));
-            (missing, unwritten) = unwritten.split_at(unwritten.partition_point(|it| *it < end));
-            is_leading &= missing.is_empty();
-            progress.leading += if is_leading { record.bytes } else { 0 };
-            let done = outputs.saturating_sub(missing.len()) as u64;
+            let failure_count = rejected.partition_point(|failure| failure.index < end);
+            let failures = &rejected[..failure_count];
+            rejected = &rejected[failure_count..];
+            let missing = unwritten.partition_point(|output| *output < end);
+            unwritten = &unwritten[missing..];
+
+            if missing > 0 {
+                is_leading = false;
+            }
+            if is_leading {
+                progress.leading += record.bytes;
+            }
+            let done = outputs.saturating_sub(missing) as u64;
             progress.written += record.bytes / outputs.max(1) as u64 * done;
-            record.outputs.is_accepted |=
-                !report.rejected.is_empty() && failures.is_empty() && missing.is_empty();
-            (progress.rejections).extend(failures.first().map(|failure| Rejection {
-                selection: index,
-                receipt: record.receipt,
-                cause: RejectionCause::Output(failure.error.clone()),
-            }));
+            if let Some(failure) = failures.first() {
+                progress.rejections.push(Rejection {
+                    selection: index,
+                    receipt: record.receipt,
+                    cause: RejectionCause::Output(failure.error.clone()),
+                });
+            } else if !report.rejected.is_empty() && missing == 0 {
+                record.outputs.is_accepted = true;
+            }
         }
     }
     progress

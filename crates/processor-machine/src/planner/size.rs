@@ -28,8 +28,10 @@ const QUOTA_WINDOW: Duration = Duration::from_secs(11);
 #[derive(Debug)]
 pub(super) struct SizeLimit {
     bytes: u64,
-    /// The commits that must fill the limit before the next trial, and how many the latest failed trial has imposed.
-    trial_wait: (u32, u32),
+    /// The commits that must still fill the limit before the next trial.
+    commits_until_trial: u32,
+    /// The number of commits that the latest failed trial has imposed as a wait.
+    trial_wait: u32,
     /// The limit and the write time before the current trial.
     trial: Option<(u64, Duration)>,
     quota_until: Option<Instant>,
@@ -39,7 +41,8 @@ impl SizeLimit {
     pub(super) const fn new() -> Self {
         Self {
             bytes: FIRST_LIMIT,
-            trial_wait: (0, 0),
+            commits_until_trial: 0,
+            trial_wait: 0,
             trial: None,
             quota_until: None,
         }
@@ -66,13 +69,15 @@ impl SizeLimit {
         let budget = (report.timeout * 3 / 4).saturating_sub(others);
         let fit = scale(bytes, budget, write_time + report.throttle_left);
         let limit = self.bytes.max(bytes);
-        let trial = self.trial.filter(|_| is_full);
+        let trial = if is_full { self.trial } else { None };
         let has_passed = trial.is_some_and(|(_, before)| write_time <= before + before / 8);
         if let Some((before, _)) = trial {
             if !has_passed && fit < bytes {
                 return self.lower_to(before);
             }
-            (self.trial, self.trial_wait) = (None, (0, 0));
+            self.trial = None;
+            self.commits_until_trial = 0;
+            self.trial_wait = 0;
         }
         let next = if !report.throttle_time.is_zero() && fit < bytes && report.requests > 1 {
             fit.max(one_request(bytes, report))
@@ -83,15 +88,16 @@ impl SizeLimit {
             fit.min(limit.saturating_mul(MAX_GROWTH))
         } else if !is_full {
             limit
-        } else if let Some(wait) = self.trial_wait.0.checked_sub(1) {
-            self.trial_wait.0 = wait;
+        } else if self.commits_until_trial > 0 {
+            self.commits_until_trial -= 1;
             limit
         } else {
             self.trial = Some((limit, write_time));
             // If the brokers serve the requests one at a time, twice as many would time out.
-            match has_passed || report.requests <= 1 {
-                true => limit.saturating_mul(2),
-                false => limit + limit / 4,
+            if has_passed || report.requests <= 1 {
+                limit.saturating_mul(2)
+            } else {
+                limit + limit / 4
             }
         };
         self.bytes = next.clamp(1, MAX_LIMIT);
@@ -125,8 +131,8 @@ impl SizeLimit {
 
     pub(super) fn lower_to(&mut self, limit: u64) {
         if self.trial.take().is_some() {
-            let wait = (self.trial_wait.1 * 4).clamp(4, MAX_TRIAL_WAIT);
-            self.trial_wait = (wait, wait);
+            self.trial_wait = (self.trial_wait * 4).clamp(4, MAX_TRIAL_WAIT);
+            self.commits_until_trial = self.trial_wait;
         }
         self.bytes = limit.clamp(1, self.bytes);
     }

@@ -52,7 +52,10 @@ impl<T> Blocked<T> {
         &self,
         is_wanted: impl Fn(&PendingRecord<T>) -> bool,
     ) -> Option<(OrderKey, usize)> {
-        (self.lists.iter()).find_map(|(key, jobs)| Some((*key, jobs.iter().position(&is_wanted)?)))
+        self.lists.iter().find_map(|(key, jobs)| {
+            let index = jobs.iter().position(&is_wanted)?;
+            Some((*key, index))
+        })
     }
 
     pub(super) fn push(&mut self, key: OrderKey, job: PendingRecord<T>) {
@@ -61,11 +64,15 @@ impl<T> Blocked<T> {
             self.behind_failures += 1;
         }
         // Many keys block only one job, and the budget does not count unused capacity.
-        let jobs = (self.lists.entry(key)).or_insert_with(|| VecDeque::with_capacity(1));
+        let jobs = self
+            .lists
+            .entry(key)
+            .or_insert_with(|| VecDeque::with_capacity(1));
         let is_older = |other: &PendingRecord<T>| other.receipt.number < job.receipt.number;
-        match jobs.back().is_none_or(is_older) {
-            true => jobs.push_back(job),
-            false => jobs.insert(jobs.partition_point(is_older), job),
+        if jobs.back().is_none_or(is_older) {
+            jobs.push_back(job);
+        } else {
+            jobs.insert(jobs.partition_point(is_older), job);
         }
     }
 
@@ -91,19 +98,22 @@ impl<T> Blocked<T> {
         jobs
     }
 
-    fn uncount(&mut self, key: OrderKey, jobs: usize) {
-        self.records -= jobs;
+    fn uncount(&mut self, key: OrderKey, count: usize) {
+        self.records -= count;
         if self.failing.contains_key(&key) {
-            self.behind_failures -= jobs;
+            self.behind_failures -= count;
         }
     }
 
     /// Returns since when the key has been failing.
     pub(super) fn key_failed(&mut self, key: OrderKey, now: Onset) -> Onset {
-        *self.failing.entry(key).or_insert_with(|| {
-            self.behind_failures += self.lists.get(&key).map_or(0, VecDeque::len);
-            now
-        })
+        match self.failing.entry(key) {
+            Entry::Occupied(entry) => *entry.get(),
+            Entry::Vacant(entry) => {
+                self.behind_failures += self.lists.get(&key).map_or(0, VecDeque::len);
+                *entry.insert(now)
+            }
+        }
     }
 
     #[inline]

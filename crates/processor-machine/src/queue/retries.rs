@@ -119,9 +119,10 @@ impl<T> Retries<T> {
     }
 
     pub(super) fn push(&mut self, batch: Batch<T>) {
-        let cost = match batch.first.retries <= 1 && !batch.first.is_in_outage {
-            true => batch.slot_micros() / FIRST_RETRY_PARTS,
-            false => batch.slot_micros(),
+        let cost = if batch.first.retries <= 1 && !batch.first.is_in_outage {
+            batch.slot_micros() / FIRST_RETRY_PARTS
+        } else {
+            batch.slot_micros()
         };
         let rank = self.ranks.join(cost);
         self.insert(rank, batch);
@@ -150,7 +151,8 @@ impl<T> Retries<T> {
 
     /// Takes the call whose first record has this number.
     pub(super) fn take(&mut self, number: u64) -> Option<Batch<T>> {
-        let batch = self.calls.remove(&self.by_age.remove(&number)?)?;
+        let rank = self.by_age.remove(&number)?;
+        let batch = self.calls.remove(&rank)?;
         self.records -= batch.len();
         // An empty map keeps its last node.
         if self.records == 0 {

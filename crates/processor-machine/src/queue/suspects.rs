@@ -20,9 +20,10 @@ impl<T> Queue<T> {
             job.holds_key = false;
         }
         job.is_delayed = false;
-        match job.holds_key {
-            true => self.insert_fresh(job),
-            false => self.push(job),
+        if job.holds_key {
+            self.insert_fresh(job);
+        } else {
+            self.push(job);
         }
     }
 
@@ -73,7 +74,9 @@ impl<T> Queue<T> {
         while self.next_retry().is_some_and(&is_wanted)
             && let Some(batch) = self.pop_retry()
         {
-            batch.into_jobs().rev().for_each(|job| self.put_back(job));
+            for job in batch.into_jobs().rev() {
+                self.put_back(job);
+            }
         }
     }
 
@@ -96,12 +99,16 @@ impl<T> Queue<T> {
         while left > 0
             && let Some(mut job) = self.take_fresh(0)
         {
-            left -= usize::from(job.is_suspect());
+            if job.is_suspect() {
+                left -= 1;
+            }
             if is_acquitted(&job) {
                 job.batch_limit = UNLIMITED;
             }
             taken.push(job);
         }
-        taken.into_iter().for_each(|job| self.insert_fresh(job));
+        for job in taken {
+            self.insert_fresh(job);
+        }
     }
 }

@@ -36,7 +36,8 @@ impl Room {
     /// The first record fits whatever its size.
     #[inline]
     fn take(&mut self, batch_limit: u32, bytes: u64) -> bool {
-        if *self.batch_limit.get_or_insert(batch_limit) != batch_limit {
+        let first_limit = *self.batch_limit.get_or_insert(batch_limit);
+        if batch_limit != first_limit {
             return false;
         }
         self.records = self.records.min(batch_limit as usize);
@@ -130,12 +131,13 @@ impl<T> Queue<T> {
 
     /// Makes the jobs fresh again that have waited for this one.
     pub(super) fn unblock_after(&mut self, job: &PendingRecord<T>) {
+        let Some(key) = job.key else { return };
         let delayed = &mut self.unclaimed.delayed;
-        if let Some(key) = job.key
-            && (job.holds_key || (job.is_delayed && delayed.remove(&(key, job.receipt.number))))
-        {
-            for job in self.blocked.take_key(key) {
-                self.insert_fresh(job);
+        let was_blocking =
+            job.holds_key || (job.is_delayed && delayed.remove(&(key, job.receipt.number)));
+        if was_blocking {
+            for blocked in self.blocked.take_key(key) {
+                self.insert_fresh(blocked);
             }
         }
     }
@@ -147,10 +149,12 @@ impl<T> Queue<T> {
         room: &mut Room,
         size: impl Fn(u64) -> u64,
     ) -> Option<Batch<T>> {
-        let (mut jobs, mut own_keys) = (Vec::new(), Keys::default());
+        let mut jobs = Vec::new();
+        let mut own_keys = Keys::default();
         let vacant = room.records.saturating_sub(room.taken);
         jobs.reserve(self.fresh.len().min(vacant));
-        let (mut overtaken, mut overtaken_keys) = (Vec::new(), Keys::default());
+        let mut overtaken = Vec::new();
+        let mut overtaken_keys = Keys::default();
         while let Some(next) = self.first_fresh() {
             let is_own = next.key.is_some_and(|key| own_keys.contains(&key));
             let held = next.key.filter(|key| {
@@ -173,9 +177,15 @@ impl<T> Queue<T> {
                 overtaken_keys.extend(job.key);
                 overtaken.push(job);
             } else {
-                job.holds_key = (job.key).is_none_or(|key| {
-                    !is_own && own_keys.insert(key) && self.held_keys.insert(key)
-                });
+                job.holds_key = match job.key {
+                    None => true,
+                    // Only the write's first record of a key holds that key.
+                    Some(_) if is_own => false,
+                    Some(key) => {
+                        own_keys.insert(key);
+                        self.held_keys.insert(key)
+                    }
+                };
                 jobs.push(job);
             }
         }
@@ -184,7 +194,10 @@ impl<T> Queue<T> {
             self.insert_fresh(job);
         }
         self.unclaimed.is_overtaking_futile |= is_futile;
-        let first = (!jobs.is_empty()).then(|| jobs.remove(0))?;
+        if jobs.is_empty() {
+            return None;
+        }
+        let first = jobs.remove(0);
         Some(Batch { first, rest: jobs })
     }
 }

@@ -84,9 +84,10 @@ impl<T> Partition<T> {
 
     /// The failing records that wait for a slot, and not for the retry budget.
     fn due_retries(&self) -> usize {
-        match self.permits.allows_retry() {
-            true => self.queue.len().saturating_sub(self.untried()),
-            false => self.queue.fresh().saturating_sub(self.untried()),
+        if self.permits.allows_retry() {
+            self.queue.len().saturating_sub(self.untried())
+        } else {
+            self.queue.fresh().saturating_sub(self.untried())
         }
     }
 
@@ -94,7 +95,9 @@ impl<T> Partition<T> {
     /// allowance wait for its first success, and leave their slots to the other partitions.
     fn is_at_allowance(&self, route: &Route) -> bool {
         let slots = route.concurrency();
-        (route.allowance(self.acquired.id, slots)..slots).contains(&(self.running - self.detached))
+        let allowance = route.allowance(self.acquired.id, slots);
+        let used = self.running - self.detached;
+        allowance <= used && used < slots
     }
 }
 
@@ -115,29 +118,33 @@ fn tolerance(route: &Route) -> usize {
 
 /// The calls that the route's pauses and the rate limits allow.
 fn allowed_calls(route: &Route, shared: Option<&Limiter>) -> usize {
-    let available = route.limiter.iter().chain(shared).map(Limiter::available);
-    match route.is_stopped() || route.is_exempt() {
-        true => 0,
-        false => available.min().map_or(usize::MAX, |calls| calls as usize),
+    if route.is_stopped() || route.is_exempt() {
+        return 0;
     }
+    let available = route.limiter.iter().chain(shared).map(Limiter::available);
+    available.min().map_or(usize::MAX, |calls| calls as usize)
 }
 
 impl Acquisition {
     /// The untried records that the recent failures allow.
     fn window(&self, route: &Route) -> usize {
-        let (failing, latest_outcome) = (self.failing, self.latest_outcome);
+        let failing = self.failing;
+        let latest_outcome = self.latest_outcome;
         let is_store_down = route.is_sink() && latest_outcome == Some(Outcome::Outage);
         // One record can make a whole batch fail, so only a reported outage leaves the others less than half of one.
         let least = match latest_outcome {
             Some(Outcome::Outage | Outcome::Unavailable) => 1,
             _ => route.batch_size.div_ceil(2),
         };
-        match failing.run {
-            // A shutdown would release them unwritten. An open breaker may be wrong, which only another record can show.
-            _ if is_store_down && failing.records > 0 => route.is_breaker_open().into(),
-            0 => usize::MAX,
-            run => tolerance(route).saturating_sub(run).max(least),
+        if is_store_down && failing.records > 0 {
+            // A shutdown would release further records unwritten. An open breaker may be wrong,
+            // which only another record can show.
+            return if route.is_breaker_open() { 1 } else { 0 };
         }
+        if failing.run == 0 {
+            return usize::MAX;
+        }
+        tolerance(route).saturating_sub(failing.run).max(least)
     }
 
     pub(super) fn call_ended<T>(
@@ -160,7 +167,8 @@ impl Acquisition {
             if !outcome.is_finish() {
                 job.is_failing = true;
                 for failing in [&mut acquired.failing, &mut self.failing] {
-                    (failing.records, failing.run) = (failing.records + 1, failing.run + 1);
+                    failing.records += 1;
+                    failing.run += 1;
                 }
             }
         }
@@ -177,7 +185,8 @@ impl Acquisition {
 
     pub(super) fn changed<T>(&mut self, id: usize, partition: &mut Partition<T>) {
         partition.acquired.id = id;
-        (self.occupied).set(id, (partition.records() > 0).then_some(()));
+        self.occupied
+            .set(id, (partition.records() > 0).then_some(()));
         self.call_times.set(id, partition.call_time);
     }
 
@@ -191,22 +200,32 @@ impl Acquisition {
 impl<T> Scheduler<T> {
     /// The partitions with unfinished records. A revoked partition may still be listed, which only costs a visit.
     fn occupied(&self) -> impl Iterator<Item = &Partition<T>> {
-        let ids = self.acquisition.iter().flat_map(|own| own.occupied.iter());
+        let ids = self
+            .acquisition
+            .iter()
+            .flat_map(|acquisition| acquisition.occupied.iter());
         ids.map(|(_, id)| &self.partitions[*id])
     }
 
     /// How many more records of a share group could start at once, or as soon as a retry has ended.
     pub fn vacancies(&self) -> usize {
-        let (route, acquisition) = (&self.routes[RouteId::ONLY.0], self.acquisition.as_ref());
+        let route = &self.routes[RouteId::ONLY.0];
+        let acquisition = self.acquisition.as_ref();
         let batch_size = route.batch_size;
-        let (mut on_trial, mut waiting, mut apart, mut due_retries) = (0, 0, 0, 0);
+        let mut on_trial = 0;
+        let mut waiting = 0;
+        let mut apart = 0;
+        let mut due_retries = 0;
         for partition in self.occupied() {
             on_trial += partition.acquired.on_trial;
-            due_retries += partition.due_retries() * usize::from(!partition.is_at_allowance(route));
-            match partition.waits_apart(route) {
-                _ if partition.is_at_allowance(route) => {}
-                true => apart += partition.untried(),
-                false => waiting += partition.untried(),
+            if partition.is_at_allowance(route) {
+                continue;
+            }
+            due_retries += partition.due_retries();
+            if partition.waits_apart(route) {
+                apart += partition.untried();
+            } else {
+                waiting += partition.untried();
             }
         }
         // A due retry takes a free slot at once, so the others would never be acquired if it counted in full.
@@ -214,11 +233,13 @@ impl<T> Scheduler<T> {
         let retries = (route.running - first_calls + due_retries).min(route.concurrency() / 2);
         let slots = route.concurrency().saturating_sub(first_calls + retries);
         let calls = slots.min(allowed_calls(route, self.limiter.as_ref()));
-        let room =
-            (calls.saturating_mul(batch_size)).saturating_sub(apart.min(route.capacity() / 2));
+        let room = calls
+            .saturating_mul(batch_size)
+            .saturating_sub(apart.min(route.capacity() / 2));
         let running = on_trial.min(route.first_attempts.saturating_mul(batch_size));
-        let window = acquisition.map_or(usize::MAX, |own| own.window(route));
-        (room.min(window.saturating_sub(running))).saturating_sub(waiting)
+        let window = acquisition.map_or(usize::MAX, |acquisition| acquisition.window(route));
+        room.min(window.saturating_sub(running))
+            .saturating_sub(waiting)
     }
 
     /// Notes how many records a share group's poll requests from a backlog, or 0 when the poll has ended.
@@ -230,15 +251,16 @@ impl<T> Scheduler<T> {
     /// Keeps slots free for the partitions of a share group that have had no record yet.
     #[doc(hidden)]
     pub fn expect_traffic(&mut self, now: Instant) {
-        (self.routes[RouteId::ONLY.0].turns).caught_up(UNSEEN, now);
+        self.routes[RouteId::ONLY.0].turns.caught_up(UNSEEN, now);
     }
 
     /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
     pub fn stream_vacancies(&self) -> usize {
         let route = &self.routes[RouteId::ONLY.0];
-        match route.turns.is_empty() {
-            true => self.vacancies().min(route.running.max(1)),
-            false => 0,
+        if route.turns.is_empty() {
+            self.vacancies().min(route.running.max(1))
+        } else {
+            0
         }
     }
 
@@ -250,12 +272,12 @@ impl<T> Scheduler<T> {
 
     /// The partitions that should have more than half of the slots only while the others have no records.
     pub fn slow_partitions(&self) -> Option<SlowPartitions> {
-        let (route, times) = (
-            &self.routes[RouteId::ONLY.0],
-            &self.acquisition.as_ref()?.call_times,
-        );
+        let route = &self.routes[RouteId::ONLY.0];
+        let times = &self.acquisition.as_ref()?.call_times;
         // No partition of a sink is slower than another, because they share their writes.
-        (!route.is_sink() && route.has_allowances() && route.is_at_maximum()).then_some(())?;
+        if route.is_sink() || !route.has_allowances() || !route.is_at_maximum() {
+            return None;
+        }
         let limit = SLOW_CALL.max(times.first()?.0.saturating_mul(SLOW_FACTOR));
         let slow = || {
             times
@@ -263,37 +285,46 @@ impl<T> Scheduler<T> {
                 .map(|(_, id)| &self.partitions[*id])
         };
         let names = Vec::from_iter(slow().map(|found| found.name.clone()));
-        let slots = half(route.concurrency()).saturating_sub(slow().map(|it| it.running).sum());
-        let room = (slots.saturating_mul(route.batch_size))
-            .saturating_sub(slow().map(Partition::untried).sum());
-        (!names.is_empty()).then_some(SlowPartitions { names, room })
+        if names.is_empty() {
+            return None;
+        }
+        let running = slow().map(|partition| partition.running).sum();
+        let untried = slow().map(Partition::untried).sum();
+        let slots = half(route.concurrency()).saturating_sub(running);
+        let room = slots
+            .saturating_mul(route.batch_size)
+            .saturating_sub(untried);
+        Some(SlowPartitions { names, room })
     }
 
     /// Whether every unfinished record of a share group's partition has been in a call that failed.
     pub fn is_only_retrying(&self, name: &TopicPartition) -> bool {
-        (self.get(name)).is_none_or(|found| found.jobs == found.acquired.failing.records)
+        self.get(name)
+            .is_none_or(|found| found.jobs == found.acquired.failing.records)
     }
 
     pub(super) fn is_held_back(&self, partition: &Partition<T>) -> bool {
-        let Some(own) = &self.acquisition else {
+        let Some(acquisition) = &self.acquisition else {
             return false;
         };
-        let (route, budget) = (&self.routes[partition.route.0], &self.budget);
+        let route = &self.routes[partition.route.0];
+        let budget = &self.budget;
         let failing = partition.acquired.failing;
-        let longest_run = match own.failing.run >= tolerance(route) {
-            true => 1,
-            false => RUN.max(route.capacity() / self.partitions.len()),
+        let longest_run = if acquisition.failing.run >= tolerance(route) {
+            1
+        } else {
+            RUN.max(route.capacity() / self.partitions.len())
         };
         // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
         let is_hoarding = (failing.records > 0 || partition.detached + partition.stage.count > 0)
             && partition.bytes >= budget.share()
             && budget.used() >= budget.free();
+        let has_failing_writes =
+            failing.records > 0 && partition.has_failed_writes() && partition.permits.is_failing();
         failing.run >= longest_run
             || is_hoarding
             || partition.is_at_allowance(route)
-            || (failing.records > 0
-                && partition.has_failed_writes()
-                && partition.permits.is_failing())
+            || has_failing_writes
             || (partition.untried() > 0 && partition.waits_apart(route))
     }
 }
@@ -310,7 +341,8 @@ mod tests {
             source: Source::ShareGroup,
             ..Limits::new(1 << 20, 1)
         };
-        let (base, max) = (Duration::from_secs(1), Duration::from_secs(1));
+        let base = Duration::from_secs(1);
+        let max = Duration::from_secs(1);
         let route = RouteLimits::new(8, Backoff { base, max });
         Scheduler::new(limits, [route], Jitter::new(1))
     }
@@ -318,7 +350,8 @@ mod tests {
     #[test]
     fn a_poll_visits_no_partition_whose_records_have_finished() {
         for count in [50, 500] {
-            let (mut scheduler, now) = (share_group(), actor_kit::now());
+            let mut scheduler = share_group();
+            let now = actor_kit::now();
             for partition in 0..count {
                 let name = TopicPartition::new("jobs", partition);
                 scheduler.assign([(name.clone(), RouteId::ONLY, Tracker::unordered())]);

@@ -124,14 +124,16 @@ impl Adaptive {
     }
 
     pub(super) fn set_maximum(&mut self, maximum: usize) {
-        (self.maximum, self.limit) = (maximum, self.limit.min(maximum));
+        self.maximum = maximum;
+        self.limit = self.limit.min(maximum);
         if let Some(overload) = &mut self.overload {
             overload.slots = overload.slots.min(maximum);
         }
     }
 
     pub(super) fn floor(&self, now: Instant) -> Option<Floor> {
-        (self.floor).filter(|floor| self.maximum > 1 && now < floor.until)
+        self.floor
+            .filter(|floor| self.maximum > 1 && now < floor.until)
     }
 
     /// When to call [`check`](Self::check).
@@ -142,20 +144,23 @@ impl Adaptive {
     /// Adds a slot if hanging calls have all of them. Its call shows whether the dependency still serves other records.
     pub(super) fn check(&mut self, now: Instant) {
         let running = self.round.in_handler();
-        if self.check_at.take_if(|due| *due <= now).is_none() || running == 0 {
+        let is_due = self.check_at.take_if(|due| *due <= now).is_some();
+        if !is_due || running == 0 {
             return;
         }
         self.check_at = self.after_stall(self.active_at.unwrap_or(now));
-        if self.check_at.is_some_and(|due| due <= now) {
-            self.check_at = self.after_stall(now);
-            if (self.limit()..self.maximum).contains(&running) {
-                self.peak = self.peak.max(running + 1);
-                self.overload = Some(TemporaryLimit {
-                    slots: running + 1,
-                    after: self.round.latest(),
-                    cause: Cause::HangingCalls,
-                });
-            }
+        let has_stalled = self.check_at.is_some_and(|due| due <= now);
+        if !has_stalled {
+            return;
+        }
+        self.check_at = self.after_stall(now);
+        if self.limit() <= running && running < self.maximum {
+            self.peak = self.peak.max(running + 1);
+            self.overload = Some(TemporaryLimit {
+                slots: running + 1,
+                after: self.round.latest(),
+                cause: Cause::HangingCalls,
+            });
         }
     }
 
@@ -183,7 +188,8 @@ impl Adaptive {
 
     /// Ends a successful call. `running` includes it.
     pub(super) fn succeeded(&mut self, call: &Call, running: usize, now: Instant) {
-        let (time, target) = (self.round.time_of(call.number), self.target.stated());
+        let time = self.round.time_of(call.number);
+        let target = self.target.stated();
         let is_served = match call.contact {
             Contact::Likely => true,
             Contact::Unlikely => time > target / 100,
@@ -205,7 +211,8 @@ impl Adaptive {
 
     fn served(&mut self, number: u64, time: Duration, now: Instant) {
         let target = self.target.stated();
-        (self.served_at, self.highest_served) = (Some(now), self.highest_served.max(number));
+        self.served_at = Some(now);
+        self.highest_served = self.highest_served.max(number);
         self.owed = self.owed.saturating_sub(1);
         self.recent = self.recent - self.recent / 8 + time / 8;
         if let Some(overload) = self.overload.take_if(|overload| number > overload.after) {
@@ -227,7 +234,8 @@ impl Adaptive {
     }
 
     fn end_round(&mut self, median: Median, now: Instant) {
-        let (limit, used) = (self.limit, self.round.busiest().min(self.limit));
+        let limit = self.limit;
+        let used = self.round.busiest().min(self.limit);
         let calm = self.decrease.map_or(Duration::MAX, |(at, _)| now - at);
         self.median = median.time;
         if calm >= QUOTA_PERIOD {
@@ -250,7 +258,8 @@ impl Adaptive {
     }
 
     pub(super) fn timed_out(&mut self, call: &Call, now: Instant) {
-        let (is_overtaken, timeout) = (self.highest_served > call.number, now - call.started);
+        let is_overtaken = self.highest_served > call.number;
+        let timeout = now - call.started;
         // A record that hangs while later ones succeed quickly must not lower the limit of all others.
         let is_outlier = is_overtaken && self.recent < timeout / 3;
         if !is_outlier && self.decrease.is_none_or(|(_, stale)| call.number > stale) {
@@ -290,7 +299,8 @@ impl Adaptive {
                 let excess = (self.owed / SUCCESSES_PER_REJECTION).min(self.limit / 2);
                 let tenths = self.limit + self.tenths;
                 self.lower(self.limit - (tenths / 10).max(excess).max(1), now);
-                (self.owed, self.tenths) = (0, tenths % 10);
+                self.owed = 0;
+                self.tenths = tenths % 10;
             }
         }
         self.owed += SUCCESSES_PER_REJECTION;
@@ -315,7 +325,8 @@ impl Adaptive {
     }
 
     fn search_from(&mut self, limit: usize) {
-        (self.ceiling, self.owed) = (0, 0);
+        self.ceiling = 0;
+        self.owed = 0;
         self.set_limit(limit);
     }
 

@@ -94,7 +94,8 @@ impl Route {
 impl<T> Partition<T> {
     /// Whether the partition has less than its part of the records that are [enough](Route::enough) for its route.
     pub(super) fn is_running_low(&self, routes: &[Route]) -> bool {
-        let (fresh, route) = (self.queue.fresh(), &routes[self.route.0]);
+        let fresh = self.queue.fresh();
+        let route = &routes[self.route.0];
         fresh < route.batch_size || fresh.saturating_mul(route.turns.len().max(1)) < route.enough()
     }
 
@@ -103,36 +104,45 @@ impl<T> Partition<T> {
     #[inline]
     pub(super) fn awaited_bytes(&self, budget: &Budget) -> Option<u64> {
         let needed = self.assigned.needed?;
-        Some(match self.records() {
-            0 => needed,
+        let share = budget.share();
+        let awaited = if self.records() == 0 {
+            needed
+        } else if self.assigned.failures.awaits_success {
             // Only a new record's success can pay for more room.
-            _ if self.assigned.failures.awaits_success => needed,
-            // Its batch must be fetched again, which is not worthwhile for a small part of it.
-            _ if self.assigned.is_paused => {
-                needed.max((self.batch_bytes / 4).clamp(budget.share() / 4, budget.share()))
-            }
-            _ => needed.max(budget.share() / 4),
-        })
+            needed
+        } else if self.assigned.is_paused {
+            // The partition's batch must be fetched again, which is not worthwhile for a small part
+            // of it.
+            needed.max((self.batch_bytes / 4).clamp(share / 4, share))
+        } else {
+            needed.max(share / 4)
+        };
+        Some(awaited)
     }
 }
 
 impl<T> Scheduler<T> {
     /// Reading ahead is no reason to use the pool, and a stopped route would only keep it from the others.
     fn room(&self, id: usize) -> Room {
-        let (partition, route, budget) = (&self.partitions[id], self.route_of(id), &self.budget);
+        let partition = &self.partitions[id];
+        let route = self.route_of(id);
+        let budget = &self.budget;
         // The running calls will fill this part of the share.
-        let promised =
-            (self.expected_bytes(id).unwrap_or(0)).saturating_mul(partition.running as u64);
+        let promised = self
+            .expected_bytes(id)
+            .unwrap_or(0)
+            .saturating_mul(partition.running as u64);
         let reserved = budget.reserved(partition.bytes.saturating_add(promised));
-        let left = match partition.is_running_low(&self.routes) && !route.is_stopped() {
-            true => self.pool_left_by(id),
-            false => budget.pool(),
+        let left = if partition.is_running_low(&self.routes) && !route.is_stopped() {
+            self.pool_left_by(id)
+        } else {
+            budget.pool()
         };
         // A partition with few records may use the whole pool, but thousands of those would fill it with records that only wait. Outputs
         // would then find no room, and each transaction would commit a few records and reopen the gates of all partitions.
         let may_crowd_pool = partition.records() < route.enough()
             && (route.fresh >= route.low_water(&self.limits)
-                || route.has_outputs && partition.stage.count == 0);
+                || (route.has_outputs && partition.stage.count == 0));
         let left_by_round = if may_crowd_pool {
             left.max(budget.pool() / 2)
         } else {
@@ -149,17 +159,20 @@ impl<T> Scheduler<T> {
     /// Records that wait for a key, a batch or a write would otherwise fill the pool. Another partition could then not fill the slots,
     /// and the outputs of the waiting records themselves would find no room.
     pub(super) fn pool_left_by(&self, id: usize) -> u64 {
-        let (partition, route) = (&self.partitions[id], self.route_of(id));
+        let partition = &self.partitions[id];
+        let route = self.route_of(id);
         // A batch can be larger than the memory, so only a route without neighbours may use everything to fill one.
         let needed = if self.routes.len() == 1 {
             route.enough()
         } else {
             2 * route.concurrency()
         };
+        // Below this many records, the partition may use the whole pool.
+        let fewest = if route.has_outputs { 1 } else { needed };
         if route.has_outputs && partition.queue.fresh() > 0 && !partition.permits.is_probing() {
             // The records that are ready need the pool for their outputs.
             self.budget.pool()
-        } else if partition.records() < if route.has_outputs { 1 } else { needed } {
+        } else if partition.records() < fewest {
             0
         } else if route.has_outputs && partition.jobs < needed {
             // Inputs that left the pool short would make the partition wait for the write of each single record.
@@ -176,22 +189,25 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn holds_overdraft(&self, id: usize) -> bool {
-        self.overdraft.is_some_and(|record| record.partition == id)
+        self.overdraft
+            .is_some_and(|overdraft| overdraft.partition == id)
     }
 
     /// Lets another record be the overdraft, if this one is. Returns its size, or else 0.
     #[inline]
     pub(super) fn end_overdraft(&mut self, job: &PendingRecord<T>) -> u64 {
-        let ended = self.overdraft.take_if(|it| it.number == job.receipt.number);
-        ended.map_or(0, |record| record.bytes)
+        let ended = self
+            .overdraft
+            .take_if(|overdraft| overdraft.number == job.receipt.number);
+        ended.map_or(0, |overdraft| overdraft.bytes)
     }
 
     /// Whether there is no overdraft, or one that is in backoff or whose route is stopped.
     pub(super) fn can_overdraw(&self) -> bool {
-        self.overdraft.is_none_or(|record| {
-            let partition = &self.partitions[record.partition];
+        self.overdraft.is_none_or(|overdraft| {
+            let partition = &self.partitions[overdraft.partition];
             let is_ready = partition.queue.fresh() > 0 || partition.permits.allows_retry();
-            !partition.is_busy() && (!is_ready || self.route_of(record.partition).is_stopped())
+            !partition.is_busy() && (!is_ready || self.route_of(overdraft.partition).is_stopped())
         })
     }
 
@@ -252,9 +268,10 @@ impl<T> Scheduler<T> {
     /// Whether the handlers have more records than they can start.
     pub fn is_saturated(&self) -> bool {
         match self.limits.source {
-            Source::Log => {
-                (self.routes.iter()).any(|route| route.fresh >= route.enough() || route.is_paused())
-            }
+            Source::Log => self
+                .routes
+                .iter()
+                .any(|route| route.fresh >= route.enough() || route.is_paused()),
             Source::ShareGroup => self.vacancies() == 0,
         }
     }
@@ -278,7 +295,8 @@ impl<T> Scheduler<T> {
             return None;
         }
         self.partitions[id].assigned.needed = None;
-        let (route, limits) = (self.route_of(id), &self.limits);
+        let route = self.route_of(id);
+        let limits = &self.limits;
         let max_records = self.partitions[id].metadata_room(&self.limits);
         Some(Quota {
             max_records,
@@ -325,15 +343,21 @@ impl<T> Scheduler<T> {
             tracker.finish(deferred.receipt);
         }
         let assigned = &mut partition.assigned;
-        (assigned.needed, assigned.claim) = (None, None);
-        (assigned.last_finish, assigned.last_error) = (None, None);
+        assigned.needed = None;
+        assigned.claim = None;
+        assigned.last_finish = None;
+        assigned.last_error = None;
         self.revision += 1;
         self.prune_stage(id);
         self.delays.reset(id, &mut self.partitions[id], is_rewind);
         if is_rewind {
             self.reset_end(id);
         }
-        if let Some(overdraft) = self.overdraft.as_mut().filter(|it| it.partition == id) {
+        if let Some(overdraft) = self
+            .overdraft
+            .as_mut()
+            .filter(|overdraft| overdraft.partition == id)
+        {
             overdraft.is_passed = true;
         }
         self.refresh(id);
@@ -341,19 +365,20 @@ impl<T> Scheduler<T> {
 
     /// The consumer has delivered all records before `to`.
     pub fn advance(&mut self, name: &TopicPartition, to: Position) {
-        if let Some(&id) = self.by_name.get(name)
-            && let partition = &mut self.partitions[id]
-            && let offset = to.offset.min(partition.bound())
-            && let Some(tracker) = &mut partition.assigned.tracker
-        {
-            let to = Position { offset, ..to };
-            tracker.advance(to);
-            self.changes.add(id);
-            // Compaction has removed a deferred record that the position has passed.
-            let deferred = &mut partition.assigned.deferred;
-            if let Some(gone) = deferred.take_if(|record| record.receipt.offset < to.offset) {
-                tracker.finish(gone.receipt);
-            }
+        let Some(&id) = self.by_name.get(name) else {
+            return;
+        };
+        let partition = &mut self.partitions[id];
+        let offset = to.offset.min(partition.bound());
+        let Some(tracker) = &mut partition.assigned.tracker else {
+            return;
+        };
+        tracker.advance(Position { offset, ..to });
+        self.changes.add(id);
+        // Compaction has removed a deferred record that the position has passed.
+        let deferred = &mut partition.assigned.deferred;
+        if let Some(gone) = deferred.take_if(|record| record.receipt.offset < offset) {
+            tracker.finish(gone.receipt);
         }
     }
 
@@ -372,7 +397,8 @@ impl<T> Scheduler<T> {
         };
         self.partitions[id].compact(&mut self.budget);
         let partition = &self.partitions[id];
-        let (deferred, tracker) = (partition.assigned.deferred, partition.tracker());
+        let deferred = partition.assigned.deferred;
+        let tracker = partition.tracker();
         let is_deferred = deferred.is_some_and(|record| record.receipt.offset == offset);
         let is_known = tracker.is_some_and(|tracker| tracker.is_known(offset, leader_epoch, key));
         if (is_known && !is_deferred) || offset >= partition.bound() || self.fits(id, bytes) {
@@ -400,14 +426,21 @@ impl<T> Scheduler<T> {
 
     /// Drops the copy of the overdraft if it cannot start, and keeps its attempts.
     pub(super) fn defer_overdraft(&mut self) {
-        let Some(overdraft) = self.overdraft.filter(|_| self.can_overdraw()) else {
+        let Some(overdraft) = self.overdraft else {
             return;
         };
+        if !self.can_overdraw() {
+            return;
+        }
         let id = overdraft.partition;
-        let batch = (overdraft.retry_at)
-            .and_then(|due| Some(self.backoffs.remove(&(due, overdraft.number))?.1))
-            .or_else(|| self.partitions[id].queue.pop_retry())
-            .or_else(|| self.partitions[id].queue.pop_nth(0));
+        let in_backoff = overdraft
+            .retry_at
+            .and_then(|due| self.backoffs.remove(&(due, overdraft.number)));
+        let queue = &mut self.partitions[id].queue;
+        let batch = match in_backoff {
+            Some((_, batch)) => Some(batch),
+            None => queue.pop_retry().or_else(|| queue.pop_nth(0)),
+        };
         let Some(mut job) = batch.map(|batch| batch.first) else {
             return;
         };

@@ -65,7 +65,11 @@ impl Changes {
     /// Every call passes here several times, and nearly always finds its partition listed.
     #[inline]
     pub(super) fn add(&mut self, id: usize) {
-        if (self.marks.get(id)).is_none_or(|marks| marks & FOLLOWER_BITS != FOLLOWER_BITS) {
+        if self
+            .marks
+            .get(id)
+            .is_none_or(|marks| marks & FOLLOWER_BITS != FOLLOWER_BITS)
+        {
             self.add_to_followers(id);
         }
     }
@@ -140,9 +144,15 @@ impl<T> Scheduler<T> {
     pub fn take_uncommitted(&mut self) -> Vec<TopicPartition> {
         let mut names = Vec::new();
         self.changes.retain(List::Commit, |id| {
-            let assigned = (self.partitions.get(id)).filter(|it| it.assigned.tracker.is_some());
-            names.extend(assigned.map(|partition| partition.name.clone()));
-            assigned.is_some_and(|partition| partition.stage.uncommitted() > 0)
+            let assigned = self
+                .partitions
+                .get(id)
+                .filter(|partition| partition.assigned.tracker.is_some());
+            let Some(partition) = assigned else {
+                return false;
+            };
+            names.push(partition.name.clone());
+            partition.stage.uncommitted() > 0
         });
         names
     }

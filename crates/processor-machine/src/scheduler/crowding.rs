@@ -95,14 +95,16 @@ impl<T> Partition<T> {
 impl<T> Scheduler<T> {
     /// Registers a failure before its call is settled.
     pub(super) fn note_setback(&mut self, work: &Work<T>, setback: Setback<'_>, now: Instant) {
-        let (partition, job) = (&mut self.partitions[work.owner.partition], &work.first);
+        let partition = &mut self.partitions[work.owner.partition];
+        let job = &work.first;
         // A share group acquires records only as fast as its calls end, and it has no metadata.
         if self.limits.source == Source::ShareGroup
             || partition.revocations != work.owner.revocations
         {
             return;
         }
-        let (failures, number) = (&mut partition.assigned.failures, job.receipt.number);
+        let failures = &mut partition.assigned.failures;
+        let number = job.receipt.number;
         let mut earlier = failures.get(number).map(|failed| failed.onset);
         // The time of a reported outage does not count towards the grace.
         if setback.fault.mark == Some(Mark::Outage) {
@@ -139,18 +141,18 @@ impl<T> Scheduler<T> {
 
     /// The limit is the partition's share, or more while the others leave theirs unused.
     fn is_memory_crowded(&self, id: usize) -> bool {
-        let (partition, budget) = (&self.partitions[id], &self.budget);
+        let partition = &self.partitions[id];
+        let budget = &self.budget;
         let staged = partition.stage.behind_unfinished();
         // These outputs keep the partition's other records from starting.
         if staged > 0 && self.gate(id) != Backpressure::Open {
             return true;
         }
-        let free = match self.is_full(id) {
-            true => 0,
-            false => {
-                let unused = (self.limits.bytes / 3).saturating_sub(budget.used());
-                budget.reserved(partition.bytes).max(unused)
-            }
+        let free = if self.is_full(id) {
+            0
+        } else {
+            let unused = (self.limits.bytes / 3).saturating_sub(budget.used());
+            budget.reserved(partition.bytes).max(unused)
         };
         let stuck = (partition.stuck_records() + staged) as u64;
         // The overdraft has no size in the budget.
@@ -168,7 +170,8 @@ impl<T> Scheduler<T> {
             route,
             ..
         } = &mut self.partitions[id];
-        let (failures, route) = (&mut assigned.failures, *route);
+        let failures = &mut assigned.failures;
+        let route = *route;
         // A partition that awaits a success is content with less room, which must not make it seem less crowded.
         let awaits_success = std::mem::take(&mut failures.awaits_success);
         if queue.hurried_retry().is_none()
@@ -184,7 +187,11 @@ impl<T> Scheduler<T> {
     #[inline]
     pub(super) fn make_room(&mut self, route: RouteId, now: Instant) {
         while let Some(id) = self.routes[route.0].relief.take_turn(now) {
-            if (self.partitions.get(id)).is_some_and(|partition| partition.route == route) {
+            if self
+                .partitions
+                .get(id)
+                .is_some_and(|partition| partition.route == route)
+            {
                 self.relieve(id, now);
             }
         }
@@ -193,17 +200,22 @@ impl<T> Scheduler<T> {
     #[cold]
     fn relieve(&mut self, id: usize, now: Instant) {
         let partition = &mut self.partitions[id];
-        let (route, failures) = (partition.route, &mut partition.assigned.failures);
+        let route = partition.route;
+        let failures = &mut partition.assigned.failures;
         let has_awaited_success = std::mem::take(&mut failures.awaits_success);
         if partition.queue.hurried_retry().is_some() || !self.is_crowded(id) {
             return;
         }
-        let found = (self.take_ending(id, now))
-            .or_else(|one| self.sacrifice(id, now).map_err(|other| other.max(one)));
+        let found = match self.take_ending(id, now) {
+            Ok(hurried) => Ok(hurried),
+            Err(obstacle) => self.sacrifice(id, now).map_err(|other| other.max(obstacle)),
+        };
         match found {
             Ok(Hurried { batch, calls }) => {
                 let route = &mut self.routes[route.0];
-                (route.relief).hurried(batch.first.slot_time() * calls, route.slots().count, now);
+                route
+                    .relief
+                    .hurried(batch.first.slot_time() * calls, route.slots().count, now);
                 self.partitions[id].queue.hurry(batch);
                 self.refresh(id);
             }
@@ -227,7 +239,9 @@ impl<T> Scheduler<T> {
             ..
         } = &mut self.partitions[id];
         let number = queue.oldest_retry().ok_or(Obstacle::NoRecord)?.number;
-        let failed = (assigned.failures.get(number))
+        let failed = assigned
+            .failures
+            .get(number)
             .filter(|failed| failed.ends_from.is_some_and(|at| at <= now))
             .ok_or(Obstacle::NoRecord)?;
         if !self.routes[route.0].relief.has_overtaken(failed.onset) {
@@ -257,9 +271,13 @@ impl<T> Scheduler<T> {
         }
         let partition = &mut self.partitions[id];
         partition.assigned.failures.set(number, failed);
-        let batch = (self.backoffs.remove(&(due, number)).map(|(_, batch)| batch))
-            .or_else(|| partition.queue.take_retry(number))
-            .ok_or(Obstacle::NoRecord)?;
+        let batch = match self.backoffs.remove(&(due, number)) {
+            Some((_, batch)) => batch,
+            None => partition
+                .queue
+                .take_retry(number)
+                .ok_or(Obstacle::NoRecord)?,
+        };
         // The next record of its key will probably fail too.
         Ok(Hurried { batch, calls: 2 })
     }
@@ -270,10 +288,14 @@ impl<T> Scheduler<T> {
         }
         let route = &mut self.routes[self.partitions[id].route.0];
         let may_be_bad = route.relief.has_overtaken(onset)
-            || now >= onset.at + LONG_GRACE && !route.is_breaker_open();
-        match may_be_bad && route.relief.spend() {
-            true => Ok(()),
-            false => Err(Obstacle::NoSuccess),
+            || (now >= onset.at + LONG_GRACE && !route.is_breaker_open());
+        if !may_be_bad {
+            return Err(Obstacle::NoSuccess);
         }
+        let is_paid = route.relief.spend();
+        if !is_paid {
+            return Err(Obstacle::NoSuccess);
+        }
+        Ok(())
     }
 }

@@ -135,8 +135,10 @@ impl Delays {
     pub(super) fn suspend<T>(&mut self, id: usize, partition: &mut Partition<T>) {
         self.set(id, partition, None);
         let observed_ends = std::mem::take(&mut partition.assigned.delay.observed_ends);
-        if let Some(kept) = observed_ends.bequeath().zip(self.now) {
-            self.departed.insert(partition.name.clone(), kept);
+        if let Some(kept) = observed_ends.bequeath()
+            && let Some(now) = self.now
+        {
+            self.departed.insert(partition.name.clone(), (kept, now));
         }
     }
 
@@ -147,7 +149,8 @@ impl Delays {
     }
 
     pub(super) fn expire_departed(&mut self) {
-        (self.departed).retain(|_, (_, since)| self.now < Some(*since + RETENTION));
+        self.departed
+            .retain(|_, (_, since)| self.now < Some(*since + RETENTION));
     }
 
     /// Another record is next after a jump of the position. After a rewind, the offsets that were seen may be those of another log.
@@ -167,7 +170,8 @@ impl<T> Scheduler<T> {
     /// Notes the partition's log end, and returns which records it may take; `None` if its route has no delay.
     pub(super) fn due(&mut self, id: usize, view: impl FnOnce() -> LogView) -> Option<Due> {
         let delay = self.route_of(id).limits.delay?;
-        let view @ LogView { now, wall, .. } = view();
+        let view = view();
+        let LogView { now, wall, .. } = view;
         self.see(id, view);
         let partition = &self.partitions[id];
         let (seen_end, seen_epoch) = partition.assigned.delay.observed_ends.due_end(now);
@@ -215,7 +219,11 @@ impl<T> Scheduler<T> {
             && let Some(delay) = self.route_of(id).limits.delay
             && let Some(stored) = Seen::decode(metadata, name, offset)
         {
-            (self.partitions[id].assigned.delay.observed_ends).inherit(stored, now, wall, delay);
+            self.partitions[id]
+                .assigned
+                .delay
+                .observed_ends
+                .inherit(stored, now, wall, delay);
         }
     }
 
@@ -229,8 +237,11 @@ impl<T> Scheduler<T> {
     ) {
         if let Some(id) = self.assigned_id(name)
             && let Some(delay) = self.route_of(id).limits.delay
-            && let Some(seen) =
-                (self.partitions[id].assigned.delay.observed_ends).to_store(offset, delay)
+            && let Some(seen) = self.partitions[id]
+                .assigned
+                .delay
+                .observed_ends
+                .to_store(offset, delay)
         {
             seen.append(metadata, name, offset, limit);
         }
@@ -239,10 +250,12 @@ impl<T> Scheduler<T> {
     /// Notes the leader epoch of the record that is passed to [`delay`](Self::delay) next.
     #[doc(hidden)]
     pub fn see_epoch(&mut self, name: &TopicPartition, offset: i64, epoch: i32, mut view: LogView) {
-        if let Some(id) = self.assigned_id(name)
-            && let delay = &mut self.partitions[id].assigned.delay
-            && delay.observed_ends.forget_replaced(offset, epoch)
-        {
+        let Some(id) = self.assigned_id(name) else {
+            return;
+        };
+        let observed_ends = &mut self.partitions[id].assigned.delay.observed_ends;
+        let were_replaced = observed_ends.forget_replaced(offset, epoch);
+        if were_replaced {
             view.log.leader_epoch = view.log.leader_epoch.max(Some(epoch));
             self.see(id, view);
         }
@@ -251,9 +264,10 @@ impl<T> Scheduler<T> {
     /// Stops the partition at its next record, which [`Due`] does not include, until that is due. From now on, the caller must pass
     /// the changes of its log end to [`see_log_end`](Self::see_log_end).
     pub fn delay(&mut self, name: &TopicPartition, offset: i64, timestamp: i64, view: LogView) {
-        let (Some(id), LogView { now, wall, .. }) = (self.assigned_id(name), view) else {
+        let Some(id) = self.assigned_id(name) else {
             return;
         };
+        let LogView { now, wall, .. } = view;
         self.see(id, view);
         let delay = self.route_of(id).limits.delay.unwrap_or_default();
         let observed_ends = &mut self.partitions[id].assigned.delay.observed_ends;
@@ -263,7 +277,9 @@ impl<T> Scheduler<T> {
             wall.since(WallTime::from_nanos(millis.saturating_mul(1_000_000)))
         });
         let by_stamp = now + delay.saturating_sub(since_stamped);
-        let due = (observed_ends.due_at(offset)).map_or(by_stamp, |due| due.min(by_stamp));
+        let due = observed_ends
+            .due_at(offset)
+            .map_or(by_stamp, |due| due.min(by_stamp));
         let until = Some(due.max(now + MILLISECOND));
         self.delays.set(id, &mut self.partitions[id], until);
         self.refresh(id);
@@ -273,7 +289,8 @@ impl<T> Scheduler<T> {
     /// the host, each waiting record is examined again.
     #[doc(hidden)]
     pub fn compare_clocks(&mut self, now: Instant, wall: WallTime) {
-        if let Some((then, wall_then)) = self.delays.clocks.replace((now, wall))
+        let previous = self.delays.clocks.replace((now, wall));
+        if let Some((then, wall_then)) = previous
             && wall.since(wall_then) > now - then + CLOCK_STEP
             && let Some(&(last, _)) = self.delays.waiting.last()
         {
@@ -294,7 +311,9 @@ impl<T> Scheduler<T> {
     /// The partitions whose next record is not due, each with the time until it is.
     pub fn delayed(&self, now: Instant) -> impl Iterator<Item = (&TopicPartition, Duration)> {
         let rest = move |until: &Instant| until.saturating_duration_since(now);
-        (self.delays.waiting.iter())
+        self.delays
+            .waiting
+            .iter()
             .map(move |(until, id)| (&self.partitions[*id].name, rest(until)))
     }
 }

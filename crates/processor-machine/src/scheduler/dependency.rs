@@ -53,8 +53,11 @@ impl FailedWrites {
     pub(super) fn ended(&mut self, call: &Call, outcome: Outcome) -> Option<u32> {
         match outcome {
             Outcome::Succeeded => {
-                self.recoveries = self.recoveries.wrapping_add(self.is_down().into());
-                (self.errors, self.outages) = (0, 0);
+                if self.is_down() {
+                    self.recoveries = self.recoveries.wrapping_add(1);
+                }
+                self.errors = 0;
+                self.outages = 0;
                 None
             }
             Outcome::Outage => {
@@ -118,15 +121,22 @@ impl Dependency {
 
     /// The keys whose latest call met an outage. A sink's whole write counts as one.
     pub(super) fn failing_keys(&self) -> usize {
-        (self.budget.failing_keys()).max(self.writes.is_down().into())
+        let keys = self.budget.failing_keys();
+        if self.writes.is_down() {
+            keys.max(1)
+        } else {
+            keys
+        }
     }
 
     /// A call has succeeded. Returns whether it has closed the breaker after a long outage.
     #[inline]
     pub(super) fn succeeded(&mut self, call: &Call, now: Instant) -> bool {
-        (self.overload)
+        self.overload
             .take_if(|rejected| call.needs_dependency() && call.number > rejected.latest_call);
-        (self.breaker.as_mut()).is_some_and(|breaker| breaker.succeeded(call, &self.budget, now))
+        self.breaker
+            .as_mut()
+            .is_some_and(|breaker| breaker.succeeded(call, &self.budget, now))
     }
 
     /// A call has returned an error, or has timed out.
@@ -137,7 +147,9 @@ impl Dependency {
         }
         let time = now.saturating_duration_since(call.started);
         let earlier = self.crowded.take();
-        let from = (earlier.as_ref()).map_or(call.started, |time| time.end.max(call.started));
+        let from = earlier
+            .as_ref()
+            .map_or(call.started, |time| time.end.max(call.started));
         let end = from + time.mul_f64(2.0 / slots as f64);
         let start = earlier
             .filter(|time| time.end >= call.started)
@@ -151,7 +163,9 @@ impl Dependency {
 
     /// Since when failed calls have been using more than half of the slots.
     pub(super) fn crowded_since(&self, now: Instant) -> Option<Instant> {
-        Some(self.crowded.as_ref()?.start).filter(|_| Some(now) < self.crowded_until)
+        let crowded = self.crowded.as_ref()?;
+        let until = self.crowded_until?;
+        (now < until).then_some(crowded.start)
     }
 
     /// A call was rejected for load. Returns until when the route should wait if it has no slot left to give up; `None` if the

@@ -16,7 +16,8 @@ impl<T> Scheduler<T> {
     #[inline]
     pub(super) fn start_call(&mut self, id: usize, now: Instant) -> Option<Work<T>> {
         let partition = &mut self.partitions[id];
-        let (route, waiting) = (partition.route, partition.queue.len());
+        let route = partition.route;
+        let waiting = partition.queue.len();
         let own = &self.routes[route.0];
         let has_rate = own.limiter.is_some() || self.limiter.is_some();
         let (batch, purpose) = partition.pop(own.batch_size, has_rate)?;
@@ -25,8 +26,10 @@ impl<T> Scheduler<T> {
         }
         self.note_caught_up(id, now);
         let mut call = self.begin_call(route, purpose, batch.len(), now);
-        let (owner, own) = (self.run(id, &batch), &mut self.routes[route.0]);
-        call.turn_place = (own.turn).call_started((id, call.number), waiting.max(own.fresh), now);
+        let owner = self.run(id, &batch);
+        let own = &mut self.routes[route.0];
+        let records = waiting.max(own.fresh);
+        call.turn_place = own.turn.call_started(id, call.number, records, now);
         if call.turn_place <= 1 {
             self.derive(id);
         }
@@ -40,7 +43,8 @@ impl<T> Scheduler<T> {
             Dispatch::Batch => self.write_finished(id, end),
             Dispatch::Sink => return self.write_finished(id, end),
         }
-        let (partition, route) = (&self.partitions[id], &mut self.routes[end.call.route.0]);
+        let partition = &self.partitions[id];
+        let route = &mut self.routes[end.call.route.0];
         if end.outcome != Outcome::Succeeded {
             route.turns.failed(id);
         } else if partition.running - partition.detached + 1 >= half(route.limits.concurrency) {

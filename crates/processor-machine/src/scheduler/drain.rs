@@ -73,11 +73,12 @@ impl Closing {
 impl<T> Scheduler<T> {
     /// Begins a shutdown.
     pub fn stop(&mut self, cause: Stop) {
-        self.life = self.life.max(match (cause, self.limits.source) {
+        let requested = match (cause, self.limits.source) {
             (Stop::Requested, Source::Log) => Life::Stopping,
             (Stop::Requested | Stop::Error, Source::ShareGroup) => Life::UsingUpAcquired,
             (Stop::Error, Source::Log) | (Stop::NoHandler, _) => Life::Halted,
-        });
+        };
+        self.life = self.life.max(requested);
         self.interrupt_rounds();
         for route in &mut self.routes {
             route.turns.expect_no_traffic();
@@ -154,7 +155,8 @@ impl<T> Scheduler<T> {
             Drain::All => Some(Duration::ZERO),
         };
         // A shutdown can overtake a revocation. Both then drain the partition, and the earlier deadline cancels its calls.
-        let deadline = (self.partitions[id].closing)
+        let deadline = self.partitions[id]
+            .closing
             .map_or(period.end, |other| other.deadline.min(period.end));
         let closing = margin.map(|margin| Closing {
             deadline,
@@ -164,10 +166,13 @@ impl<T> Scheduler<T> {
         let last_start = last_start.filter(|last| now <= *last && !self.is_halted());
         let partition = &mut self.partitions[id];
         partition.assigned.is_draining = true;
-        if let Some(old) = std::mem::replace(&mut partition.closing, closing) {
+        if let Some(old) = partition.closing {
             self.closing.remove(&(old, id));
         }
-        self.closing.extend(closing.map(|closing| (closing, id)));
+        partition.closing = closing;
+        if let Some(closing) = closing {
+            self.closing.insert((closing, id));
+        }
         // The revision stays the same. Otherwise a shutdown and a revocation that drain one partition could keep waking each other.
         self.partitions[id].assigned.is_open = last_start.is_some();
         self.refresh(id);
@@ -195,8 +200,8 @@ impl<T> Scheduler<T> {
             margin: Reverse(Duration::ZERO),
         };
         for (id, partition) in &mut self.partitions {
-            self.closing
-                .insert((*partition.closing.get_or_insert(closing), id));
+            let closing = *partition.closing.get_or_insert(closing);
+            self.closing.insert((closing, id));
         }
     }
 

@@ -50,7 +50,10 @@ impl<T> Partition<T> {
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        matches!(self.assigned.end, End::At(end, ..) if self.position() >= Some(end) && self.assigned.deferred.is_none())
+        let End::At(end, ..) = self.assigned.end else {
+            return false;
+        };
+        self.position() >= Some(end) && self.assigned.deferred.is_none()
     }
 
     fn is_beyond_end(&self) -> bool {

@@ -12,8 +12,10 @@ pub(super) struct Index<K> {
 
 impl<K> Default for Index<K> {
     fn default() -> Self {
-        let (keys, sorted) = Default::default();
-        Self { keys, sorted }
+        Self {
+            keys: Vec::new(),
+            sorted: BTreeSet::new(),
+        }
     }
 }
 
@@ -24,12 +26,19 @@ impl<K: Ord + Copy> Index<K> {
 
     /// `None` removes the partition.
     pub(super) fn set(&mut self, id: usize, key: Option<K>) {
-        if self.key(id) != key {
-            self.keys.resize(self.keys.len().max(id + 1), None);
-            if let Some(old) = std::mem::replace(&mut self.keys[id], key) {
-                self.sorted.remove(&(old, id));
-            }
-            self.sorted.extend(key.map(|key| (key, id)));
+        let old = self.key(id);
+        if old == key {
+            return;
+        }
+        if self.keys.len() <= id {
+            self.keys.resize(id + 1, None);
+        }
+        self.keys[id] = key;
+        if let Some(old) = old {
+            self.sorted.remove(&(old, id));
+        }
+        if let Some(key) = key {
+            self.sorted.insert((key, id));
         }
     }
 }

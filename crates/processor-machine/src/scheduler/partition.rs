@@ -136,13 +136,19 @@ impl<T> Partition<T> {
 
     /// The entries of its unfinished and its stale records.
     pub(super) fn stored(&self) -> impl Iterator<Item = Stored<'_>> {
-        (self.tracker().into_iter().flat_map(Tracker::all)).flat_map(|all| all.from(0))
+        self.tracker()
+            .into_iter()
+            .flat_map(Tracker::all)
+            .flat_map(|all| all.from(0))
     }
 
     #[inline]
     pub(super) fn charge_waste(&mut self, budget: &mut Budget) {
-        let waste = (self.tracker()).map_or(0, |it| it.all().map(Segments::waste).sum());
-        budget.release(&mut self.bytes, std::mem::replace(&mut self.waste, waste));
+        let waste = self
+            .tracker()
+            .map_or(0, |tracker| tracker.all().map(Segments::waste).sum());
+        budget.release(&mut self.bytes, self.waste);
+        self.waste = waste;
         budget.charge(&mut self.bytes, waste);
     }
 
@@ -168,7 +174,8 @@ impl<T> Partition<T> {
 
     /// Whether this reception of the record has not finished, and no rewind or revocation has made it stale.
     pub(super) fn is_unfinished(&self, receipt: Receipt) -> bool {
-        self.tracker().is_some_and(|own| own.is_unfinished(receipt))
+        self.tracker()
+            .is_some_and(|tracker| tracker.is_unfinished(receipt))
     }
 
     /// Ends the assignment, and returns the waiting jobs. Those in a call or in backoff are not among them.
@@ -200,7 +207,8 @@ impl<T> Partition<T> {
             // Only a new record's success can pay for more room.
             room @ 1.. if self.assigned.failures.awaits_success => room,
             // A single record overtakes nothing, so it needs no metadata.
-            _ => usize::from(self.jobs + self.stage.writing == 0),
+            _ if self.jobs + self.stage.writing == 0 => 1,
+            _ => 0,
         }
     }
 
@@ -212,7 +220,9 @@ impl<T> Partition<T> {
 
     #[inline]
     pub(super) fn is_deferred_in_backoff(&self) -> bool {
-        (self.assigned.deferred).is_some_and(|record| record.retry_at.is_some())
+        self.assigned
+            .deferred
+            .is_some_and(|record| record.retry_at.is_some())
     }
 
     /// The first attempts that may start.
@@ -288,7 +298,8 @@ impl<T> Partition<T> {
 
     pub(super) fn end_call(&mut self, duration: Duration) {
         let mean = self.call_time.unwrap_or(duration);
-        let (mean, latest) = (mean.as_nanos() as u64, duration.as_nanos() as u64);
+        let mean = mean.as_nanos() as u64;
+        let latest = duration.as_nanos() as u64;
         self.call_time = Some(Duration::from_nanos(mean - mean / 8 + latest / 8));
         self.running -= 1;
     }

@@ -21,8 +21,10 @@ use super::{RouteId, RouteSet, Scheduler};
 /// A full partition that has not advanced for this long has stalled.
 const STALL: Duration = Duration::from_secs(5);
 
-/// A partition is slower than another if its calls take this many times as long, and at least the given time.
-const SLOWER: (u32, Duration) = (8, Duration::from_millis(5));
+/// A partition is slower than another if its calls take this many times as long, and at least
+/// [`SLOWER_CALL`].
+const SLOWER_FACTOR: u32 = 8;
+const SLOWER_CALL: Duration = Duration::from_millis(5);
 
 /// A batch above this fraction of the memory is worth dropping only if its partition will not fetch it again within [`STALL`].
 const LARGE_BATCH: u64 = 8;
@@ -138,12 +140,15 @@ impl Starved {
         let topic_of = |id: &usize| scheduler.partitions[*id].topic;
         let sorted = Vec::from_iter(scheduler.by_name.values().copied());
         for partitions in sorted.chunk_by(|one, next| topic_of(one) == topic_of(next)) {
-            let (index, route) = (topic_of(&partitions[0]), scheduler.route_of(partitions[0]));
+            let index = topic_of(&partitions[0]);
+            let route = scheduler.route_of(partitions[0]);
             // The records of a paused route would only wait.
             if route.is_paused() {
                 continue;
             }
-            let times = (partitions.iter()).filter_map(|id| scheduler.partitions[*id].call_time);
+            let times = partitions
+                .iter()
+                .filter_map(|id| scheduler.partitions[*id].call_time);
             let count = times.clone().count() as u32;
             let topic_call_time = times.sum::<Duration>().checked_div(count);
             for &id in partitions {
@@ -169,8 +174,10 @@ impl Starved {
                     (true, None) => patience::UNUSED,
                 };
                 starved.is_urgent |= shortage.lasted >= patience::EQUAL;
+                if shortage.lasted < patience {
+                    continue;
+                }
                 match call_time {
-                    _ if shortage.lasted < patience => {}
                     Some(time) => starved.fastest = Some(starved.fastest.unwrap_or(time).min(time)),
                     None if starved.untried_topics.last() == Some(&index) => {}
                     None => starved.untried_topics.push(index),
@@ -195,10 +202,10 @@ impl Starved {
             _ => silence,
         };
         let call_time = route.effective_call_time(call_time, now);
-        let is_faster = |other: Duration| call_time >= other.saturating_mul(SLOWER.0);
+        let is_faster = |other: Duration| call_time >= other.saturating_mul(SLOWER_FACTOR);
         let has_untried = self.untried_topics.iter().any(|id| *id != partition.topic);
         let is_slower =
-            (self.fastest.is_some_and(is_faster) || has_untried) && call_time >= SLOWER.1;
+            (self.fastest.is_some_and(is_faster) || has_untried) && call_time >= SLOWER_CALL;
         let rounds = u32::try_from(partition.jobs / partition.running.max(1)).unwrap_or(u32::MAX);
         let supply = call_time.saturating_mul(rounds.max(1));
         if self.is_urgent {
@@ -238,10 +245,12 @@ impl Reviews {
             idle: routes(Route::has_idle_slots),
         });
 
-        let is_new = std::mem::replace(&mut self.conditions, conditions) != conditions;
-        let is_pressing = std::mem::replace(&mut self.pressure, pressure) != pressure
-            && pressure != Pressure::default();
-        std::mem::take(&mut self.has_relieved) || is_new || is_pressing
+        let is_new = conditions != self.conditions;
+        let is_pressing = pressure != self.pressure && pressure != Pressure::default();
+        let has_relieved = std::mem::take(&mut self.has_relieved);
+        self.conditions = conditions;
+        self.pressure = pressure;
+        has_relieved || is_new || is_pressing
     }
 }
 
@@ -250,7 +259,7 @@ impl<T> Partition<T> {
     /// finishes a few records with each write, and a full partition starts another record whenever its share grows.
     fn is_held_by_failures(&self, is_full: bool, now: Instant) -> bool {
         let oldest = || self.tracker()?.oldest();
-        (self.has_failed_writes() || self.assigned.last_error.is_some() && is_full)
+        (self.has_failed_writes() || (self.assigned.last_error.is_some() && is_full))
             && oldest().is_some_and(|(_, since)| now >= since + STALL)
     }
 }
@@ -261,15 +270,23 @@ impl<T> Scheduler<T> {
     pub fn take_pauses(&mut self) -> Vec<(Vec<TopicPartition>, bool)> {
         self.is_intake_due = false;
         let commands = std::mem::take(&mut self.reviews.commands);
-        let groups = commands.chunk_by(|one, next| one.1 == next.1);
-        let name = |(name, _): &(TopicPartition, bool)| name.clone();
-        Vec::from_iter(groups.map(|group| (group.iter().map(name).collect(), group[0].1)))
+        let mut groups: Vec<(Vec<TopicPartition>, bool)> = Vec::new();
+        for (name, is_paused) in commands {
+            match groups.last_mut() {
+                Some((names, is_group_paused)) if *is_group_paused == is_paused => names.push(name),
+                _ => groups.push((vec![name], is_paused)),
+            }
+        }
+        groups
     }
 
     pub(super) fn set_paused(&mut self, id: usize, is_paused: bool) {
         let partition = &mut self.partitions[id];
-        if std::mem::replace(&mut partition.assigned.is_paused, is_paused) != is_paused {
-            (self.reviews.commands).push((partition.name.clone(), is_paused));
+        if partition.assigned.is_paused != is_paused {
+            partition.assigned.is_paused = is_paused;
+            self.reviews
+                .commands
+                .push((partition.name.clone(), is_paused));
             self.is_intake_due = true;
             self.changes.add_to(List::Waiters, id);
         }
@@ -294,24 +311,29 @@ impl<T> Scheduler<T> {
             self.restore_shares();
         }
         // An overdraft that now fits is admitted again as an ordinary record, so that its partition's other keys can start.
-        if let Some(record) = self.overdraft
-            && self.fits(record.partition, record.bytes.saturating_mul(2))
+        if let Some(overdraft) = self.overdraft
+            && self.fits(overdraft.partition, overdraft.bytes.saturating_mul(2))
         {
             self.defer_overdraft();
         }
-        let is_overdraft_stalled = (self.overdraft).is_some_and(|record| {
-            let holder = &self.partitions[record.partition];
+        let is_overdraft_stalled = self.overdraft.is_some_and(|overdraft| {
+            let holder = &self.partitions[overdraft.partition];
             holder.is_busy() && holder.silence(now) >= STALL
         });
-        let (reviews, share) = (&mut self.reviews, self.budget.share());
+        let reviews = &mut self.reviews;
+        let share = self.budget.share();
         let has_changed =
             reviews.has_changed_for_all(&self.routes, share, shortage, is_overdraft_stalled);
         let visits_all = has_changed || is_sweep;
-        let starved = (shortage.filter(|_| visits_all))
-            .map(|shortage| Starved::find(self, shortage, is_caught_up, now));
+        let starved = match shortage {
+            Some(shortage) if visits_all => Some(Starved::find(self, shortage, is_caught_up, now)),
+            _ => None,
+        };
         let ids = self.unsettled(visits_all);
         self.changes.retain(List::Review, |_| false);
-        self.reviews.has_backlog &= !visits_all;
+        if visits_all {
+            self.reviews.has_backlog = false;
+        }
         for id in ids {
             let partition = &mut self.partitions[id];
             partition.compact(&mut self.budget);

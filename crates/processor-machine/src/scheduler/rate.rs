@@ -60,14 +60,16 @@ impl Limiter {
 
     /// Replaces the rate. The calls in the window count against the new one.
     pub(super) fn update(limiter: &mut Option<Self>, rate: Option<Rate>) {
-        *limiter = rate.map(|rate| Self {
-            rate,
-            ..limiter.take().unwrap_or_else(|| Self::new(rate))
-        });
+        match (limiter.as_mut(), rate) {
+            (Some(limiter), Some(rate)) => limiter.rate = rate,
+            _ => *limiter = rate.map(Self::new),
+        }
     }
 
     pub(super) const fn available(&self) -> u32 {
-        (self.rate.calls).saturating_sub(self.started.saturating_add(self.reserved))
+        self.rate
+            .calls
+            .saturating_sub(self.started.saturating_add(self.reserved))
     }
 
     pub(super) const fn reserve(&mut self) {
@@ -101,7 +103,8 @@ impl Limiter {
     /// When to call [`expire`](Self::expire), if no call is available.
     #[inline]
     pub(super) fn reopens_at(&self) -> Option<Instant> {
-        self.expiry().filter(|_| self.available() == 0)
+        let expiry = self.expiry()?;
+        (self.available() == 0).then_some(expiry)
     }
 
     /// A period includes both of its ends.

@@ -84,9 +84,13 @@ impl<T> Scheduler<T> {
         let owners = work.others.iter().map(|(owner, _)| owner);
         let others = owners.zip(work.other_heads());
         for (owner, job) in std::iter::once((&work.owner, &work.first)).chain(others) {
-            let (partition, offset) = (&mut self.partitions[owner.partition], job.receipt.offset);
-            let is_lowest =
-                (partition.assigned.last_error.as_ref()).is_none_or(|(other, _)| offset <= *other);
+            let partition = &mut self.partitions[owner.partition];
+            let offset = job.receipt.offset;
+            let is_lowest = partition
+                .assigned
+                .last_error
+                .as_ref()
+                .is_none_or(|(other, _)| offset <= *other);
             if is_lowest && partition.revocations == owner.revocations {
                 partition.assigned.last_error = Some((offset, error.to_owned()));
             }
@@ -101,14 +105,18 @@ impl<T> Scheduler<T> {
 
     /// Whether records after the partition's oldest unfinished one have finished, and others still can.
     pub fn is_overtaken(&self, name: &TopicPartition, since: Instant) -> bool {
-        self.by_name.get(name).is_some_and(|&id| {
-            let partition = &self.partitions[id];
-            let oldest = partition.tracker().and_then(Tracker::oldest);
-            let is_stopped = self.is_full(id) || partition.permits.is_probing();
-            partition.assigned.last_finish.is_some_and(|(offset, at)| {
-                oldest.is_some_and(|(oldest, _)| oldest < offset) && (!is_stopped || at >= since)
-            })
-        })
+        let Some(&id) = self.by_name.get(name) else {
+            return false;
+        };
+        let partition = &self.partitions[id];
+        let Some((oldest, _)) = partition.tracker().and_then(Tracker::oldest) else {
+            return false;
+        };
+        let Some((highest_finished, finished_at)) = partition.assigned.last_finish else {
+            return false;
+        };
+        let is_stopped = self.is_full(id) || partition.permits.is_probing();
+        oldest < highest_finished && (!is_stopped || finished_at >= since)
     }
 
     /// Whether calls that have been running since that time hold all slots of the route.
@@ -125,7 +133,7 @@ impl<T> Scheduler<T> {
             let is_held_back = found.metadata_room(&self.limits) == 0
                 && found.is_reading()
                 && found.wait.is_some();
-            is_held_back || found.stage.is_metadata_full && found.stage.count > 0
+            is_held_back || (found.stage.is_metadata_full && found.stage.count > 0)
         })
     }
 
@@ -151,16 +159,21 @@ impl<T> Scheduler<T> {
     /// The offset and the timestamp of the partition's lowest unfinished record.
     pub fn next_unfinished(&self, name: &TopicPartition) -> Option<(i64, Option<i64>)> {
         let record = self.tracker(name)?.lowest()?;
-        Some((record.receipt().offset, record.fields().and_then(|it| it.1)))
+        let timestamp = record.fields().and_then(|(_, timestamp)| timestamp);
+        Some((record.receipt().offset, timestamp))
     }
 
     /// Takes time in proportion to the number of partitions.
     pub fn report(&self, now: Instant) -> Report {
         let partitions = || self.by_name.values().map(|id| (*id, &self.partitions[*id]));
         let waiting = partitions().map(|(_, found)| found.queue.len()).sum();
-        let unfinished: usize = partitions()
-            .map(|(_, found)| found.jobs + usize::from(found.assigned.deferred.is_some()))
-            .sum();
+        let mut unfinished = 0;
+        for (_, partition) in partitions() {
+            unfinished += partition.jobs;
+            if partition.assigned.deferred.is_some() {
+                unfinished += 1;
+            }
+        }
         let oldest = partitions().filter_map(|(id, partition)| {
             let (offset, since) = partition.tracker()?.oldest()?;
             Some(OldestRecord {
@@ -181,10 +194,15 @@ impl<T> Scheduler<T> {
         let routes = self.routes.iter().enumerate().map(|(index, route)| {
             // A breaker and a lowered limit outlast the revocation of their route's records, but then they hold nothing back.
             let floor = route.adaptive.as_ref().and_then(|limit| limit.floor(now));
+            let has_partitions = || partitions().any(|(_, partition)| partition.route.0 == index);
             RouteReport {
                 concurrency: route.concurrency(),
                 max_concurrency: route.limits.concurrency,
-                floor: floor.filter(|_| partitions().any(|(_, it)| it.route.0 == index)),
+                floor: if floor.is_some() && has_partitions() {
+                    floor
+                } else {
+                    None
+                },
                 next_due: next_due[index],
                 running: route.running,
                 is_paused: route.is_paused(),
@@ -196,8 +214,10 @@ impl<T> Scheduler<T> {
             running: self.running_records + self.staging.awaited,
             waiting,
             retrying: unfinished - self.running_records - waiting,
-            staged: partitions().map(|(_, it)| it.stage.uncommitted()).sum(),
-            held_bytes: self.budget.used() + self.overdraft.map_or(0, |record| record.bytes),
+            staged: partitions()
+                .map(|(_, partition)| partition.stage.uncommitted())
+                .sum(),
+            held_bytes: self.budget.used() + self.overdraft.map_or(0, |overdraft| overdraft.bytes),
             failing_keys: self.failing_keys(),
             oldest: oldest.collect(),
             routes: routes.collect(),

@@ -28,18 +28,20 @@ impl<T> Scheduler<T> {
 
     /// Retries the call whole, after its backoff.
     pub(super) fn back_off(&mut self, id: usize, mut batch: Batch<T>, end: CallEnd<'_>) {
-        let (outcome, retry, now) = (end.outcome, end.call.retry, end.now);
+        let outcome = end.outcome;
+        let retry = end.call.retry;
+        let now = end.now;
         let backoff = self.route_of(id).backoff;
         let backoff = match outcome {
             Outcome::Abandoned => backoff.longest(self.jitter.next()),
             _ => backoff.delay(batch.first.retries, self.jitter.next()),
         };
-        let due = now
-            + match retry {
-                Retry::Backoff => backoff,
-                Retry::Within(limit) => backoff.min(limit),
-                Retry::After(delay) => delay,
-            };
+        let delay = match retry {
+            Retry::Backoff => backoff,
+            Retry::Within(limit) => backoff.min(limit),
+            Retry::After(delay) => delay,
+        };
+        let due = now + delay;
         for job in batch.jobs_mut() {
             job.retries = job.retries.saturating_add(1);
             job.has_delay = matches!(retry, Retry::After(_));
@@ -72,11 +74,16 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn retry_at(&mut self, due: Instant, id: usize, batch: Batch<T>) {
-        if let Some(overdraft) = self.overdraft.as_mut().filter(|it| it.partition == id) {
+        if let Some(overdraft) = self
+            .overdraft
+            .as_mut()
+            .filter(|overdraft| overdraft.partition == id)
+        {
             overdraft.retry_at = Some(due);
         }
         self.partitions[id].assigned.failures.backs_off(&batch, due);
-        (self.backoffs).insert((due, batch.first.receipt.number), (id, batch));
+        self.backoffs
+            .insert((due, batch.first.receipt.number), (id, batch));
     }
 
     /// When to call [`end_backoffs`](Self::end_backoffs).
@@ -101,9 +108,16 @@ impl<T> Scheduler<T> {
 
     /// Ends the backoffs and other waits that are due, and grants the permits for retries and probes.
     pub fn end_backoffs(&mut self, now: Instant) {
-        while let Some(first) = self.backoffs.first_entry().filter(|it| it.key().0 <= now) {
-            let ((due, number), (id, batch)) = first.remove_entry();
-            (self.partitions[id].assigned.failures).awaits_retry(number, due);
+        while let Some(first) = self.backoffs.first_entry() {
+            let (due, _) = *first.key();
+            if due > now {
+                break;
+            }
+            let ((_, number), (id, batch)) = first.remove_entry();
+            self.partitions[id]
+                .assigned
+                .failures
+                .awaits_retry(number, due);
             self.partitions[id].queue.push_retry(batch);
             self.refresh(id);
         }

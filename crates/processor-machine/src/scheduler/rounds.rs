@@ -27,8 +27,11 @@ pub(super) enum Backlog {
 impl<T> Scheduler<T> {
     pub(super) fn set_backlog(&mut self, id: usize, backlog: Backlog) {
         let partition = &mut self.partitions[id];
-        if std::mem::replace(&mut partition.assigned.backlog, backlog) == Backlog::Parked {
-            (self.recalled).push((partition.assigned.served, partition.name.clone()));
+        let previous = partition.assigned.backlog;
+        partition.assigned.backlog = backlog;
+        if previous == Backlog::Parked {
+            self.recalled
+                .push((partition.assigned.served, partition.name.clone()));
         }
         if backlog == Backlog::Offered {
             self.changes.add_to(List::Round, id);
@@ -46,10 +49,15 @@ impl<T> Scheduler<T> {
     /// Call it after [`quota`](Self::quota) has returned `None`. If this returns `true`, the partition needs no further turn until
     /// [`begin_round`](Self::begin_round) returns it. Report it as [`exhausted`](Self::exhausted) if its lease ends before that.
     pub fn park(&mut self, name: &TopicPartition) -> bool {
-        let id = (self.size() > UNPARKED).then(|| self.by_name.get(name));
-        let Some(&id) = id.flatten().filter(|id| !self.wants_records(**id)) else {
+        if self.size() <= UNPARKED {
+            return false;
+        }
+        let Some(&id) = self.by_name.get(name) else {
             return false;
         };
+        if self.wants_records(id) {
+            return false;
+        }
         self.set_backlog(id, Backlog::Parked);
         true
     }
@@ -79,18 +87,25 @@ impl<T> Scheduler<T> {
     pub fn end_round(&mut self) {
         let mut ended = Vec::new();
         self.changes.retain(List::Round, |id| {
-            match (self.partitions.get_mut(id)).map(|it| &mut it.assigned.backlog) {
-                Some(backlog @ Backlog::Offered) => {
-                    *backlog = Backlog::Known;
-                    return true;
+            let Some(partition) = self.partitions.get_mut(id) else {
+                return false;
+            };
+            match partition.assigned.backlog {
+                Backlog::Offered => {
+                    partition.assigned.backlog = Backlog::Known;
+                    true
                 }
-                Some(Backlog::Known) => ended.push(id),
-                Some(Backlog::None | Backlog::Parked) | None => {}
+                Backlog::Known => {
+                    ended.push(id);
+                    false
+                }
+                Backlog::None | Backlog::Parked => false,
             }
-            false
         });
         ended.sort_unstable();
-        ended.into_iter().for_each(|id| self.end_backlog(id));
+        for id in ended {
+            self.end_backlog(id);
+        }
     }
 
     /// Call this when rounds stop for a while, or a partition would keep its turn for records that do not come.

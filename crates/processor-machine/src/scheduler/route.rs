@@ -73,8 +73,12 @@ impl Iterator for RouteSet {
     type Item = RouteId;
 
     fn next(&mut self) -> Option<RouteId> {
+        if self.0 == 0 {
+            return None;
+        }
         let index = self.0.trailing_zeros();
-        self.0 &= self.0.checked_sub(1)?;
+        // Clears the lowest bit that is set.
+        self.0 &= self.0 - 1;
         Some(RouteId(index as usize))
     }
 }
@@ -164,8 +168,10 @@ pub(super) struct Route {
     pub(super) dependency: Dependency,
     pub(super) relief: Relief,
     source: Source,
-    /// The application has paused this route, and the whole processor. Resuming the processor ends only the second.
-    pauses: (bool, bool),
+    /// The application has paused this route. Resuming the whole processor does not end this pause.
+    is_route_paused: bool,
+    /// The application has paused the whole processor.
+    is_processor_paused: bool,
     pub(super) hold: Option<Hold>,
     /// The longest of its recent calls. Each shorter call lowers it by an eighth.
     recent_call_nanos: u64,
@@ -213,7 +219,8 @@ impl Route {
             dependency: Dependency::new(limits.has_breaker),
             relief: Relief::default(),
             source: defaults.source,
-            pauses: (false, false),
+            is_route_paused: false,
+            is_processor_paused: false,
             hold: None,
             recent_call_nanos: 0,
             last_return: None,
@@ -278,8 +285,10 @@ impl Route {
     #[inline]
     pub(super) fn allowance(&self, id: usize, available: usize) -> usize {
         let slots = self.limits.concurrency;
+        if !self.has_allowances() {
+            return available;
+        }
         let reserve = match self.source {
-            _ if !self.has_allowances() => return available,
             Source::Log if self.is_at_maximum() => spare(slots),
             // In a share group the broker chooses the partition, so a record that is acquired for a reserved slot would usually have to wait.
             Source::Log | Source::ShareGroup => 0,
@@ -289,15 +298,18 @@ impl Route {
 
     /// A sink's records wait for a slot only once they fill a batch.
     pub(super) fn slots(&self) -> Slots {
+        let records_per_call = if self.is_sink() { self.batch_size } else { 1 };
         Slots {
             count: u32::try_from(self.concurrency().max(1)).unwrap_or(u32::MAX),
-            is_contended: self.fresh >= if self.is_sink() { self.batch_size } else { 1 },
+            is_contended: self.fresh >= records_per_call,
         }
     }
 
     /// The most slots that it has had, as far as an adaptive limit has changed them.
     pub(super) fn peak_concurrency(&self) -> usize {
-        (self.adaptive.as_deref()).map_or(self.concurrency(), Adaptive::peak)
+        self.adaptive
+            .as_deref()
+            .map_or(self.concurrency(), Adaptive::peak)
     }
 
     /// Changes an adaptive limit. Returns `None` if the slots are fixed.
@@ -312,7 +324,7 @@ impl Route {
     }
 
     pub(super) const fn is_paused(&self) -> bool {
-        self.pauses.0 | self.pauses.1
+        self.is_route_paused | self.is_processor_paused
     }
 
     pub(super) fn hold(&mut self, until: Instant, is_outage: bool) {
@@ -326,7 +338,9 @@ impl Route {
             return;
         }
         call.stage = Stage::Returned;
-        self.first_attempts -= usize::from(call.purpose != Purpose::Retry);
+        if call.purpose != Purpose::Retry {
+            self.first_attempts -= 1;
+        }
         let duration = now.saturating_duration_since(call.started);
         self.last_return = Some(now);
         let decayed = self.recent_call_nanos - self.recent_call_nanos / 8;
@@ -351,9 +365,11 @@ impl Route {
             return STOPPED_PACE;
         }
         let partitions = u32::try_from(self.turns.len().max(1)).unwrap_or(u32::MAX);
-        (self.limiter.as_ref()).map_or(Duration::ZERO, |Limiter { rate, .. }| {
-            rate.period.saturating_mul(partitions) / rate.calls
-        })
+        self.limiter
+            .as_ref()
+            .map_or(Duration::ZERO, |Limiter { rate, .. }| {
+                rate.period.saturating_mul(partitions) / rate.calls
+            })
     }
 
     /// Reports a successful call, which has just returned its slot, to an adaptive limit.
@@ -384,18 +400,22 @@ impl Route {
             adaptive.timed_out(call, now);
             return true;
         }
-        match (
-            adaptive.rejected(call, now),
-            self.dependency.rejected(call, now),
-        ) {
-            (1.., _) => {}
-            (0, Some(until)) => self.hold(until, false),
-            (0, None) => {
+        let slots_left = adaptive.rejected(call, now);
+        let wait_until = self.dependency.rejected(call, now);
+        if slots_left > 0 {
+            return true;
+        }
+        match wait_until {
+            Some(until) => {
+                self.hold(until, false);
+                true
+            }
+            // The rejections have become an outage.
+            None => {
                 adaptive.restart(now);
-                return false;
+                false
             }
         }
-        true
     }
 
     /// The time for which one call uses up the route's rate limit, or the processor's `shared` one.
@@ -412,7 +432,16 @@ impl Route {
         shared: Option<&mut Limiter>,
         change: impl Fn(&mut Limiter),
     ) -> bool {
-        self.limiter.as_mut().map(&change).is_some() | shared.map(change).is_some()
+        let mut is_limited = false;
+        if let Some(limiter) = &mut self.limiter {
+            change(limiter);
+            is_limited = true;
+        }
+        if let Some(limiter) = shared {
+            change(limiter);
+            is_limited = true;
+        }
+        is_limited
     }
 
     /// Ends the route's waits that are over.
@@ -429,9 +458,15 @@ impl Route {
     #[inline]
     pub(super) fn next_wait_end(&self) -> Option<Instant> {
         let reopens_at = self.limiter.as_ref().and_then(Limiter::reopens_at);
-        let hold = self.hold.filter(|_| !self.is_paused() || self.is_exempt());
-        let mut next = earlier(hold.map(|hold| hold.until), reopens_at);
-        next = earlier(earlier(next, self.turn.next_check()), self.next_permit());
+        let mut next = reopens_at;
+        // The end of a hold starts no call while the route is paused.
+        if let Some(hold) = self.hold
+            && (!self.is_paused() || self.is_exempt())
+        {
+            next = earlier(Some(hold.until), next);
+        }
+        next = earlier(next, self.turn.next_check());
+        next = earlier(next, self.next_permit());
         next = earlier(next, self.relief.next_turn());
         if let Some(adaptive) = &self.adaptive {
             next = earlier(next, adaptive.next_check());
@@ -458,10 +493,14 @@ impl<T> Scheduler<T> {
         };
         for route in routes {
             match control {
-                Control::Pause if scope.is_some() => route.pauses.0 = true,
-                Control::Pause => route.pauses.1 = true,
+                Control::Pause if scope.is_some() => route.is_route_paused = true,
+                Control::Pause => route.is_processor_paused = true,
                 Control::Resume => {
-                    (route.pauses, route.hold) = ((route.pauses.0 && scope.is_none(), false), None)
+                    if scope.is_some() {
+                        route.is_route_paused = false;
+                    }
+                    route.is_processor_paused = false;
+                    route.hold = None;
                 }
                 Control::Concurrency(calls) => {
                     route.limits.concurrency = calls;
@@ -475,9 +514,10 @@ impl<T> Scheduler<T> {
     /// The tasks that the route needs for its calls. There are spare ones, since a task can be busy without a slot.
     pub fn workers(&self, route: RouteId) -> usize {
         let route = &self.routes[route.0];
-        match route.is_exempt() {
-            true => 2 * route.busiest,
-            false => route.limits.concurrency.min(2 * route.busiest),
+        if route.is_exempt() {
+            2 * route.busiest
+        } else {
+            route.limits.concurrency.min(2 * route.busiest)
         }
     }
 

@@ -27,13 +27,17 @@ const FULL_CHECKS: usize = 32;
 impl<T> Scheduler<T> {
     /// Takes a slot and the records of the first track that is due.
     pub(super) fn start_write(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
-        let own = &self.routes[route.0];
-        let turns = own.collector.turns(&own.dependency.writes);
-        turns.into_iter().find_map(|track| {
+        let state = &self.routes[route.0];
+        for track in state.collector.turns(&state.dependency.writes) {
             let collector = &self.routes[route.0].collector;
-            let is_due = collector.is_due(track, self.is_write_urgent());
-            is_due.then(|| Draft::start(self, route, track, now))?
-        })
+            if !collector.is_due(track, self.is_write_urgent()) {
+                continue;
+            }
+            if let Some(work) = Draft::start(self, route, track, now) {
+                return Some(work);
+            }
+        }
+        None
     }
 
     pub(super) fn write_finished(&mut self, id: usize, end: CallEnd<'_>) {
@@ -66,13 +70,17 @@ impl<T> Scheduler<T> {
     /// Finished records have freed memory, so partitions that were full can wait for more records again.
     pub(super) fn review_full(&mut self, route: RouteId) {
         for track in [Track::Shared, Track::Trial] {
-            let next_full = |own: &Self, from| own.routes[route.0].collector.next_full(track, from);
-            let (mut from, mut still_full) = (0, 0);
+            let next_full =
+                |scheduler: &Self, from| scheduler.routes[route.0].collector.next_full(track, from);
+            let mut from = 0;
+            let mut still_full = 0;
             while still_full < FULL_CHECKS
                 && let Some(id) = next_full(self, from)
             {
                 self.derive(id);
-                still_full += usize::from(next_full(self, id) == Some(id));
+                if next_full(self, id) == Some(id) {
+                    still_full += 1;
+                }
                 from = id + 1;
             }
         }
@@ -104,7 +112,8 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn collect(&mut self, id: usize) {
-        let (is_full, partition) = (self.is_full(id), &mut self.partitions[id]);
+        let is_full = self.is_full(id);
+        let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
         route.collector.collect(id, partition, is_full);
     }

@@ -109,9 +109,10 @@ impl Staging {
 
     /// What a partition with a closed gate waits for.
     pub(super) const fn wait(&self) -> Wait {
-        match self.has_transactions {
-            true => Wait::Commit,
-            false => Wait::SideWrites,
+        if self.has_transactions {
+            Wait::Commit
+        } else {
+            Wait::SideWrites
         }
     }
 }
@@ -171,9 +172,10 @@ impl Stage {
 
     /// The records that no transaction can take before an earlier one has finished.
     pub(super) const fn behind_unfinished(&self) -> usize {
-        match self.is_sequential {
-            true => self.uncommitted(),
-            false => 0,
+        if self.is_sequential {
+            self.uncommitted()
+        } else {
+            0
         }
     }
 
@@ -184,19 +186,26 @@ impl Stage {
 
     /// The lowest record that is not staged, if later outputs wait for it and fewer than `reach` staged records precede it.
     fn next_in_line(&self, tracker: &Tracker, reach: usize) -> Option<Receipt> {
-        (self.is_sequential && self.held.is_none()).then_some(())?;
+        if !self.is_sequential || self.held.is_some() {
+            return None;
+        }
         let mut first = tracker.unfinished.from(0).take(reach.min(self.count));
         Some(first.find(|record| !is_staged(*record))?.receipt())
     }
 
     /// Whether the open transaction or the next one frees memory, even if no further record finishes.
     fn can_commit(&self, tracker: &Tracker) -> bool {
-        self.selected_bytes > 0
-            || self.count > 0
-                && self.needed(tracker).is_some_and(|needed| {
-                    tracker.get(needed.number).is_some_and(is_staged)
-                        && self.held.is_none_or(|held| needed < held)
-                })
+        if self.selected_bytes > 0 {
+            return true;
+        }
+        if self.count == 0 {
+            return false;
+        }
+        let Some(needed) = self.needed(tracker) else {
+            return false;
+        };
+        tracker.get(needed.number).is_some_and(is_staged)
+            && self.held.is_none_or(|held| needed < held)
     }
 }
 
@@ -205,8 +214,11 @@ pub(super) type Objects<T> = BTreeMap<u64, PendingRecord<T>>;
 
 /// The memory of a staged record and its outputs.
 fn bytes_of<T>(record: Stored<'_>, objects: &Objects<T>) -> u64 {
-    let object = objects.get(&record.receipt().number);
-    object.map_or(record.bytes(), |job| job.bytes) + record.state().added_bytes()
+    let own_bytes = match objects.get(&record.receipt().number) {
+        Some(object) => object.bytes,
+        None => record.bytes(),
+    };
+    own_bytes + record.state().added_bytes()
 }
 
 impl<T> Scheduler<T> {
@@ -237,7 +249,8 @@ impl<T> Scheduler<T> {
 
     /// Ends the call of one record, and stages the record in this state.
     fn end_last_call(&mut self, mut work: Work<T>, state: State, now: Instant) {
-        let (id, route) = (work.owner.partition, work.call.route);
+        let id = work.owner.partition;
+        let route = work.call.route;
         let (how, holds_key, overdrawn) = match &state {
             State::Writing(write) => (write.how, write.holds_key, 0),
             // The overdraft's own job has no size. The transaction may need other oversized records before it can commit this one.
@@ -251,7 +264,9 @@ impl<T> Scheduler<T> {
             self.budget = self.divide_budget();
         }
         self.end_call(&mut work.call, how.outcome(), now);
-        let (call, outcome, mut batch) = (&work.call, how.outcome(), Batch::single(work.first));
+        let call = &work.call;
+        let outcome = how.outcome();
+        let mut batch = Batch::single(work.first);
         let end = CallEnd { call, outcome, now };
         self.end_part(id, &mut batch, end);
         let mut job = batch.first;
@@ -261,15 +276,20 @@ impl<T> Scheduler<T> {
         self.uncount(id, &mut job);
         self.close_unfounded_breaker(route);
 
-        let (partition, number) = (&mut self.partitions[id], job.receipt.number);
+        let partition = &mut self.partitions[id];
+        let number = job.receipt.number;
         if !holds_key {
             partition.queue.release(&job);
             job.holds_key = false;
         }
-        let (stage, is_written) = (&mut partition.stage, matches!(state, State::Writing(_)));
+        let stage = &mut partition.stage;
+        let is_written = matches!(state, State::Writing(_));
         let tracker = partition.assigned.tracker.as_mut();
-        let own_bytes = match tracker.and_then(|it| it.set_state(number, state)) {
-            Some(packed @ 1..) if job.failures == 0 => packed,
+        let packed_bytes = tracker.and_then(|tracker| tracker.set_state(number, state));
+        let own_bytes = match packed_bytes {
+            // A packed record that has never failed can be rebuilt from its entry, so it needs no
+            // object.
+            Some(packed) if packed > 0 && job.failures == 0 => packed,
             _ => {
                 job.bytes += overdrawn;
                 partition.objects.entry(number).or_insert(job).bytes
@@ -277,11 +297,15 @@ impl<T> Scheduler<T> {
         };
         let bytes = own_bytes + added - overdrawn;
         self.budget.charge(&mut partition.bytes, bytes);
-        (stage.count, stage.bytes) = (stage.count + 1, stage.bytes + bytes);
+        stage.count += 1;
+        stage.bytes += bytes;
         stage.usual_bytes = added.max(stage.usual_bytes - stage.usual_bytes / 8);
-        stage.writing += usize::from(is_written);
-        self.staging.awaited += usize::from(is_written);
-        self.staging.new_bytes += bytes * u64::from(!is_written);
+        if is_written {
+            stage.writing += 1;
+            self.staging.awaited += 1;
+        } else {
+            self.staging.new_bytes += bytes;
+        }
         self.finished(id, end);
         self.refresh(id);
         self.grant_permits(route, now);
@@ -291,25 +315,32 @@ impl<T> Scheduler<T> {
     #[inline]
     fn unstage(&mut self, id: usize, number: u64) -> Option<(PendingRecord<T>, Finish)> {
         let partition = &mut self.partitions[id];
-        let record = partition.assigned.tracker.as_ref()?.get(number)?;
-        let (how, holds_key) = match record.state() {
+        let stored = partition.assigned.tracker.as_ref()?.get(number)?;
+        let (how, holds_key) = match stored.state() {
             State::Writing(write) => (write.how, write.holds_key),
             State::Staged(outputs) => (outputs.how, false),
             State::Pending | State::Recalled(_) | State::Finished => return None,
         };
-        let (receipt, key) = (record.receipt(), record.order_key());
-        let packed = |blank: fn() -> T| PendingRecord::new(blank(), receipt, key, record.bytes());
-        let mut job = (partition.objects.remove(&number)).or_else(|| self.blank.map(packed))?;
+        let receipt = stored.receipt();
+        let key = stored.order_key();
+        let packed = |blank: fn() -> T| PendingRecord::new(blank(), receipt, key, stored.bytes());
+        let mut job = partition
+            .objects
+            .remove(&number)
+            .or_else(|| self.blank.map(packed))?;
         let stage = &mut partition.stage;
         job.holds_key = holds_key;
-        let bytes = job.bytes + record.state().added_bytes();
+        let bytes = job.bytes + stored.state().added_bytes();
         self.budget.release(&mut partition.bytes, bytes);
-        (stage.count, stage.bytes) = (stage.count - 1, stage.bytes - bytes);
-        if let State::Writing(_) = record.state() {
+        stage.count -= 1;
+        stage.bytes -= bytes;
+        if let State::Writing(_) = stored.state() {
             stage.writing -= 1;
             self.staging.awaited -= 1;
             // A processor that writes only a rare dead letter must not expect outputs from then on.
-            self.staging.largest *= u64::from(self.staging.awaited > 0);
+            if self.staging.awaited == 0 {
+                self.staging.largest = 0;
+            }
         }
         Some((job, how))
     }
@@ -326,7 +357,8 @@ impl<T> Scheduler<T> {
         self.budget.charge(&mut partition.bytes, job.bytes);
         partition.jobs += 1;
         let (state, key) = partition.assigned.tracker.as_mut()?.state_mut(number)?;
-        if let State::Writing(write) = std::mem::replace(state, State::Pending) {
+        let previous = std::mem::replace(state, State::Pending);
+        if let State::Writing(write) = previous {
             *state = State::Recalled(write);
             partition.stage.write_time.ended(number, now);
             if write.unacknowledged > 0 {
@@ -347,10 +379,17 @@ impl<T> Scheduler<T> {
         let Some(tracker) = &partition.assigned.tracker else {
             return;
         };
-        (partition.stage.awaited, partition.stage.held) = (None, None);
-        (partition.stage.rejected).retain(|receipt| tracker.is_unfinished(*receipt));
+        partition.stage.awaited = None;
+        partition.stage.held = None;
+        partition
+            .stage
+            .rejected
+            .retain(|receipt| tracker.is_unfinished(*receipt));
         let stale = tracker.all().skip(1).flat_map(|records| records.from(0));
-        let stale = stale.filter(|it| matches!(it.state(), State::Staged(own) if !own.is_selected));
+        let stale = stale.filter(|stored| match stored.state() {
+            State::Staged(outputs) => !outputs.is_selected,
+            _ => false,
+        });
         for receipt in Vec::from_iter(stale.map(Stored::receipt)) {
             self.finish_staged(id, receipt);
         }
@@ -358,8 +397,9 @@ impl<T> Scheduler<T> {
 
     fn finish_staged(&mut self, id: usize, receipt: Receipt) {
         self.unstage(id, receipt.number);
-        let tracker = self.partitions[id].assigned.tracker.iter_mut();
-        tracker.for_each(|tracker| tracker.finish_for_good(receipt));
+        if let Some(tracker) = &mut self.partitions[id].assigned.tracker {
+            tracker.finish_for_good(receipt);
+        }
     }
 
     /// Whether so much has been staged since the last transaction began that the next should not wait for its interval.
@@ -370,7 +410,8 @@ impl<T> Scheduler<T> {
 
     /// Counts the staged bytes from zero, for [`is_commit_urgent`](Self::is_commit_urgent).
     pub(crate) const fn begin_transaction(&mut self) {
-        (self.staging.new_bytes, self.staging.is_waiting_for_commit) = (0, false);
+        self.staging.new_bytes = 0;
+        self.staging.is_waiting_for_commit = false;
         self.staging.committed_bytes = 0;
     }
 
@@ -386,16 +427,18 @@ impl<T> Scheduler<T> {
 
     /// Whether the record has finished, and waits for a transaction to commit.
     pub fn is_staged(&self, name: &TopicPartition, offset: i64) -> bool {
-        (self
-            .tracker(name)
-            .and_then(|it| it.unfinished.at_offset(offset)))
-        .is_some_and(is_staged)
+        self.tracker(name)
+            .and_then(|tracker| tracker.unfinished.at_offset(offset))
+            .is_some_and(is_staged)
     }
 
     /// The pool may have room again for partitions that were not in the transaction.
     pub fn end_transaction(&mut self) {
         // The size of earlier outputs is forgotten, unless outputs still fill the memory.
-        let mut stages = self.partitions.iter().map(|(_, own)| &own.stage);
+        let mut stages = self
+            .partitions
+            .iter()
+            .map(|(_, partition)| &partition.stage);
         if self.budget.pool_free() > 0 || stages.all(|stage| stage.count == 0) {
             self.staging.largest = 0;
         }

@@ -60,16 +60,21 @@ impl Turns {
         available: usize,
         reserve: usize,
     ) -> usize {
-        let expected = (self.caught_up.iter().flatten())
+        let expected = self
+            .caught_up
+            .iter()
+            .flatten()
             .find(|(other, until)| *other != id && Some(*until) > self.last_start);
         let reserve = match expected {
             None => return available,
             Some((UNSEEN, _)) => 0,
             Some(_) => reserve,
         };
-        let most = match self.proven_until.get(id) > Some(&self.last_start) {
-            true => available,
-            false => available.min(half(slots)),
+        let is_proven = self.proven_until.get(id) > Some(&self.last_start);
+        let most = if is_proven {
+            available
+        } else {
+            available.min(half(slots))
         };
         most.min(reserve.max(available.saturating_sub(reserve)))
     }
@@ -92,7 +97,8 @@ impl Turns {
     }
 
     pub(super) const fn expect_no_traffic(&mut self) {
-        (self.caught_up, self.has_new_partitions) = ([None; 2], false);
+        self.caught_up = [None; 2];
+        self.has_new_partitions = false;
     }
 
     pub(super) fn succeeded_at_half(&mut self, id: usize, now: Instant) {
@@ -103,7 +109,9 @@ impl Turns {
     }
 
     pub(super) fn failed(&mut self, id: usize) {
-        self.proven_until.get_mut(id).and_then(Option::take);
+        if let Some(until) = self.proven_until.get_mut(id) {
+            *until = None;
+        }
     }
 
     pub(super) fn first(&self) -> Option<&Turn> {
@@ -140,19 +148,23 @@ impl Turns {
     }
 
     pub(super) fn remove(&mut self, id: usize) {
-        if let Some(place) = self.places.get_mut(id).and_then(Option::take)
-            && let Some(last) = self.heap.pop()
-            && (place as usize) < self.heap.len()
-        {
+        let Some(place) = self.places.get_mut(id).and_then(Option::take) else {
+            return;
+        };
+        let Some(last) = self.heap.pop() else { return };
+        // The last claim fills the gap, unless it was the removed one.
+        if (place as usize) < self.heap.len() {
             self.sift(last, place as usize);
         }
     }
 
     /// Stores `turn` where it belongs, above or below the vacant `place`.
     fn sift(&mut self, turn: Turn, mut place: usize) {
-        let (heap, places) = (&mut self.heap[..], &mut self.places[..]);
+        let heap = &mut self.heap[..];
+        let places = &mut self.places[..];
         loop {
-            let (parent, child) = (place.saturating_sub(1) / 2, 2 * place + 1);
+            let parent = place.saturating_sub(1) / 2;
+            let child = 2 * place + 1;
             let next = match heap.get(child..) {
                 _ if place > 0 && turn < heap[parent] => parent,
                 Some([left, right, ..]) if right < left && *right < turn => child + 1,
@@ -163,7 +175,8 @@ impl Turns {
             places[heap[place].partition] = Some(place as u32);
             place = next;
         }
-        (heap[place], places[turn.partition]) = (turn, Some(place as u32));
+        heap[place] = turn;
+        places[turn.partition] = Some(place as u32);
     }
 }
 
@@ -175,7 +188,8 @@ mod tests {
 
     #[test]
     fn the_first_turn_is_the_lowest() {
-        let (mut turns, mut model) = (Turns::default(), BTreeMap::new());
+        let mut turns = Turns::default();
+        let mut model = BTreeMap::new();
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..20_000 {
             // Changing the first turn makes the others surface.
@@ -185,8 +199,8 @@ mod tests {
                 turns.remove(partition);
                 model.remove(&partition);
             } else {
-                let (running, slot_time) =
-                    (random.usize(..3), Duration::from_secs(random.u64(..9)));
+                let running = random.usize(..3);
+                let slot_time = Duration::from_secs(random.u64(..9));
                 let turn = Turn {
                     running,
                     slot_time,

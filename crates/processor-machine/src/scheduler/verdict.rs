@@ -98,7 +98,10 @@ pub enum Next {
 impl<T> Partition<T> {
     /// The rest of the record's retry deadline. A batch has none, because its records may not be at fault.
     fn time_left(&self, work: &Work<T>, route: &Route, now: WallTime) -> Option<Duration> {
-        let limit = route.limits.retry_for.filter(|_| work.len() == 1)?;
+        let limit = route.limits.retry_for?;
+        if work.len() != 1 {
+            return None;
+        }
         let tracker = self.tracker();
         let since = tracker.and_then(|tracker| tracker.failing_since(work.first.receipt));
         Some(limit.saturating_sub(now.since(since.unwrap_or(now))))
@@ -110,8 +113,10 @@ impl<T> Scheduler<T> {
     /// `true`.
     pub fn detach(&mut self, work: &mut Work<T>, now: Instant) -> bool {
         self.returned(work, now);
-        let (id, call) = (work.owner.partition, &mut work.call);
-        if !std::mem::replace(&mut call.is_detached, true) {
+        let id = work.owner.partition;
+        let call = &mut work.call;
+        if !call.is_detached {
+            call.is_detached = true;
             self.charge_slot(id, now.saturating_duration_since(call.started));
             self.partitions[id].detached += 1;
         }
@@ -128,19 +133,23 @@ impl<T> Scheduler<T> {
         self.returned(&mut work, now);
         self.note_error(&work, fault.text);
         work.call.has_timed_out = fault.strain == Some(OverloadSignal::TimedOut);
-        let (id, route) = (work.owner.partition, &mut self.routes[work.call.route.0]);
+        let id = work.owner.partition;
+        let route = &mut self.routes[work.call.route.0];
         route
             .dependency
             .failed(&work.call, route.concurrency(), now);
-        let (batch_size, retry_at) = (&mut route.collector.batch_size, now + route.backoff.max());
+        let batch_size = &mut route.collector.batch_size;
+        let retry_at = now + route.backoff.max();
         if work.call.has_timed_out {
             let time = now.saturating_duration_since(work.call.started);
             batch_size.timed_out(work.call.records, time, retry_at);
         } else if fault.mark != Some(Mark::Outage) {
             batch_size.failed(work.call.records, retry_at);
         }
-        let relieves = |cause| route.adapt_to_strain(&work.call, cause, now);
-        let is_relieved = fault.strain.is_some_and(relieves);
+        let is_relieved = match fault.strain {
+            Some(cause) => route.adapt_to_strain(&work.call, cause, now),
+            None => false,
+        };
         let time_left = self.partitions[id].time_left(&work, route, fault.at);
         let attempt = work.first.failures.saturating_add(1);
         let is_spent = fault.mark == Some(Mark::Permanent) || attempt >= route.limits.max_attempts;
@@ -158,14 +167,15 @@ impl<T> Scheduler<T> {
         let blame = match fault.mark {
             Some(Mark::Outage) => Blame::Outage,
             Some(Mark::Permanent) => Blame::Record,
-            None => match route.blame(&mut work, &self.partitions[id], last, now) {
+            None => {
+                let blame = route.blame(&mut work, &self.partitions[id], last, now);
                 // The bad records of a crowded partition open the breaker, and would keep out the records that could close it.
-                _ if is_sacrificed => Blame::Record,
-                blame => blame,
-            },
+                if is_sacrificed { Blame::Record } else { blame }
+            }
         };
-        if let (Blame::Record, Some(_), Some(tracker)) =
-            (blame, time_left, &mut self.partitions[id].assigned.tracker)
+        if blame == Blame::Record
+            && time_left.is_some()
+            && let Some(tracker) = &mut self.partitions[id].assigned.tracker
         {
             tracker.failed(work.first.receipt, fault.at);
             self.changes.add(id);

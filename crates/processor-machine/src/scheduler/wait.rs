@@ -114,9 +114,10 @@ impl Wait {
 impl Route {
     /// The waits that depend on nothing but the route.
     pub(super) const fn own_wait(&self) -> Option<Wait> {
-        match self.is_paused() {
-            true => Some(Wait::Paused),
-            false => self.hold_wait(),
+        if self.is_paused() {
+            Some(Wait::Paused)
+        } else {
+            self.hold_wait()
         }
     }
 
@@ -162,14 +163,17 @@ impl<T> Scheduler<T> {
     #[inline]
     pub(super) fn route_wait(&self, route: &Route) -> Option<Wait> {
         let exhausted = |limiter: &Option<Limiter>| {
-            let limiter = limiter.as_ref().filter(|it| it.available() == 0)?;
+            let limiter = limiter
+                .as_ref()
+                .filter(|limiter| limiter.available() == 0)?;
             Some(Wait::RateLimit(limiter.reopens_at()))
         };
         if route.turn.partition().is_some() {
             Some(Wait::Turn)
         } else if route.is_exempt() {
             // Only the hold spaces a sink's failed writes.
-            route.hold_wait().filter(|_| !self.has_untried())
+            let hold = route.hold_wait()?;
+            if self.has_untried() { None } else { Some(hold) }
         } else if let Some(wait) = route.own_wait() {
             Some(wait)
         } else if self.is_suspended {
@@ -190,13 +194,12 @@ impl<T> Scheduler<T> {
 
     #[inline]
     fn has_work(&self, route: &Route) -> bool {
-        match route.is_sink() {
-            true => route.collector.has_write(self.is_write_urgent()),
-            // A partition whose next records are about to be admitted keeps its turn meanwhile, or a slow one would take its slot.
-            false => {
-                (route.turns.first()).is_some_and(|it| self.partitions[it.partition].wait.is_none())
-            }
+        if route.is_sink() {
+            return route.collector.has_write(self.is_write_urgent());
         }
+        // A partition whose next records are about to be admitted keeps its turn meanwhile, or a slow one would take its slot.
+        let first = route.turns.first();
+        first.is_some_and(|claim| self.partitions[claim.partition].wait.is_none())
     }
 
     /// Routes take turns under the processor's rate limit, or the one whose handlers wake first would use all of it.
@@ -212,29 +215,40 @@ impl<T> Scheduler<T> {
     pub fn startable(&self) -> RouteSet {
         let routes = (0..self.routes.len()).map(RouteId);
         if self.limiter.is_none() {
-            return (routes.filter(|route| self.is_runnable(&self.routes[route.0]))).collect();
+            return routes
+                .filter(|route| self.is_runnable(&self.routes[route.0]))
+                .collect();
         }
         // Few routes have waited longer than the best so far, and only those are examined.
-        let (mut next, mut earliest) = (None, u64::MAX);
+        let mut next = None;
+        let mut earliest = u64::MAX;
         for (id, route) in routes.zip(&self.routes) {
             if route.last_call < earliest && self.is_runnable(route) {
-                (next, earliest) = (Some(id), route.last_call);
+                next = Some(id);
+                earliest = route.last_call;
             }
         }
         RouteSet::from_iter(next)
     }
 
     pub(super) fn wait_of(&self, id: usize) -> Option<Wait> {
-        let (partition, route) = (&self.partitions[id], self.route_of(id));
+        let partition = &self.partitions[id];
+        let route = self.route_of(id);
         // A pause explains everything else, also a retry that does not start.
         if route.is_paused() && !route.is_exempt() {
             return Some(Wait::Paused);
         }
         let is_next =
             route.is_sink() || route.turns.first().is_some_and(|turn| turn.partition == id);
-        (partition.wait.or_else(|| self.route_wait(route)))
-            .or_else(|| (route.is_sink() && !self.has_work(route)).then_some(Wait::Batch))
-            .or_else(|| (!is_next || !self.can_start(partition.route)).then_some(Wait::Turn))
+        if let Some(wait) = partition.wait.or_else(|| self.route_wait(route)) {
+            Some(wait)
+        } else if route.is_sink() && !self.has_work(route) {
+            Some(Wait::Batch)
+        } else if !is_next || !self.can_start(partition.route) {
+            Some(Wait::Turn)
+        } else {
+            None
+        }
     }
 
     /// Why the partition's next call does not start; `None` if it can start now.
@@ -247,7 +261,8 @@ impl<T> Scheduler<T> {
     /// Why the application wants the partition's oldest record to wait; `None` if it may be stuck.
     pub fn intent(&self, name: &TopicPartition, now: Instant) -> Option<Intent> {
         let id = *self.by_name.get(name)?;
-        let (partition, route) = (&self.partitions[id], self.route_of(id));
+        let partition = &self.partitions[id];
+        let route = self.route_of(id);
         let is_limited = route.limiter.is_some()
             || route.adaptive.is_some()
             || self.limiter.is_some()
@@ -255,13 +270,13 @@ impl<T> Scheduler<T> {
         let is_paced = is_limited && route.calls_are_ending(now);
         let has_outlived_error =
             !route.dependency.writes.is_down() && partition.has_only_past_errors();
-        let intent = match self.wait_of(id) {
+        let wait = match self.wait_of(id) {
             Some(Wait::NoRecord) if has_outlived_error => Wait::Turn,
             wait => wait.unwrap_or(Wait::Turn),
-        }
-        .intent(is_paced);
+        };
+        let intent = wait.intent(is_paced)?;
         let is_untried =
-            has_outlived_error || !partition.is_busy() && partition.assigned.last_error.is_none();
-        intent.filter(|intent| is_untried || *intent == Intent::Pause)
+            has_outlived_error || (!partition.is_busy() && partition.assigned.last_error.is_none());
+        (is_untried || intent == Intent::Pause).then_some(intent)
     }
 }

@@ -43,27 +43,41 @@ impl<T> Scheduler<T> {
     /// The partition's key in each [`Order`]. One that is not running low has records to start, so its own changes list it in time.
     fn waiter_keys(&self, id: usize) -> Option<[Option<(usize, u64)>; 4]> {
         let partition = self.partitions.get(id)?;
-        (partition.is_reading() && !partition.is_deferred_in_backoff()).then_some(())?;
+        if !partition.is_reading() || partition.is_deferred_in_backoff() {
+            return None;
+        }
         let assigned = &partition.assigned;
         let is_leased = assigned.backlog != Backlog::None && !assigned.is_paused;
         let reserved = self.budget.reserved(partition.bytes);
         let is_waiting = is_leased || assigned.is_paused;
-        let need = (partition.awaited_bytes(&self.budget))
-            .filter(|_| is_waiting && partition.is_running_low(&self.routes))
-            .map(|bytes| match bytes.saturating_sub(reserved) {
+        let key = |value| Some((partition.route.0, value));
+        let mut keys = [None; 4];
+        if let Some(bytes) = partition.awaited_bytes(&self.budget)
+            && is_waiting
+            && partition.is_running_low(&self.routes)
+        {
+            let need = match bytes.saturating_sub(reserved) {
                 0 => 0,
                 lacking => lacking + self.pool_left_by(id),
-            });
-        let age = need.map(|_| assigned.served);
-        let empty = age.filter(|_| is_leased && partition.records() == 0);
-        let claim = assigned.claim.filter(|_| is_leased);
-        Some([age, need, empty, claim].map(|key| Some((partition.route.0, key?))))
+            };
+            keys[Order::Age as usize] = key(assigned.served);
+            keys[Order::Need as usize] = key(need);
+            if is_leased && partition.records() == 0 {
+                keys[Order::Empty as usize] = key(assigned.served);
+            }
+        }
+        if is_leased && let Some(claim) = assigned.claim {
+            keys[Order::Claim as usize] = key(claim);
+        }
+        Some(keys)
     }
 
     fn update_waiters(&mut self) {
         while let Some(id) = self.changes.pop(List::Waiters) {
             let keys = self.waiter_keys(id).unwrap_or_default();
-            (self.waiters.0.iter_mut().zip(keys)).for_each(|(index, key)| index.set(id, key));
+            for (index, key) in self.waiters.0.iter_mut().zip(keys) {
+                index.set(id, key);
+            }
         }
     }
 
@@ -74,7 +88,8 @@ impl<T> Scheduler<T> {
         for route in (0..self.routes.len()).filter(|route| !self.routes[*route].is_stopped()) {
             // Small needs may overtake large ones, but only with the memory that the longest waiting cannot use.
             for order in [Order::Age, Order::Need] {
-                let (mut pool, mut misses) = (self.budget.pool_free(), 0);
+                let mut pool = self.budget.pool_free();
+                let mut misses = 0;
                 for id in self.waiters.up_to(order, route, u64::MAX) {
                     match pool.checked_sub(self.waiters.need(id)) {
                         Some(rest) if self.wants_records(id) => {
@@ -102,13 +117,14 @@ impl<T> Scheduler<T> {
     pub(super) fn claimant_before(&mut self, claim: u64) -> Option<usize> {
         self.update_waiters();
         let first = |route| {
-            let mut earlier = self.waiters.up_to(Order::Claim, route, claim - 1);
+            let earlier = self.waiters.up_to(Order::Claim, route, claim - 1);
             // A stopped route can have many claimants, of which only those with room in their own shares want records.
-            let most = match self.routes[route].is_stopped() {
-                true => MISSES,
-                false => usize::MAX,
+            let most = if self.routes[route].is_stopped() {
+                MISSES
+            } else {
+                usize::MAX
             };
-            (earlier.by_ref().take(most)).find(|id| self.wants_records(*id))
+            earlier.take(most).find(|id| self.wants_records(*id))
         };
         let firsts = (0..self.routes.len()).filter_map(first);
         firsts.min_by_key(|id| self.partitions[*id].assigned.claim)

@@ -7,6 +7,7 @@ use kafka_types::TopicPartition;
 use super::work::{Call, Purpose, Stage};
 use super::{Scheduler, Work};
 use crate::queue::Batch;
+use crate::segments::Stored;
 use crate::state::{Finish, State};
 
 /// The result of [`Scheduler::withdraw`].
@@ -26,20 +27,25 @@ pub enum Withdrawal<T> {
 impl<T> Scheduler<T> {
     /// Takes time in proportion to the number of unfinished records. A staged record loses its outputs.
     pub fn withdraw(&mut self, name: &TopicPartition, offset: i64, now: Instant) -> Withdrawal<T> {
-        let found = self.by_name.get(name).and_then(|id| {
-            let mut records = self.partitions[*id].tracker()?.unfinished.from(0);
-            Some((*id, records.find(|it| it.receipt().offset == offset)?))
-        });
-        let Some((id, record)) = found else {
+        let Some(&id) = self.by_name.get(name) else {
             return Withdrawal::NotUnfinished;
         };
-        match record.state() {
+        let Some(tracker) = self.partitions[id].tracker() else {
+            return Withdrawal::NotUnfinished;
+        };
+        let is_wanted = |stored: &Stored<'_>| stored.receipt().offset == offset;
+        let Some(stored) = tracker.unfinished.from(0).find(is_wanted) else {
+            return Withdrawal::NotUnfinished;
+        };
+        match stored.state() {
             State::Staged(outputs) if outputs.is_selected => return Withdrawal::InTransaction,
             // A skipped record has no outputs, and only waits for the next commit.
-            State::Staged(it) if it.how == Finish::Skipped => return Withdrawal::NotUnfinished,
+            State::Staged(outputs) if outputs.how == Finish::Skipped => {
+                return Withdrawal::NotUnfinished;
+            }
             _ => {}
         }
-        if let Some((work, _)) = self.recall(id, record.receipt().number, now) {
+        if let Some((work, _)) = self.recall(id, stored.receipt().number, now) {
             return Withdrawal::Taken(Box::new(work));
         }
         let has_record = |batch: &Batch<T>| batch.jobs().any(|job| job.receipt.offset == offset);

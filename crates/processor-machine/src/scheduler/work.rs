@@ -254,7 +254,8 @@ impl<T> Work<T> {
     }
 
     pub(super) fn into_parts(self) -> impl Iterator<Item = (Owner, Batch<T>)> {
-        let (first, rest) = (self.first, self.rest);
+        let first = self.first;
+        let rest = self.rest;
         std::iter::once((self.owner, Batch { first, rest })).chain(self.others)
     }
 }

@@ -6,14 +6,15 @@ impl Segments {
     /// Recomputes what the segments cache.
     pub(crate) fn check(&self) {
         let finished = || {
-            (self.list.iter())
-                .flat_map(|it| &it.entries)
-                .filter(|it| it.is_finished())
+            self.list
+                .iter()
+                .flat_map(|segment| &segment.entries)
+                .filter(|entry| entry.is_finished())
         };
         assert_eq!(self.waste, finished().map(Entry::bytes).sum::<u64>());
         assert_eq!(
             self.tombstones,
-            finished().filter(|it| it.length == 0).count()
+            finished().filter(|entry| entry.length == 0).count()
         );
         assert_eq!(self.unfinished, self.from(0).count());
         assert!(
@@ -24,11 +25,11 @@ impl Segments {
             let entries = || segment.entries.iter();
             assert_eq!(
                 Some(segment.first),
-                entries().position(|it| !it.is_finished())
+                entries().position(|entry| !entry.is_finished())
             );
             assert_eq!(
                 segment.finished,
-                entries().filter(|it| it.is_finished()).count()
+                entries().filter(|entry| entry.is_finished()).count()
             );
         }
     }

@@ -61,17 +61,23 @@ impl Tracker {
             finished.fit(partition, position.offset, limit).end == finished.end()
         };
         let extend = |fold: &Fold| self.extend(fold, self.unfinished.holes(fold.end));
-        let extended = self.fold.get().and_then(|it| extend(it)).filter(is_whole);
+        let extended = self
+            .fold
+            .get()
+            .and_then(|fold| extend(fold))
+            .filter(is_whole);
         let Checkpoint { position, finished } = extended.or_else(|| self.checkpoint())?;
         let fit = |finished: &Finished| finished.fit(partition, position.offset, limit);
-        let (mut best, end) = (fit(&finished), finished.end());
+        let mut best = fit(&finished);
+        let end = finished.end();
         if best.end < end
             && let Some(folded) = self.fold(&finished, &self.overtakers)
-            && let folded = fit(&folded)
-            && folded.end > best.end
         {
-            best = folded;
-            self.keep_fold();
+            let folded = fit(&folded);
+            if folded.end > best.end {
+                best = folded;
+                self.keep_fold();
+            }
         }
         let listed = best.end.unwrap_or(position.offset);
         let omitted = finished.ranges.iter().filter(|range| range.end > listed);
@@ -92,8 +98,10 @@ impl Tracker {
 
     /// The number of offsets from the oldest unfinished record to the position.
     pub(crate) fn span(&self) -> u64 {
-        let bounds = self.first().zip(self.next_offset());
-        bounds.map_or(0, |(oldest, next)| next.abs_diff(oldest.offset))
+        match (self.first(), self.next_offset()) {
+            (Some(oldest), Some(next)) => next.abs_diff(oldest.offset),
+            _ => 0,
+        }
     }
 
     /// The first form that `encode` accepts of the checkpoint once these unfinished offsets, which ascend, have finished. It has only
@@ -105,19 +113,26 @@ impl Tracker {
     ) -> Option<C> {
         let outlasts = |fold: &&Fold| finishing.clone().all(|offset| self.outlasts(fold, offset));
         let fold = self.fold.get().map(Box::as_ref).filter(outlasts);
-        let extended = fold.and_then(|fold| encode(self.after(Some(fold), finishing.clone())?.0));
-        if extended.is_some() {
-            return extended;
+        if let Some(fold) = fold
+            && let Some((extended, _)) = self.after(Some(fold), finishing.clone())
+            && let Some(commit) = encode(extended)
+        {
+            return Some(commit);
         }
         let (checkpoint, overtaking) = self.after(None, finishing)?;
-        encode(checkpoint.clone()).or_else(|| {
-            let mut overtakers = self.overtakers.clone();
-            for offset in overtaking {
-                overtakers.add(offset, self.unfinished.at_offset(offset)?.key());
-            }
-            let folded = self.fold(&checkpoint.finished, &overtakers)?;
-            encode(Checkpoint::new(checkpoint.position, folded)).inspect(|_| _ = self.keep_fold())
-        })
+        if let Some(commit) = encode(checkpoint.clone()) {
+            return Some(commit);
+        }
+        // The holes do not fit. The finishing records count as overtakers, so that no entry of the
+        // fold declares them unfinished (K3).
+        let mut overtakers = self.overtakers.clone();
+        for offset in overtaking {
+            overtakers.add(offset, self.unfinished.at_offset(offset)?.key());
+        }
+        let folded = self.fold(&checkpoint.finished, &overtakers)?;
+        let commit = encode(Checkpoint::new(checkpoint.position, folded))?;
+        self.keep_fold();
+        Some(commit)
     }
 
     /// The checkpoint of [`commit_after`](Self::commit_after), and the finishing offsets that overtake a hole.
@@ -126,8 +141,10 @@ impl Tracker {
         fold: Option<&Fold>,
         finishing: impl Iterator<Item = i64>,
     ) -> Option<(Checkpoint, Vec<i64>)> {
-        let (mut finishing, mut end) = (finishing.peekable(), self.written_end);
-        let (mut rest, mut overtaking) = (Vec::new(), Vec::new());
+        let mut finishing = finishing.peekable();
+        let mut end = self.written_end;
+        let mut rest = Vec::new();
+        let mut overtaking = Vec::new();
         let from = fold.map_or(i64::MIN, |fold| fold.end);
         for mut hole in self.unfinished.holes(from) {
             while let Some(offset) = finishing.next_if(|offset| hole.contains(offset)) {
@@ -140,7 +157,9 @@ impl Tracker {
                 hole.start = offset + 1;
                 end = end.max(hole.start);
             }
-            rest.extend((!hole.is_empty()).then_some(hole));
+            if !hole.is_empty() {
+                rest.push(hole);
+            }
         }
         let mut checkpoint = match fold {
             // Each entry must begin inside the ranges.
@@ -160,7 +179,8 @@ impl Tracker {
     }
 
     fn checkpoint_with(&self, holes: impl Iterator<Item = Range<i64>>) -> Option<Checkpoint> {
-        let (next, mut holes) = (self.position?, holes.peekable());
+        let next = self.position?;
+        let mut holes = holes.peekable();
         let mut position = next;
         if let Some(at) = holes.peek().map(|hole| hole.start) {
             position = Position::new(
@@ -187,7 +207,9 @@ impl Tracker {
         if let Some(first) = ranges.first_mut()
             && first.start == position.offset
         {
-            first.start = (entries.first()).map_or(first.end, |entry| entry.from.min(first.end));
+            first.start = entries
+                .first()
+                .map_or(first.end, |entry| entry.from.min(first.end));
             if first.start > position.offset {
                 position = Position::new(first.start, leader_epoch);
             }

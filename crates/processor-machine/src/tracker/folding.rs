@@ -46,24 +46,38 @@ struct Candidate<'a> {
 
 impl Tracker {
     /// Keeps the fold of the present state, unless an earlier owner's ranges or another topic's offsets are part of it.
-    pub(super) fn keep_fold(&self) -> Option<()> {
-        (self.fold.get().is_none() && self.restored.is_empty() && !self.omits_ranges())
-            .then_some(())?;
+    pub(super) fn keep_fold(&self) {
+        if self.fold.get().is_some() || !self.restored.is_empty() || self.omits_ranges() {
+            return;
+        }
+        if let Some(fold) = self.current_fold() {
+            self.fold.get_or_init(|| Box::new(fold));
+        }
+    }
+
+    /// Folds the present state. Returns `None` if no hole can be closed.
+    fn current_fold(&self) -> Option<Fold> {
         let folded = self.fold(&self.checkpoint()?.finished, &self.overtakers)?;
         let mut end = self.first()?.offset;
-        let hole_before = |range: &Range<i64>| std::mem::replace(&mut end, range.end)..range.start;
-        let fold = Fold {
-            holes: folded.ranges.iter().map(hole_before).collect(),
+        let mut holes = Vec::with_capacity(folded.ranges.len());
+        for range in &folded.ranges {
+            holes.push(end..range.start);
+            end = range.end;
+        }
+        Some(Fold {
+            holes,
             entries: folded.entries,
             end,
-        };
-        self.fold.set(Box::new(fold)).ok()
+        })
     }
 
     /// Whether the fold still holds once this record has finished. An entry of its key would declare it unfinished (K3).
     #[cold]
     pub(super) fn outlasts(&self, fold: &Fold, offset: i64) -> bool {
-        let key = (self.unfinished.at_offset(offset)).and_then(|it| it.key().map(Fingerprint::of));
+        let key = self
+            .unfinished
+            .at_offset(offset)
+            .and_then(|record| record.key().map(Fingerprint::of));
         (0..MAX_GROWTH).contains(&offset.saturating_sub(fold.end))
             && key.is_some_and(|key| fold.entries.iter().all(|entry| entry.key != key))
     }
@@ -89,7 +103,9 @@ impl Tracker {
         }
         let carried = finished.entries.iter().map(|entry| (entry.key, entry.from));
         let added = candidates.iter().filter_map(|candidate| {
-            (candidate.from).map(|from| (Fingerprint::of(candidate.key), from))
+            candidate
+                .from
+                .map(|from| (Fingerprint::of(candidate.key), from))
         });
         // The lower offset wins, so that two keys with one fingerprint would repeat records instead of skipping them (K2).
         let mut lowest = BTreeMap::new();
@@ -113,13 +129,16 @@ impl Tracker {
         ranges: &[Range<i64>],
         overtakers: &Overtakers,
     ) -> (Vec<Candidate<'_>>, Vec<Option<Vec<usize>>>) {
-        let (floor_of, mut unfinished) = (overtakers.floors(), self.unfinished.from(0).peekable());
-        let (mut candidates, mut indices) = (Vec::new(), HashMap::new());
+        let floor_of = overtakers.floors();
+        let mut unfinished = self.unfinished.from(0).peekable();
+        let mut candidates = Vec::new();
+        let mut indices = HashMap::new();
         let candidate = |key| {
             // The restored ranges do not say which keys have finished in them, unless a key has an entry already.
-            let (floor, gain) = match self.restored.is_empty() {
-                true => (i64::MIN, -ENTRY_BYTES),
-                false => (self.restored.entry_of(key).unwrap_or(i64::MAX), 0.0),
+            let (floor, gain) = if self.restored.is_empty() {
+                (i64::MIN, -ENTRY_BYTES)
+            } else {
+                (self.restored.entry_of(key).unwrap_or(i64::MAX), 0.0)
             };
             Candidate {
                 key,
@@ -129,11 +148,15 @@ impl Tracker {
             }
         };
         let holes = ranges.windows(2).map(|pair| {
-            let (previous, next) = (&pair[0], &pair[1]);
-            while (unfinished.next_if(|it| it.receipt().offset < previous.end)).is_some() {}
+            let previous = &pair[0];
+            let next = &pair[1];
+            while unfinished
+                .next_if(|record| record.receipt().offset < previous.end)
+                .is_some()
+            {}
             let keys = (previous.end..next.start).map(|offset| {
                 let key = unfinished
-                    .next_if(|it| it.receipt().offset == offset)?
+                    .next_if(|record| record.receipt().offset == offset)?
                     .key()?;
                 let index = *indices.entry(key).or_insert_with(|| {
                     candidates.push(candidate(key));

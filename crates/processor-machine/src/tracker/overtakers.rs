@@ -77,14 +77,24 @@ impl Overtakers {
         if self.records.len() <= MIN_LENGTH + self.prune_at {
             return;
         }
-        let unfinished = unfinished.from(0).map(|it| (it.receipt().offset, it));
-        let mut unfinished = unfinished.take_while(|it| it.0 < self.end).peekable();
+        let unfinished = unfinished
+            .from(0)
+            .map(|record| (record.receipt().offset, record));
+        let mut unfinished = unfinished
+            .take_while(|(offset, _)| *offset < self.end)
+            .peekable();
         let oldest = unfinished.peek().map_or(i64::MAX, |(offset, _)| *offset);
         self.records.retain(|(_, end)| *end > oldest);
-        let (mut ends, mut kept, mut visited) = (self.highest_ends(), Vec::new(), 0);
+        let mut ends = self.highest_ends();
+        let mut kept = Vec::new();
+        let mut visited = 0;
         for (offset, record) in unfinished {
             let found = record.key().and_then(|key| ends.remove_entry(&hash(key)));
-            kept.extend(found.filter(|(_, end)| *end > offset));
+            if let Some((hash, end)) = found
+                && end > offset
+            {
+                kept.push((hash, end));
+            }
             visited += 1;
         }
         self.prune_at = kept.len() + visited;
@@ -93,7 +103,8 @@ impl Overtakers {
 
     /// Returns the lowest offset at which an entry of each key may begin.
     pub(super) fn floors(&self) -> impl Fn(Option<&[u8]>) -> i64 {
-        let (ends, least) = (self.highest_ends(), self.unknown_end);
+        let ends = self.highest_ends();
+        let least = self.unknown_end;
         move |key| ends.get(&hash(key)).map_or(least, |end| least.max(*end))
     }
 

@@ -20,7 +20,10 @@ impl Restored {
     pub(super) fn new(ranges: Vec<Range<i64>>, entries: &[KeyEntry]) -> Self {
         Self {
             ranges: ranges.into(),
-            entries: (entries.iter().map(|entry| (entry.key, entry.from))).collect(),
+            entries: entries
+                .iter()
+                .map(|entry| (entry.key, entry.from))
+                .collect(),
         }
     }
 
@@ -34,7 +37,11 @@ impl Restored {
 
     /// Forgets the ranges that end at or before `position`.
     pub(super) fn pass(&mut self, position: i64) {
-        while (self.ranges.pop_front_if(|range| range.end <= position)).is_some() {}
+        while self
+            .ranges
+            .pop_front_if(|range| range.end <= position)
+            .is_some()
+        {}
         if self.ranges.is_empty() {
             *self = Self::default();
         }
@@ -56,12 +63,18 @@ impl Restored {
 
     /// The `from` of the key's entry.
     pub(super) fn entry_of(&self, key: Option<&[u8]>) -> Option<i64> {
-        (self.has_entries()).then(|| self.entries.get(&Fingerprint::of(key)).copied())?
+        // Without entries, no record needs the hash of its key.
+        if !self.has_entries() {
+            return None;
+        }
+        self.entries.get(&Fingerprint::of(key)).copied()
     }
 
     /// The parts of the ranges from `position` on.
     pub(super) fn ranges_from(&self, position: i64) -> impl Iterator<Item = Range<i64>> {
-        (self.ranges.iter()).map(move |range| range.start.max(position)..range.end)
+        self.ranges
+            .iter()
+            .map(move |range| range.start.max(position)..range.end)
     }
 
     /// The entries that apply to those parts.

@@ -16,7 +16,9 @@ impl<T> Scheduler<T> {
     pub fn exempt(&mut self, records: BTreeSet<RecordId>) -> bool {
         let is_waiting = |record: &RecordId| {
             !self.routes[RouteId::ONLY.0].exempt.contains(record)
-                && self.get(&record.1).is_some_and(|it| it.untried() > 0)
+                && self
+                    .get(&record.1)
+                    .is_some_and(|partition| partition.untried() > 0)
         };
         if self.is_halted() || !records.iter().any(is_waiting) {
             return false;
@@ -25,13 +27,16 @@ impl<T> Scheduler<T> {
         self.end_turn(RouteId::ONLY);
         let is_other = |_, partition: &_, batch: &_| !includes(&records, partition, batch);
         for (id, mut batch) in self.extract_backoffs(is_other) {
-            batch.jobs_mut().for_each(|job| self.remove(id, job));
+            for job in batch.jobs_mut() {
+                self.remove(id, job);
+            }
         }
         for id in Vec::from_iter(self.by_name.values().copied()) {
             for mut job in self.partitions[id].queue.take_all() {
-                match contains(&records, &self.partitions[id], &job) {
-                    true => self.partitions[id].queue.push(job),
-                    false => self.remove(id, &mut job),
+                if contains(&records, &self.partitions[id], &job) {
+                    self.partitions[id].queue.push(job);
+                } else {
+                    self.remove(id, &mut job);
                 }
             }
             // The drain may have closed it, because a call as long as the recent ones would not end in time.

@@ -51,8 +51,9 @@ pub struct LastDeliveries {
     suspects: BTreeMap<TopicPartition, Instant>,
     /// How many more records to acquire singly, so that the broker rotates through the partitions and shows the suspects.
     single_polls: usize,
-    /// The latest poll that could acquire, and whether it had records.
-    previous: (Allowed, bool),
+    /// What the latest poll that could acquire was allowed.
+    previous: Allowed,
+    previous_had_records: bool,
     /// The end of the current turn, if its first poll has sent no ShareFetch.
     turn_ends: Option<Instant>,
 }
@@ -63,7 +64,8 @@ impl LastDeliveries {
             unfinished: Vec::new(),
             suspects: BTreeMap::new(),
             single_polls,
-            previous: (Allowed::All, false),
+            previous: Allowed::All,
+            previous_had_records: false,
             turn_ends: None,
         }
     }
@@ -94,16 +96,21 @@ impl LastDeliveries {
 
     /// Notes the end of a poll, after its deliveries.
     pub fn polled(&mut self, allowed: Allowed, has_records: bool) {
-        self.single_polls = self.single_polls.saturating_sub(has_records.into());
+        if has_records {
+            self.single_polls = self.single_polls.saturating_sub(1);
+        }
         if allowed != Allowed::Nothing {
-            (self.previous, self.turn_ends) = ((allowed, has_records), None);
+            self.previous = allowed;
+            self.previous_had_records = has_records;
+            self.turn_ends = None;
         }
     }
 
     /// Notes a [hurried](Self::is_hurried) poll that has sent no ShareFetch, and returns whether its side gets another. On a slow
     /// broker, all polls of one side could otherwise fall into the wait for the other's responses.
     pub fn prolong_turn(&mut self, now: Instant) -> bool {
-        now < *self.turn_ends.get_or_insert(now + LONGEST_TURN)
+        let end = *self.turn_ends.get_or_insert(now + LONGEST_TURN);
+        now < end
     }
 
     pub fn is_prolonged(&self, allowed: Allowed) -> bool {
@@ -118,22 +125,28 @@ impl LastDeliveries {
         is_unfinished: impl Fn(&RecordId) -> bool,
         is_only_retrying: impl FnOnce(&TopicPartition) -> bool,
     ) -> Allowed {
-        (self.unfinished).retain(|(id, until)| is_unfinished(id) && now < *until);
+        self.unfinished
+            .retain(|(id, until)| is_unfinished(id) && now < *until);
         self.suspects.retain(|_, until| now < *until);
         match &self.unfinished[..] {
             [_, _, ..] => Allowed::Nothing,
             [((_, partition), _)] if !is_only_retrying(partition) => Allowed::Nothing,
             _ if self.single_polls > 0 => Allowed::One,
             _ if self.suspects.is_empty() => Allowed::All,
-            [] if self.previous.0 != Allowed::OneOfSuspects => Allowed::OneOfSuspects,
+            [] if self.previous != Allowed::OneOfSuspects => Allowed::OneOfSuspects,
             _ => Allowed::AllButSuspects,
         }
     }
 
     /// Whether a poll should not wait for records, because the partitions that it excludes may have some.
     pub fn is_hurried(&self, allowed: Allowed) -> bool {
-        allowed == Allowed::OneOfSuspects
-            || (allowed, self.previous) == (Allowed::AllButSuspects, (Allowed::OneOfSuspects, true))
+        match allowed {
+            Allowed::OneOfSuspects => true,
+            Allowed::AllButSuspects => {
+                self.previous == Allowed::OneOfSuspects && self.previous_had_records
+            }
+            Allowed::Nothing | Allowed::One | Allowed::All => false,
+        }
     }
 
     /// The partitions from which the poll must acquire nothing.
@@ -162,7 +175,8 @@ mod tests {
 
     #[test]
     fn each_side_keeps_its_turn_until_it_has_sent_a_request() {
-        let (mut last, now) = (LastDeliveries::new(0), actor_kit::now());
+        let mut last = LastDeliveries::new(0);
+        let now = actor_kit::now();
         last.delivered(&(0, TopicPartition::new("t", 0)), LAST_DELIVERY, now, || 0);
         last.polled(Allowed::All, true);
         for side in [Allowed::OneOfSuspects, Allowed::AllButSuspects].repeat(2) {

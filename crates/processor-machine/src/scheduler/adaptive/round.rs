@@ -24,7 +24,8 @@ pub(super) struct Median {
 impl Median {
     fn of(times: &mut [Duration]) -> Self {
         times.sort_unstable();
-        let (middle, spread) = (times.len() / 2, times.len().isqrt());
+        let middle = times.len() / 2;
+        let spread = times.len().isqrt();
         Self {
             time: times[middle],
             low: times[middle.saturating_sub(spread)],
@@ -76,7 +77,9 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) fn restart(&mut self, limit: usize) {
-        (self.limit, self.stale, self.counts) = (limit, self.latest, Counts::default());
+        self.limit = limit;
+        self.stale = self.latest;
+        self.counts = Counts::default();
         self.times.clear();
     }
 
@@ -100,9 +103,12 @@ impl Round {
 
     pub(super) fn start(&mut self, number: u64) {
         let is_sampled = self.counts.sampled < self.size();
-        self.counts.sampled += usize::from(is_sampled);
+        if is_sampled {
+            self.counts.sampled += 1;
+        }
         self.open.entry(number).or_default().is_sampled = is_sampled;
-        (self.latest, self.in_handler) = (number, self.in_handler + 1);
+        self.latest = number;
+        self.in_handler += 1;
     }
 
     pub(super) fn returned(&mut self, number: u64, time: Duration) {
@@ -124,7 +130,10 @@ impl Round {
 
     /// Ends a call without measuring it. The next call to start is sampled in its place.
     pub(super) fn discard(&mut self, number: u64) {
-        self.counts.sampled -= usize::from(self.end(number).is_some());
+        let was_sampled = self.end(number).is_some();
+        if was_sampled {
+            self.counts.sampled -= 1;
+        }
     }
 
     /// Ends a call that has succeeded without the dependency.
@@ -138,7 +147,9 @@ impl Round {
     pub(super) fn measure(&mut self, number: u64, target: Duration, running: usize) {
         if let Some(time) = self.end(number) {
             self.times.push(time);
-            self.counts.fast += usize::from(time <= target);
+            if time <= target {
+                self.counts.fast += 1;
+            }
         }
         self.counts.served += 1;
         self.counts.busiest = self.counts.busiest.max(running);
@@ -153,14 +164,16 @@ impl Round {
     /// The median, once the round is over. While the capacity is unknown, fewer calls suffice if all of them are fast.
     pub(super) fn median(&mut self, is_searching: bool) -> Option<Median> {
         let Counts { fast, served, .. } = self.counts;
-        let (size, measured) = (self.size(), self.times.len());
+        let size = self.size();
+        let measured = self.times.len();
         // A handler that needs no dependency at present must not stay at a low limit.
         let is_bypassed = served == 0 && self.counts.bypassed >= size;
         if is_bypassed && self.open.range(..=self.stale).next().is_none() {
             return Some(Median::default());
         }
         let is_brief = is_searching && fast == measured;
-        let is_fast = 2 * fast > if is_brief { self.limit } else { size };
+        let sample_size = if is_brief { self.limit } else { size };
+        let is_fast = 2 * fast > sample_size;
         // Sampled calls that hang must not keep the round open.
         let is_overdue = served >= 3 * size;
         if is_overdue && measured == 0 {

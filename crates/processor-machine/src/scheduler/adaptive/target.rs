@@ -48,7 +48,9 @@ impl Baseline {
     /// Returns `None` if the baseline must be measured again.
     fn judge(&mut self, Point { slots, median }: Point, is_full: bool) -> Option<Change> {
         self.rounds += 1;
-        self.best.take_if(|_| !is_full);
+        if !is_full {
+            self.best = None;
+        }
         if self.rounds > RETEST_ROUNDS
             || self.median.is_longer_than(median)
             || median.low > 2 * self.median.high
@@ -113,7 +115,8 @@ impl Target {
             *self = Self::new(self.stated);
             return Change::RaiseBy(times(room.clamp(1.25, 2.0) - 1.0));
         }
-        if let (None, Some(baseline)) = (self.reference, &mut self.baseline)
+        if self.reference.is_none()
+            && let Some(baseline) = &mut self.baseline
             && let Some(change) = baseline.judge(point, is_full)
         {
             return change;

@@ -108,8 +108,10 @@ impl<T> Scheduler<T> {
         T: Default,
     {
         self.blank = Some(T::default);
-        let deferred =
-            (self.by_name.get(name)).and_then(|&id| self.partitions[id].assigned.deferred);
+        let deferred = self
+            .by_name
+            .get(name)
+            .and_then(|&id| self.partitions[id].assigned.deferred);
         let deferred = deferred.map(|record| record.receipt.offset);
         let records = records.into_iter().map(|incoming| match incoming {
             Incoming::Packed(record, _) if Some(record.offset()) == deferred => {
@@ -146,7 +148,9 @@ impl<T> Scheduler<T> {
                 self.enqueue(id, incoming, now);
             }
             let assigned = &mut self.partitions[id].assigned;
-            (assigned.tracker.iter_mut()).for_each(|tracker| tracker.unfinished.trim());
+            if let Some(tracker) = &mut assigned.tracker {
+                tracker.unfinished.trim();
+            }
             assigned.served = self.sequence;
             self.refresh(id);
         }
@@ -158,20 +162,26 @@ impl<T> Scheduler<T> {
         let (arrival, packed) = match incoming {
             Incoming::Own(arrival) => (arrival, None),
             Incoming::Packed(record, key) => {
-                let (offset, epoch) = (record.offset(), record.leader_epoch());
+                let offset = record.offset();
+                let epoch = record.leader_epoch();
                 let bytes = record.packed_size() as u64 + PACKED_OVERHEAD;
                 let arrival = Arrival::new(self.blank?(), offset, epoch, key, bytes);
                 (arrival, Some(record))
             }
         };
         let partition = &mut self.partitions[id];
-        let is_wanted = arrival.offset < partition.bound();
-        let tracker = partition.assigned.tracker.as_mut().filter(|_| is_wanted)?;
+        if arrival.offset >= partition.bound() {
+            return None;
+        }
+        let tracker = partition.assigned.tracker.as_mut()?;
         partition.assigned.claim = None;
-        let (offset, deferred) = (arrival.offset, &mut partition.assigned.deferred);
+        let offset = arrival.offset;
+        let deferred = &mut partition.assigned.deferred;
         let mut deferred = deferred.take_if(|record| record.receipt.offset <= offset);
         // An operator may be waiting to withdraw the deferred record.
-        self.revision += u64::from(deferred.is_some());
+        if deferred.is_some() {
+            self.revision += 1;
+        }
         if let Some(compacted) = deferred.take_if(|record| record.receipt.offset < offset) {
             tracker.finish(compacted.receipt);
         }
@@ -187,8 +197,10 @@ impl<T> Scheduler<T> {
         self.sequence = receipt.number.max(self.sequence + 1);
         let mut job = PendingRecord::new(arrival.record, receipt, arrival.key, arrival.bytes);
         if let Some(earlier) = deferred {
-            (job.failures, job.retries) = (earlier.failures, earlier.retries);
-            (job.first_failure, job.is_isolated) = (earlier.first_failure, earlier.failures > 0);
+            job.failures = earlier.failures;
+            job.retries = earlier.retries;
+            job.first_failure = earlier.first_failure;
+            job.is_isolated = earlier.failures > 0;
             job.batch_limit = if job.is_isolated { 1 } else { UNLIMITED };
         }
         self.budget.charge(&mut partition.bytes, job.bytes);

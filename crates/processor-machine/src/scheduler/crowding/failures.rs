@@ -51,7 +51,8 @@ impl Failures {
     }
 
     pub(in crate::scheduler) fn is_sacrificed(&self, number: u64) -> bool {
-        (self.get(number)).is_some_and(|failed| failed.standing == Standing::Sacrificed)
+        self.get(number)
+            .is_some_and(|failed| failed.standing == Standing::Sacrificed)
     }
 
     pub(super) fn set(&mut self, number: u64, failed: Failed) {
@@ -93,7 +94,8 @@ impl Failures {
         // A record that has failed alone can join a batch again, whose failure is not its own.
         for number in batch.jobs().map(|job| job.receipt.number) {
             if let Some(mut failed) = self.get(number) {
-                (failed.ends_from, failed.standing) = (None, Standing::Protected);
+                failed.ends_from = None;
+                failed.standing = Standing::Protected;
                 self.set(number, failed);
             }
         }
@@ -101,7 +103,10 @@ impl Failures {
 
     /// The record waits for a retry at `due`, which may be started earlier.
     pub(in crate::scheduler) fn awaits_retry(&mut self, number: u64, due: Instant) {
-        if (self.get(number)).is_some_and(|failed| failed.standing != Standing::Protected) {
+        if self
+            .get(number)
+            .is_some_and(|failed| failed.standing != Standing::Protected)
+        {
             self.candidates.insert(number, due);
         }
     }

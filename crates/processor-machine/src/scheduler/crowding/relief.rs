@@ -56,7 +56,8 @@ impl Relief {
     /// Reports one record of a successful call.
     #[inline]
     pub(in crate::scheduler) fn succeeded(&mut self, call: &Call) {
-        if call.needs_dependency() || call.contact == Contact::Unlikely && !self.do_failures_wait {
+        if call.needs_dependency() || (call.contact == Contact::Unlikely && !self.do_failures_wait)
+        {
             self.credit = MAX_CREDIT.min(self.credit + 1);
             self.last_success = self.last_success.max(call.number);
             if !self.awaiting_success.partitions.is_empty() {
@@ -89,9 +90,10 @@ impl Relief {
     /// When the next partition of the line has its turn.
     #[inline]
     pub(in crate::scheduler) fn next_turn(&self) -> Option<Instant> {
-        match self.line.partitions.is_empty() {
-            true => None,
-            false => self.next,
+        if self.line.partitions.is_empty() {
+            None
+        } else {
+            self.next
         }
     }
 

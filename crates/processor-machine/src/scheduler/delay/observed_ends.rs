@@ -43,14 +43,18 @@ pub(super) struct ObservedEnds {
 
 impl ObservedEnds {
     pub(super) fn see(&mut self, view: LogView, delay: Duration) {
-        let is_other = |log: LogId| match self.is_inherited {
-            true => log != view.log,
-            false => log.topic != view.log.topic,
+        let is_other = |log: LogId| {
+            if self.is_inherited {
+                log != view.log
+            } else {
+                log.topic != view.log.topic
+            }
         };
         if self.log.is_some_and(is_other) {
             *self = Self::default();
         }
-        (self.log, self.is_inherited) = (Some(view.log), false);
+        self.log = Some(view.log);
+        self.is_inherited = false;
         if let Some(end) = view.end {
             self.truncate(end);
             self.add(end, view, delay);
@@ -75,7 +79,9 @@ impl ObservedEnds {
             return;
         }
         // The system clock may have been set back.
-        new.millis = (entries.back()).map_or(new.millis, |latest| new.millis.max(latest.millis));
+        if let Some(latest) = entries.back() {
+            new.millis = new.millis.max(latest.millis);
+        }
         let before_latest = entries.iter().nth_back(1);
         if before_latest.is_some_and(|before| new.due < before.due + step) {
             entries.pop_back();
@@ -139,7 +145,10 @@ impl ObservedEnds {
 
     /// What a commit of `committed` carries.
     pub(super) fn to_store(&self, committed: i64, delay: Duration) -> Option<Seen> {
-        let log = self.log.filter(|_| committed < self.needed_end)?;
+        if committed >= self.needed_end {
+            return None;
+        }
+        let log = self.log?;
         let step = (delay / STORED_SIGHTINGS).as_millis() as u64;
         let mut ends: Vec<(i64, u64)> = Vec::new();
         for seen in self.entries.iter().filter(|seen| seen.end > committed) {
@@ -163,7 +172,8 @@ impl ObservedEnds {
         if self.log != Some(stored.log) {
             *self = Self::default();
         }
-        (self.log, self.is_inherited) = (Some(stored.log), true);
+        self.log = Some(stored.log);
+        self.is_inherited = true;
         self.needed_end = self.needed_end.max(stored.needed_end);
         let leader_epoch = stored.log.leader_epoch;
         let stored = stored.ends.into_iter().map(|(end, seen)| {
@@ -205,7 +215,8 @@ mod tests {
 
     #[test]
     fn merged_sightings_are_few_and_never_early() {
-        let (mut observed_ends, start) = (ObservedEnds::default(), actor_kit::now());
+        let mut observed_ends = ObservedEnds::default();
+        let start = actor_kit::now();
         for second in 0..20_000 {
             let view = view(second.into(), start, SECOND * second);
             observed_ends.see(view, HOUR);
@@ -218,7 +229,8 @@ mod tests {
 
     #[test]
     fn offsets_that_a_truncation_has_removed_are_seen_again() {
-        let (mut observed_ends, start) = (ObservedEnds::default(), actor_kit::now());
+        let mut observed_ends = ObservedEnds::default();
+        let start = actor_kit::now();
         for (end, quarters) in [(100, 0), (200, 1), (50, 2), (150, 2)] {
             observed_ends.see(view(end, start, HOUR / 4 * quarters), HOUR);
         }
@@ -251,10 +263,8 @@ mod tests {
         let (mut stored, start): (Option<Seen>, _) = (None, actor_kit::now());
         let mut due_end = 0;
         for second in (0..20_000).step_by(10) {
-            let (mut owner, view) = (
-                ObservedEnds::default(),
-                view(i64::from(second) + 1, start, SECOND * second),
-            );
+            let mut owner = ObservedEnds::default();
+            let view = view(i64::from(second) + 1, start, SECOND * second);
             if let Some(stored) = stored {
                 owner.inherit(stored, view.now, view.wall, HOUR);
             }
@@ -270,10 +280,8 @@ mod tests {
 
     #[test]
     fn a_stored_time_in_the_future_costs_one_delay() {
-        let (mut owner, view) = (
-            ObservedEnds::default(),
-            view(5, actor_kit::now(), Duration::ZERO),
-        );
+        let mut owner = ObservedEnds::default();
+        let view = view(5, actor_kit::now(), Duration::ZERO);
         let stored = Seen {
             log: view.log,
             needed_end: 5,

@@ -92,8 +92,10 @@ impl Breaker {
     }
 
     fn failed<T>(&mut self, work: &mut Work<T>, name: &TopicPartition, now: Instant) -> Blame {
-        let (partition, job) = (work.owner.partition, &mut work.first);
-        let (has_waited, call) = (work.call.contact == Contact::Likely, work.call.number);
+        let partition = work.owner.partition;
+        let job = &mut work.first;
+        let has_waited = work.call.contact == Contact::Likely;
+        let call = work.call.number;
         if call <= self.recovery {
             return Blame::Outage;
         }
@@ -105,21 +107,24 @@ impl Breaker {
         }
         let key = job.key.map(|key| (partition, key));
         let suspect = key.filter(|key| self.suspects.contains(key));
-        let evidence = match has_waited {
-            true => self.last_proof,
-            false => self.last_success,
+        let evidence = if has_waited {
+            self.last_proof
+        } else {
+            self.last_success
         };
         if job.first_failure < evidence {
-            if let (Some(key), None) = (key, suspect) {
+            if let Some(key) = key
+                && suspect.is_none()
+            {
                 self.suspects.truncate(MAX_SUSPECTS - 1);
                 self.suspects.push_front(key);
             }
             return Blame::Record;
         }
-        let of = suspect.map_or_else(
-            || Failing::Record(name.clone(), job.receipt.offset),
-            Failing::Suspect,
-        );
+        let of = match suspect {
+            Some(key) => Failing::Suspect(key),
+            None => Failing::Record(name.clone(), job.receipt.offset),
+        };
         self.run.retain(|failure| failure.of != of);
         self.run.push(Failure {
             of,
@@ -151,9 +156,12 @@ impl Breaker {
         };
         self.run.retain(|failure| {
             failure.call > call.number
-                || failure.has_waited && !call.needs_dependency() && is_current(failure)
+                || (failure.has_waited && !call.needs_dependency() && is_current(failure))
         });
-        let opened_at = self.opened_at.take_if(|_| self.run.len() < RECORDS);
+        if self.run.len() >= RECORDS {
+            return false;
+        }
+        let opened_at = self.opened_at.take();
         let was_long = opened_at.is_some_and(|at| now >= at + LONG_OUTAGE);
         if was_long {
             self.recovery = call.number;
@@ -165,7 +173,10 @@ impl Breaker {
 
 impl Route {
     pub(in crate::scheduler) fn is_breaker_open(&self) -> bool {
-        (self.dependency.breaker.as_ref()).is_some_and(Breaker::is_open)
+        self.dependency
+            .breaker
+            .as_ref()
+            .is_some_and(Breaker::is_open)
     }
 
     /// Judges the ordinary failure of a call that has [returned](Scheduler::returned). `last` says why blaming the record would give it up.
@@ -205,7 +216,9 @@ impl Route {
         if let Some(breaker) = &mut self.dependency.breaker
             && !breaker.suspects.is_empty()
         {
-            (breaker.suspects).retain(|(other, key)| (*other, Some(*key)) != (id, job.key));
+            breaker
+                .suspects
+                .retain(|(partition, key)| *partition != id || Some(*key) != job.key);
         }
     }
 }
@@ -219,7 +232,10 @@ impl<T> Scheduler<T> {
     }
 
     pub(in crate::scheduler) fn has_unfinished(&self, route: RouteId) -> bool {
-        let mut own = self.partitions.iter().filter(|(_, it)| it.route == route);
-        own.any(|(_, it)| it.jobs > 0 || it.assigned.deferred.is_some())
+        let mut own = self
+            .partitions
+            .iter()
+            .filter(|(_, partition)| partition.route == route);
+        own.any(|(_, partition)| partition.jobs > 0 || partition.assigned.deferred.is_some())
     }
 }

@@ -145,14 +145,17 @@ impl RetryBudget {
     }
 
     fn outage(&mut self, topic: usize) -> Option<&mut Topic> {
-        (self.topics.get_mut(&topic)).filter(|topic| topic.failing_keys >= OUTAGE_FAILURES)
+        self.topics
+            .get_mut(&topic)
+            .filter(|topic| topic.failing_keys >= OUTAGE_FAILURES)
     }
 
     fn key_failed(&mut self, index: usize, now: Instant) {
         let topic = self.topics.entry(index).or_default();
         topic.failing_keys += 1;
         if topic.failing_keys == OUTAGE_FAILURES {
-            (topic.outage_began, topic.credit) = (Some(now), [0; 2]);
+            topic.outage_began = Some(now);
+            topic.credit = [0; 2];
             let probes = self.probes.get_or_insert(Probes::new(now));
             probes.outage_began(now);
         }
@@ -167,7 +170,9 @@ impl RetryBudget {
         topic.failing_keys -= 1;
         if topic.failing_keys == 0 {
             self.topics.remove(&index);
-            self.probes.take_if(|_| self.topics.is_empty());
+            if self.topics.is_empty() {
+                self.probes = None;
+            }
         }
     }
 
@@ -182,7 +187,9 @@ impl RetryBudget {
             topic.credit = [first.min(MAX_CREDIT), topic.failing_keys];
             self.unblocked.push(index);
         }
-        self.probes.iter_mut().for_each(Probes::succeeded);
+        if let Some(probes) = &mut self.probes {
+            probes.succeeded();
+        }
     }
 
     fn join(&mut self, line: Line, id: usize, cost: u64) -> Permit {
@@ -199,12 +206,15 @@ impl RetryBudget {
 
     /// Returns whether the call needs no probe: its topic has no outage, or has credit, which this spends.
     fn pay(&mut self, topic: usize, payer: Payer, attempt: Attempt) -> bool {
-        self.outage(topic).is_none_or(|outage| {
-            let credit = &mut outage.credit[attempt as usize];
-            let is_paid = payer == Payer::CreditOrProbe && *credit > 0;
-            *credit -= u32::from(is_paid);
-            is_paid
-        })
+        let Some(outage) = self.outage(topic) else {
+            return true;
+        };
+        let credit = &mut outage.credit[attempt as usize];
+        if payer == Payer::Probe || *credit == 0 {
+            return false;
+        }
+        *credit -= 1;
+        true
     }
 
     /// The permit of a call that has passed [`Line::Outage`].
@@ -221,9 +231,10 @@ impl RetryBudget {
         if self.outage(topic).is_none() {
             partition.permits.forget_failures();
         }
-        let payer = match partition.permits.failures {
-            ..MAX_CREDIT => Payer::CreditOrProbe,
-            _ => Payer::Probe,
+        let payer = if partition.permits.failures < MAX_CREDIT {
+            Payer::CreditOrProbe
+        } else {
+            Payer::Probe
         };
         let has_fresh = partition.assigned.is_open && partition.queue.fresh() > 0;
         let wants_first = partition.permits.is_failing() && has_fresh && !is_exempt;
@@ -238,7 +249,7 @@ impl RetryBudget {
             match *permit {
                 // A shorter retry has become the partition's next one.
                 Permit::Waiting(place @ (Line::Share, rank))
-                    if is_wanted && (self.ranks).would_precede(queue.next_retry_cost(), rank) =>
+                    if is_wanted && self.ranks.would_precede(queue.next_retry_cost(), rank) =>
                 {
                     self.waiting.remove(&place);
                     *permit = self.paid(attempt, id, queue);
@@ -248,13 +259,17 @@ impl RetryBudget {
                     continue;
                 }
                 Permit::Granted if is_wanted && !rejoins => continue,
-                Permit::Waiting(place) => _ = self.waiting.remove(&place),
+                Permit::Waiting(place) => {
+                    self.waiting.remove(&place);
+                }
                 _ => {}
             }
-            *permit = match is_wanted {
-                true if rejoins || self.pay(topic, payer, attempt) => self.paid(attempt, id, queue),
-                true => self.join(line, id, 0),
-                false => Permit::Unwanted,
+            *permit = if !is_wanted {
+                Permit::Unwanted
+            } else if rejoins || self.pay(topic, payer, attempt) {
+                self.paid(attempt, id, queue)
+            } else {
+                self.join(line, id, 0)
             };
         }
     }
@@ -274,12 +289,13 @@ impl RetryBudget {
             }
             self.unblocked.pop();
         }
-        self.next_probe(pace).filter(|due| *due <= now)?;
+        if self.next_probe(pace)? > now {
+            return None;
+        }
         let after = |line| {
-            (self
-                .waiting
-                .range((Excluded((line, Rank::LAST)), Unbounded)))
-            .next()
+            self.waiting
+                .range((Excluded((line, Rank::LAST)), Unbounded))
+                .next()
         };
         let (&place, &id) = after(self.probed).or_else(|| after(Line::Share))?;
         let Line::Outage(.., attempt) = place.0 else {
@@ -292,8 +308,11 @@ impl RetryBudget {
 
     fn next_probe(&self, (backoff, slots): Pace) -> Option<Instant> {
         let ((line, _), _) = self.waiting.last_key_value()?;
-        let probes = self.probes.as_ref().filter(|_| *line != Line::Share)?;
-        Some(probes.next(backoff, slots))
+        // `Line::Share` sorts first, so no partition waits for a probe if it is the last line.
+        if *line == Line::Share {
+            return None;
+        }
+        Some(self.probes.as_ref()?.next(backoff, slots))
     }
 }
 
@@ -306,7 +325,12 @@ impl Route {
             return None;
         }
         let slots = self.slots();
-        let retry = (budget.first_in(Line::Share)).and_then(|_| budget.share.next(slots));
+        let has_retry = budget.first_in(Line::Share).is_some();
+        let retry = if has_retry {
+            budget.share.next(slots)
+        } else {
+            None
+        };
         earlier(retry, budget.next_probe((self.backoff, slots.count)))
     }
 }
@@ -315,9 +339,13 @@ impl<T> Scheduler<T> {
     /// Updates the permits that the partition waits for.
     #[inline]
     pub(in crate::scheduler) fn request_permits(&mut self, id: usize) {
-        let (is_exempt, partition) = (self.holds_overdraft(id), &mut self.partitions[id]);
+        let is_exempt = self.holds_overdraft(id);
+        let partition = &mut self.partitions[id];
         if partition.permits.is_in_use() || partition.queue.has_retry() {
-            (self.routes[partition.route.0].dependency.budget).request(id, partition, is_exempt);
+            self.routes[partition.route.0]
+                .dependency
+                .budget
+                .request(id, partition, is_exempt);
         }
     }
 
@@ -329,7 +357,8 @@ impl<T> Scheduler<T> {
         is_outage: bool,
         end: CallEnd<'_>,
     ) {
-        let (CallEnd { call, now, .. }, topic) = (end, self.partitions[id].topic);
+        let CallEnd { call, now, .. } = end;
+        let topic = self.partitions[id].topic;
         let route = &mut self.routes[call.route.0];
         let least = route.spacing(self.limiter.as_ref()) * route.slots().count;
         let time = match end.outcome {
@@ -346,7 +375,7 @@ impl<T> Scheduler<T> {
             (true, false) => budget.key_left(topic),
             _ => {}
         }
-        if let Some(probes) = budget.probes.as_mut().filter(|_| is_outage) {
+        if is_outage && let Some(probes) = &mut budget.probes {
             probes.failed(time);
         }
     }
@@ -358,13 +387,18 @@ impl<T> Scheduler<T> {
         job: &PendingRecord<T>,
         call: &Call,
     ) {
-        let (route, partition) = (&mut self.routes[call.route.0], &mut self.partitions[id]);
+        let route = &mut self.routes[call.route.0];
+        let partition = &mut self.partitions[id];
         route.key_succeeded(id, job);
         route.relief.succeeded(call);
         partition.queue.forget_failure(job);
         if job.retries > 0 {
             let capacity = u32::try_from(route.capacity()).unwrap_or(u32::MAX);
-            (route.dependency.budget.share).succeeded(job.slot_time(), capacity);
+            route
+                .dependency
+                .budget
+                .share
+                .succeeded(job.slot_time(), capacity);
         }
         partition.permits.forget_failures();
         if route.dependency.budget.probes.is_some() && call.contact != Contact::None {
@@ -386,18 +420,21 @@ impl<T> Scheduler<T> {
     pub(in crate::scheduler) fn grant_permits(&mut self, route: RouteId, now: Instant) {
         self.make_room(route, now);
         let budget = &mut self.routes[route.0].dependency.budget;
-        match budget.waiting.is_empty() {
-            true => budget.unblocked.clear(),
-            false => self.advance_lines(route, now),
+        if budget.waiting.is_empty() {
+            budget.unblocked.clear();
+        } else {
+            self.advance_lines(route, now);
         }
     }
 
     #[cold]
     fn advance_lines(&mut self, route: RouteId, now: Instant) {
         loop {
-            let own = &mut self.routes[route.0];
-            let (slots, batch_size) = (own.slots(), own.batch_size);
-            let (budget, pace) = (&mut own.dependency.budget, (own.backoff, slots.count));
+            let state = &mut self.routes[route.0];
+            let slots = state.slots();
+            let batch_size = state.batch_size;
+            let budget = &mut state.dependency.budget;
+            let pace = (state.backoff, slots.count);
             let id = if let Some((id, attempt, is_probe)) = budget.next_paid(pace, now) {
                 let Partition { permits, queue, .. } = &mut self.partitions[id];
                 let records = match attempt {
@@ -405,20 +442,26 @@ impl<T> Scheduler<T> {
                     Attempt::Retry => queue.next_retries(batch_size).count(),
                 };
                 permits.permits[attempt as usize] = budget.paid(attempt, id, queue);
-                if let Some(probes) = budget.probes.as_mut().filter(|_| is_probe) {
+                if is_probe && let Some(probes) = &mut budget.probes {
                     probes.sent(u32::try_from(records).unwrap_or(u32::MAX), now);
                 }
                 id
-            } else if let Some((place, id)) = budget.first_in(Line::Share)
-                && let Partition { permits, queue, .. } = &mut self.partitions[id]
-                && let time = (queue.next_retries(batch_size).map(PendingRecord::slot_time)).sum()
-                && budget.share.take(time, slots, now)
-            {
+            } else if let Some((place, id)) = budget.first_in(Line::Share) {
+                let Partition { permits, queue, .. } = &mut self.partitions[id];
+                let time = queue
+                    .next_retries(batch_size)
+                    .map(PendingRecord::slot_time)
+                    .sum();
+                let is_paid = budget.share.take(time, slots, now);
+                if !is_paid {
+                    return;
+                }
                 budget.ranks.serve(place.1, budget.waiting.len());
                 budget.waiting.remove(&place);
-                permits.permits[Attempt::Retry as usize] = match queue.rejoin(batch_size) {
-                    true => Permit::Unwanted,
-                    false => Permit::Granted,
+                permits.permits[Attempt::Retry as usize] = if queue.rejoin(batch_size) {
+                    Permit::Unwanted
+                } else {
+                    Permit::Granted
                 };
                 id
             } else {

@@ -21,9 +21,10 @@ pub(in crate::scheduler) struct Slots {
 impl Slots {
     /// The time between the starts of failing calls that each hold a slot for `time`.
     fn interval(self, time: Duration) -> Duration {
-        match self.is_contended {
-            true => time * CONTENDED_RETRY_PARTS / self.count,
-            false => time.min(time * RETRY_PARTS / self.count),
+        if self.is_contended {
+            time * CONTENDED_RETRY_PARTS / self.count
+        } else {
+            time.min(time * RETRY_PARTS / self.count)
         }
     }
 }
@@ -112,11 +113,15 @@ impl Probes {
         };
         let backoff = backoff.clamp(at - self.began);
         let latest = at + backoff * records.min(OUTAGE_FAILURES) / OUTAGE_FAILURES;
-        let paid_at = (self.paid_at.unwrap_or(at)).max(at + PROBE_INTERVAL * records);
+        let paid_at = self
+            .paid_at
+            .unwrap_or(at)
+            .max(at + PROBE_INTERVAL * records);
         let slots = Slots {
             count: slots,
             is_contended: false,
         };
-        (paid_at.min(latest)).max(at + PROBE_INTERVAL.max(slots.interval(self.failure_time)))
+        let spacing = PROBE_INTERVAL.max(slots.interval(self.failure_time));
+        paid_at.min(latest).max(at + spacing)
     }
 }

@@ -69,7 +69,9 @@ impl BatchSize {
     ) {
         self.kept_until = self.limit_below(records).map(|_| retry_at);
         self.records = self.records.min(records.div_ceil(2));
-        (self.timeout, self.largest, self.doubt) = (Some(time), Some(0), None);
+        self.timeout = Some(time);
+        self.largest = Some(0);
+        self.doubt = None;
     }
 
     /// A write has returned an error, which a bad record or a passing outage would cause too.
@@ -113,9 +115,13 @@ impl BatchSize {
 
     /// A search has found no bad record once smaller writes have stored as many records as the failed one had.
     fn review_doubt(&mut self, stored: usize) {
-        let Some(mut doubt) = self.doubt.take().filter(|doubt| stored < doubt.records) else {
+        let Some(mut doubt) = self.doubt.take() else {
             return;
         };
+        // A write of the same size has succeeded, so the size was not the cause.
+        if stored >= doubt.records {
+            return;
+        }
         doubt.stored += stored;
         if doubt.stored < doubt.records {
             self.doubt = Some(doubt);
@@ -123,7 +129,8 @@ impl BatchSize {
             self.keep(limit, doubt.records, doubt.retry_at);
         } else {
             // One such search also follows a short outage, after which the backlog needs full batches.
-            (self.largest, self.kept_until) = (Some(stored), None);
+            self.largest = Some(stored);
+            self.kept_until = None;
         }
     }
 }

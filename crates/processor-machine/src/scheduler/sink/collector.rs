@@ -111,8 +111,10 @@ pub(in crate::scheduler) struct Writer {
     pub(super) is_split: bool,
     /// The start and the number of its latest batch. It queues behind the others after each, however old its backlog is.
     pub(super) served: Option<(Instant, u64)>,
-    /// The partition's place in the queue of searches, and its failed writes since it took that place.
-    pub(super) search: (u64, u8),
+    /// The partition's place in the queue of searches.
+    pub(super) search_place: u64,
+    /// The partition's failed writes since it took that place.
+    pub(super) search_streak: u8,
     pub(super) failed_record: FailedRecord,
     /// Its latest failed write, if that had several records and no other partition.
     pub(super) halved: Option<Halved>,
@@ -123,7 +125,8 @@ pub(in crate::scheduler) struct Writer {
 impl Writer {
     /// Lets the partition share writes again.
     pub(in crate::scheduler) const fn clear(&mut self) {
-        (self.write_state, self.is_split) = (WriteState::Clear, false);
+        self.write_state = WriteState::Clear;
+        self.is_split = false;
     }
 }
 
@@ -186,7 +189,8 @@ impl Collector {
     }
 
     fn waits_until(&self, batches: &Batches) -> Option<Instant> {
-        match batches.partitions.first()?.0.0 {
+        let ((first, _), _) = batches.partitions.first()?;
+        match *first {
             Due::At(due) if Some(due) > self.clock => Some(due),
             _ => None,
         }
@@ -232,7 +236,10 @@ impl Collector {
 
     pub(in crate::scheduler) fn has_write(&self, is_urgent: bool) -> bool {
         self.is_due(Track::Shared, is_urgent)
-            || (self.rotation.iter()).any(|track| self.is_due(*track, is_urgent))
+            || self
+                .rotation
+                .iter()
+                .any(|track| self.is_due(*track, is_urgent))
     }
 
     /// Whether the track has a write. With `is_urgent`, a batch need not be complete.
@@ -254,13 +261,15 @@ impl Collector {
 
     /// Updates the partition's contribution to the next write.
     pub(super) fn collect<T>(&mut self, id: usize, partition: &mut Partition<T>, is_full: bool) {
-        let (queue, is_ready) = (&partition.queue, partition.wait.is_none());
+        let queue = &partition.queue;
+        let is_ready = partition.wait.is_none();
         let (records, bytes) = queue.unsuspected();
         let bytes = bytes.saturating_sub(records as u64 * self.limits.record_overhead);
         let has_fresh = is_ready && partition.startable_fresh() > 0;
         let is_searching = has_fresh && queue.suspects() > 0;
         let has_retry = is_ready && partition.has_startable_retry();
-        (self.searches).set(id, is_searching.then_some(partition.writer.search.0));
+        self.searches
+            .set(id, is_searching.then_some(partition.writer.search_place));
         self.retries.set(id, has_retry.then_some(()));
         if let Some((index, records, bytes)) = partition.writer.counted.take() {
             self.batches[index].records -= records;
@@ -275,8 +284,8 @@ impl Collector {
                 .full
                 .set(id, (key.is_some() && is_full).then_some(()));
             if key.is_some() {
-                (batches.records, batches.bytes) =
-                    (batches.records + records, batches.bytes + bytes);
+                batches.records += records;
+                batches.bytes += bytes;
                 partition.writer.counted = Some((index, records, bytes));
             }
         }
@@ -301,8 +310,9 @@ impl<T> Partition<T> {
             let received = self.tracker()?.received_at(oldest.receipt)?;
             // Records that return from a backoff wait for a batch again, or each of many would cause a write of its own.
             // So does the rest of a share group's full batch, to which nothing could be added while that was written.
-            let rest = (oldest.retries > 0 || source == Source::ShareGroup).then_some(wait);
-            Some(received + wait).max(served_at.map(|at| at + rest.unwrap_or_default()))
+            let waits_again = oldest.retries > 0 || source == Source::ShareGroup;
+            let rest = if waits_again { wait } else { Duration::ZERO };
+            Some(received + wait).max(served_at.map(|at| at + rest))
         };
         let due = match self.writer.write_state {
             WriteState::Doubted(partitions) if self.writer.is_split => Due::Split(partitions),
@@ -314,8 +324,10 @@ impl<T> Partition<T> {
 
     /// A partition with suspects is written alone, because its next records may be as bad.
     pub(super) fn write_state(&self) -> WriteState {
+        if self.permits.is_failing() {
+            return WriteState::Down;
+        }
         match self.writer.write_state {
-            _ if self.permits.is_failing() => WriteState::Down,
             WriteState::Clear | WriteState::Doubted(_) if self.queue.suspects() > 0 => {
                 WriteState::Doubted(1)
             }
@@ -330,7 +342,7 @@ impl<T> Partition<T> {
 
     /// Whether an outage of the whole store explains the partition's latest error, so that it only awaits its turn once that is over.
     pub(in crate::scheduler) const fn has_only_past_errors(&self) -> bool {
-        self.writer.is_acquitted && self.assigned.last_error.is_some()
+        (self.writer.is_acquitted && self.assigned.last_error.is_some())
             || matches!(self.writer.failures, Failures::OneOutage(_))
     }
 }

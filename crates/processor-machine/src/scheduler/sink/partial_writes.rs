@@ -79,8 +79,10 @@ impl<T> Scheduler<T> {
         mut results: Vec<RecordResult>,
         now: Instant,
     ) -> Remains<T> {
-        let (mut finished, mut chains) = (Vec::new(), Vec::<Chain<T>>::new());
-        let (mut retried_keys, mut chain_of_key) = (BTreeSet::new(), BTreeMap::<_, usize>::new());
+        let mut finished = Vec::new();
+        let mut chains = Vec::<Chain<T>>::new();
+        let mut retried_keys = BTreeSet::new();
+        let mut chain_of_key = BTreeMap::<_, usize>::new();
         let mut retries = Vec::new();
         let is_batch = !self.routes[work.call.route.0].is_sink();
         if is_batch {
@@ -90,13 +92,15 @@ impl<T> Scheduler<T> {
         let mut outcome = Outcome::Succeeded;
         if !results.contains(&RecordResult::Written) {
             let route = &mut self.routes[work.call.route.0];
-            (route.dependency).failed(&work.call, route.concurrency(), now);
+            route
+                .dependency
+                .failed(&work.call, route.concurrency(), now);
             outcome = Outcome::Named;
         }
         self.end_call(&mut work.call, outcome, now);
         let singles = work.divide(&mut self.partitions).into_iter().zip(results);
         for (index, (mut single, result)) in singles.enumerate() {
-            let key = (single.first.key).map(|key| (single.owner.partition, key));
+            let key = single.first.key.map(|key| (single.owner.partition, key));
             let follows_retry = key.is_some_and(|key| retried_keys.contains(&key));
             let retry = match result {
                 RecordResult::Written | RecordResult::Hopeless if !follows_retry => None,
@@ -113,7 +117,9 @@ impl<T> Scheduler<T> {
             } else if let Some(&chain) = key.and_then(|key| chain_of_key.get(&key)) {
                 chains[chain].push((index, single));
             } else if result == RecordResult::Hopeless {
-                chain_of_key.extend(key.map(|key| (key, chains.len())));
+                if let Some(key) = key {
+                    chain_of_key.insert(key, chains.len());
+                }
                 chains.push(vec![(index, single)]);
             } else {
                 finished.push(single);
@@ -121,10 +127,12 @@ impl<T> Scheduler<T> {
         }
         // The key passes to its chain or its retry, which a later call would otherwise overtake.
         let passes =
-            |key| chain_of_key.contains_key(&key) || is_batch && retried_keys.contains(&key);
+            |key| chain_of_key.contains_key(&key) || (is_batch && retried_keys.contains(&key));
         for single in &mut finished {
-            let key = (single.first.key).map(|key| (single.owner.partition, key));
-            single.first.holds_key &= !key.is_some_and(passes);
+            let key = single.first.key.map(|key| (single.owner.partition, key));
+            if key.is_some_and(passes) {
+                single.first.holds_key = false;
+            }
         }
         for chain in &mut chains {
             let last = chain.len() - 1;

@@ -43,7 +43,9 @@ impl Halved {
 
     fn succeeded<T>(&mut self, batch: &Batch<T>) {
         let numbers = self.first..=self.last;
-        let own = (batch.jobs()).filter(|job| numbers.contains(&job.receipt.number));
+        let own = batch
+            .jobs()
+            .filter(|job| numbers.contains(&job.receipt.number));
         self.left = self.left.saturating_sub(own.count());
     }
 }
@@ -53,7 +55,8 @@ impl<T> Partition<T> {
     pub(super) fn written(&mut self) {
         let Self { writer, queue, .. } = self;
         writer.write_state = WriteState::Clear;
-        (writer.search.1, writer.failures) = (0, Failures::None);
+        writer.search_streak = 0;
+        writer.failures = Failures::None;
         if writer.failed_record == FailedRecord::Found {
             writer.failed_record = FailedRecord::NotAlone;
             queue.acquit_unnamed();
@@ -65,12 +68,12 @@ impl<T> Partition<T> {
     /// A search keeps its turn while its parts succeed, so that a partition without a faulty record soon shares writes again.
     fn pass_search_on(&mut self, writes: &FailedWrites, last_place: u64) {
         let Self { writer, queue, .. } = self;
-        let (place, streak) = writer.search;
-        writer.search = match writes.may_be_down() && queue.suspects() > 0 && streak < SEARCH_STREAK
-        {
-            true => (place, streak + 1),
-            false => (last_place, 0),
-        };
+        if writes.may_be_down() && queue.suspects() > 0 && writer.search_streak < SEARCH_STREAK {
+            writer.search_streak += 1;
+        } else {
+            writer.search_place = last_place;
+            writer.search_streak = 0;
+        }
     }
 
     /// Notes that a record has failed at its first write without others.
@@ -103,9 +106,11 @@ impl Collector {
     /// Returns the partitions that may share a write again after a success. If one partition has failed alone, those are the others
     /// of its failed write. With several such partitions, each acquittal would restart the halving.
     pub(super) fn take_acquitted(&mut self) -> Vec<usize> {
-        match std::mem::take(&mut self.has_found_partition) && self.searches.len() <= 1 {
-            true => self.split().collect(),
-            false => Vec::new(),
+        let has_found_partition = std::mem::take(&mut self.has_found_partition);
+        if has_found_partition && self.searches.len() <= 1 {
+            self.split().collect()
+        } else {
+            Vec::new()
         }
     }
 }
@@ -141,7 +146,11 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         partition.queue.acquit();
         let route = partition.route;
-        if (self.routes[route.0].dependency.writes).repeated_successfully() {
+        if self.routes[route.0]
+            .dependency
+            .writes
+            .repeated_successfully()
+        {
             self.end_searches(route);
         }
     }
@@ -154,7 +163,8 @@ impl<T> Scheduler<T> {
         end: CallEnd<'_>,
     ) {
         let CallEnd { call, outcome, now } = end;
-        let (partition, route) = (&mut self.partitions[id], &self.routes[call.route.0]);
+        let partition = &mut self.partitions[id];
+        let route = &self.routes[call.route.0];
         let outage = Failures::OneOutage(route.dependency.writes.recoveries);
         partition.writer.is_acquitted = false;
         let failures = &mut partition.writer.failures;
@@ -209,11 +219,12 @@ impl<T> Scheduler<T> {
                 }
             };
             job.has_delay = matches!(call.retry, Retry::After(_));
-            job.retries = match job.has_delay || is_in_outage {
-                true => job.retries.saturating_add(1),
+            if job.has_delay || is_in_outage {
+                job.retries = job.retries.saturating_add(1);
+            } else {
                 // A search counts as one retry, or the record that it finds would begin with the longest backoff.
-                false => job.retries.max(1),
-            };
+                job.retries = job.retries.max(1);
+            }
             if let Some(delayed) = self.partitions[id].queue.delay(job) {
                 self.retry_at(now + delay, id, delayed);
             }

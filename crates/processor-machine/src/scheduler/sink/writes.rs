@@ -39,9 +39,11 @@ impl<'a, T> Draft<'a, T> {
             Track::Search => draft.add_suspects()?,
             Track::Retry => draft.add_retry()?,
         };
-        let (scheduler, parts) = (draft.scheduler, draft.parts);
+        let scheduler = draft.scheduler;
+        let parts = draft.parts;
         let records = parts.iter().map(|(_, batch)| batch.len()).sum();
-        let (partitions, mut parts) = (parts.len(), parts.into_iter());
+        let partitions = parts.len();
+        let mut parts = parts.into_iter();
         let (owner, batch) = parts.next()?;
         let mut call = scheduler.begin_call(route, purpose, records, now);
         call.partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
@@ -57,11 +59,13 @@ impl<'a, T> Draft<'a, T> {
 
     /// The record that has failed least often goes first, so that the probes of an outage rotate.
     fn add_retry(&mut self) -> Option<Purpose> {
-        let (retries, partitions) = (&self.collector().retries, &self.scheduler.partitions);
+        let retries = &self.collector().retries;
+        let partitions = &self.scheduler.partitions;
         let failures = |id: &usize| partitions[*id].queue.next_retry().map(|job| job.retries);
         let id = retries.iter().map(|(_, id)| *id).min_by_key(failures)?;
         let batch = self.scheduler.partitions[id].pop_retry()?;
-        self.parts.push((self.scheduler.run(id, &batch), batch));
+        let owner = self.scheduler.run(id, &batch);
+        self.parts.push((owner, batch));
         self.scheduler.derive(id);
         Some(Purpose::Retry)
     }
@@ -70,29 +74,34 @@ impl<'a, T> Draft<'a, T> {
         let &(_, id) = self.collector().searches.first()?;
         self.add(id, Pick::Oldest);
         let (_, batch) = self.parts.first()?;
-        Some(match batch.first.is_isolated && batch.len() == 1 {
-            true => Purpose::Confirmation,
-            false => Purpose::FirstAttempt,
-        })
+        if batch.first.is_isolated && batch.len() == 1 {
+            Some(Purpose::Confirmation)
+        } else {
+            Some(Purpose::FirstAttempt)
+        }
     }
 
     fn add_batch(&mut self, track: Track) -> Purpose {
-        let (number, mut queued, mut group) = (self.scheduler.calls + 1, None, None);
+        let number = self.scheduler.calls + 1;
+        let mut queued = None;
+        let mut group = None;
         while let Some(next @ (_, id)) = self.collector().next_queued(track, queued) {
             queued = Some(next);
             let partition = &self.scheduler.partitions[id];
-            let (write_state, served) = (partition.write_state(), partition.writer.served);
+            let write_state = partition.write_state();
+            let served = partition.writer.served;
             // A partition of this write has queued again behind the others.
             let is_included = served.is_some_and(|(_, call)| call == number);
             if is_included || group.is_some_and(|group| group != write_state) {
                 continue;
             }
             // The oldest records may be those of the keys that are down, so a probe takes new ones.
-            if write_state == WriteState::Down && self.add(id, Pick::Untried)
-                || self.add(id, Pick::Unsuspected)
-            {
+            let has_probe = write_state == WriteState::Down && self.add(id, Pick::Untried);
+            let is_added = has_probe || self.add(id, Pick::Unsuspected);
+            if is_added {
                 let writer = &mut self.scheduler.partitions[id].writer;
-                (writer.served, writer.is_split) = (Some((self.now, number)), false);
+                writer.served = Some((self.now, number));
+                writer.is_split = false;
                 self.scheduler.collect(id);
                 group = Some(write_state);
                 if self.room.is_full() || write_state == WriteState::Doubted(self.parts.len()) {
@@ -108,8 +117,10 @@ impl<'a, T> Draft<'a, T> {
         let overhead = self.collector().limits.record_overhead;
         let scheduler = &mut *self.scheduler;
         // The overdraft's own job has no size.
-        let overdraft = scheduler.overdraft.filter(|record| record.partition == id);
-        let least = overdraft.map_or(0, |record| record.bytes);
+        let overdraft = scheduler
+            .overdraft
+            .filter(|overdraft| overdraft.partition == id);
+        let least = overdraft.map_or(0, |overdraft| overdraft.bytes);
         let size = |bytes: u64| bytes.max(least).saturating_sub(overhead);
         let partition = &mut scheduler.partitions[id];
         let Some(batch) = partition.queue.pop_for_write(pick, &mut self.room, size) else {
@@ -118,7 +129,8 @@ impl<'a, T> Draft<'a, T> {
         };
         partition.advanced_at = Some(self.now);
         partition.permits.spend(Attempt::First);
-        self.parts.push((scheduler.run(id, &batch), batch));
+        let owner = scheduler.run(id, &batch);
+        self.parts.push((owner, batch));
         scheduler.derive(id);
         true
     }

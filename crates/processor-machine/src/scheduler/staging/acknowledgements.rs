@@ -28,7 +28,9 @@ const STUCK_AFTER: Duration = Duration::from_secs(2);
 
 /// An output exists only in its batch, with a ticket.
 fn write_bytes(outputs: &[Message]) -> u32 {
-    let sizes = outputs.iter().map(|it| it.size() + size_of::<Ticket>());
+    let sizes = outputs
+        .iter()
+        .map(|output| output.size() + size_of::<Ticket>());
     u32::try_from(CHAIN_BYTES + sizes.sum::<usize>()).unwrap_or(u32::MAX)
 }
 
@@ -54,7 +56,10 @@ impl<T> Scheduler<T> {
     /// Whether the record must be passed to [`write`](Self::write) instead of being settled, even if it has no outputs.
     #[inline]
     pub fn follows_write(&self, work: &Work<T>) -> bool {
-        (self.partitions[work.owner.partition].stage.chains).contains(work.first.key)
+        self.partitions[work.owner.partition]
+            .stage
+            .chains
+            .contains(work.first.key)
     }
 
     /// Like [`stage`](Self::stage), without a transaction. `send` must pass the outputs to the producer with the ticket, which is
@@ -67,10 +72,13 @@ impl<T> Scheduler<T> {
         now: Instant,
         send: impl FnOnce(Ticket) -> Prospect,
     ) -> Option<Ticket> {
-        let (id, number) = (work.owner.partition, work.first.receipt.number);
+        let id = work.owner.partition;
+        let number = work.first.receipt.number;
         let recalled = self.recalled(&work);
-        let (partition, place) = (&mut self.partitions[id], recalled.map(|it| it.place));
-        let (stage, route) = (&mut partition.stage, &mut self.routes[work.call.route.0]);
+        let partition = &mut self.partitions[id];
+        let place = recalled.map(|write| write.place);
+        let stage = &mut partition.stage;
+        let route = &mut self.routes[work.call.route.0];
         // The partition may have another owner by the time these outputs would be written.
         if stage.is_cancelled
             || partition.revocations != work.owner.revocations
@@ -84,10 +92,11 @@ impl<T> Scheduler<T> {
             stage.write_time.began(number, now);
         }
         // A batch could not wait for the earlier records of each of its keys, so there the record keeps its key.
-        let key = work
-            .first
-            .key
-            .filter(|_| route.dispatch == Dispatch::Single);
+        let key = if route.dispatch == Dispatch::Single {
+            work.first.key
+        } else {
+            None
+        };
         let link = key.map(|key| stage.chains.link(key, place, now));
         let mut write = Write {
             unacknowledged: u32::try_from(outputs.len()).unwrap_or(u32::MAX),
@@ -98,11 +107,24 @@ impl<T> Scheduler<T> {
             is_dismissed: work.call.purpose == Purpose::Dismissal,
             holds_key: work.first.holds_key,
         };
-        let sent = (!outputs.is_empty()).then(|| ticket(id, number, write));
-        let is_doubtful = sent.map(send) == Some(Prospect::Doubtful)
+        let sent = if outputs.is_empty() {
+            None
+        } else {
+            Some(ticket(id, number, write))
+        };
+        let prospect = sent.map(send);
+        let is_doubtful = prospect == Some(Prospect::Doubtful)
             || (how == Finish::DeadLettered
-                && !(self.staging.letters).will_accept(work.call.route, write.bytes, now));
-        write.holds_key &= is_doubtful || link.is_none_or(|(_, waited)| waited >= STUCK_AFTER);
+                && !self
+                    .staging
+                    .letters
+                    .will_accept(work.call.route, write.bytes, now));
+        // The key's next record starts now, unless this write may fail or the key's earlier writes
+        // are stuck.
+        let may_run_ahead = !is_doubtful && link.is_some_and(|(_, waited)| waited < STUCK_AFTER);
+        if may_run_ahead {
+            write.holds_key = false;
+        }
         self.end_last_call(work, State::Writing(write), now);
         if outputs.is_empty() && self.finish_written(id, key, (number, write), now) {
             self.writes_finished(id, now);
@@ -112,9 +134,10 @@ impl<T> Scheduler<T> {
 
     /// Kafka has acknowledged one output for each of these tickets. Records finish fastest if the tickets ascend.
     pub fn acknowledged(&mut self, tickets: &[Ticket], now: Instant) {
-        for own in tickets.chunk_by(|one, next| one.partition == next.partition) {
-            let (id, mut has_finished) = (own[0].partition as usize, false);
-            for &ticket in own {
+        for same_partition in tickets.chunk_by(|one, next| one.partition == next.partition) {
+            let id = same_partition[0].partition as usize;
+            let mut has_finished = false;
+            for &ticket in same_partition {
                 let Some((write, key)) = self.awaited_write(ticket) else {
                     continue;
                 };
@@ -185,9 +208,16 @@ impl<T> Scheduler<T> {
     #[inline]
     fn awaited_write(&mut self, ticket: Ticket) -> Option<(&mut Write, Option<OrderKey>)> {
         let partition = self.partitions.get_mut(ticket.partition as usize)?;
-        match (partition.assigned.tracker.as_mut()?).state_mut(ticket.sequence)? {
-            (State::Writing(write), key) if ticket.write == write.recalls.into() => {
-                Some((write, key)).filter(|(write, _)| write.unacknowledged > 0)
+        match partition
+            .assigned
+            .tracker
+            .as_mut()?
+            .state_mut(ticket.sequence)?
+        {
+            (State::Writing(write), key)
+                if ticket.write == write.recalls.into() && write.unacknowledged > 0 =>
+            {
+                Some((write, key))
             }
             _ => None,
         }
@@ -214,16 +244,16 @@ impl<T> Scheduler<T> {
     ) -> bool {
         let finished = self.partitions[id].stage.chains.written(key, write, now);
         for &number in &finished {
-            let Some((job, how)) = self.unstage(id, number) else {
+            let Some((pending, how)) = self.unstage(id, number) else {
                 continue;
             };
             let partition = &mut self.partitions[id];
-            partition.queue.release(&job);
-            partition.finish(job.receipt, now);
+            partition.queue.release(&pending);
+            partition.finish(pending.receipt, now);
             let route = partition.route;
             // Another partition may be waiting for the overdraft.
-            self.is_intake_due |= self.end_overdraft(&job) > 0;
-            let record = job.record;
+            self.is_intake_due |= self.end_overdraft(&pending) > 0;
+            let record = pending.record;
             self.written.push(Written { record, route, how });
         }
         !finished.is_empty()
@@ -245,23 +275,34 @@ impl<T> Scheduler<T> {
         work: Work<T>,
         now: Instant,
     ) -> Option<Work<T>> {
-        let (id, key, is_halted) = (work.owner.partition, work.first.key, self.is_halted());
-        let recalled = self.recalled(&work).filter(|_| self.follows_write(&work));
-        let stage = &mut self.partitions[id].stage;
-        let Some((mut write, own)) = recalled.zip(key).filter(|(write, _)| {
-            !stage.is_cancelled && !stage.chains.is_abandoned(key, Some(write.place))
-        }) else {
+        let id = work.owner.partition;
+        let is_halted = self.is_halted();
+        let Some(mut write) = self.recalled(&work) else {
             return Some(work);
         };
+        let Some(key) = work.first.key else {
+            return Some(work);
+        };
+        if !self.follows_write(&work) {
+            return Some(work);
+        }
+        let stage = &mut self.partitions[id].stage;
+        if stage.is_cancelled || stage.chains.is_abandoned(Some(key), Some(write.place)) {
+            return Some(work);
+        }
         if !is_halted {
             // An operator has interrupted its dead letter, and is about to withdraw it. No ticket has this number.
-            (write.recalls, write.unacknowledged) = (write.recalls.wrapping_add(1), 1);
-            (write.how, write.holds_key) = (Finish::Skipped, work.first.holds_key);
+            write.recalls = write.recalls.wrapping_add(1);
+            write.unacknowledged = 1;
+            write.how = Finish::Skipped;
+            write.holds_key = work.first.holds_key;
             self.end_last_call(work, State::Writing(write), now);
             return None;
         }
-        if stage.chains.abandon(own, write.place) {
-            let is_later = |other, later: Write| other == key && follows(later.place, write.place);
+        let has_later_writes = stage.chains.abandon(key, write.place);
+        if has_later_writes {
+            let is_later =
+                |other, later: Write| other == Some(key) && follows(later.place, write.place);
             self.abandon_writes(id, is_later, now);
         }
         Some(work)
@@ -273,9 +314,12 @@ impl<T> Scheduler<T> {
         is_abandoned: impl Fn(Option<OrderKey>, Write) -> bool,
         now: Instant,
     ) {
-        let records = self.partitions[id].stored().filter(|record| {
-            matches!(record.state(), State::Writing(write) if is_abandoned(record.order_key(), *write))
-        });
+        let records = self.partitions[id]
+            .stored()
+            .filter(|record| match record.state() {
+                State::Writing(write) => is_abandoned(record.order_key(), *write),
+                _ => false,
+            });
         for number in Vec::from_iter(records.map(|record| record.receipt().number)) {
             if let Some((work, _)) = self.recall(id, number, now) {
                 self.settle(work, self.abandonment(), now);

@@ -44,7 +44,8 @@ impl Chains {
     /// Milliseconds that wrap around. An `Instant` would enlarge each key's entry by a third.
     #[inline]
     fn tick(&mut self, now: Instant) -> u32 {
-        (now - *self.began.get_or_insert(now)).as_millis() as u32
+        let began = *self.began.get_or_insert(now);
+        (now - began).as_millis() as u32
     }
 
     #[inline]
@@ -60,11 +61,17 @@ impl Chains {
         recalled: Option<u32>,
         now: Instant,
     ) -> (u32, Duration) {
-        let (first, next, since) = (0, 0, self.tick(now));
-        let chain = (self.by_key.entry(key)).or_insert(Chain { first, next, since });
+        let now = self.tick(now);
+        let chain = self.by_key.entry(key).or_insert(Chain {
+            first: 0,
+            next: 0,
+            since: now,
+        });
         let place = recalled.unwrap_or(chain.next);
-        chain.next = chain.next.wrapping_add(recalled.is_none().into());
-        let waited = since.wrapping_sub(chain.since).cast_signed().max(0);
+        if recalled.is_none() {
+            chain.next = chain.next.wrapping_add(1);
+        }
+        let waited = now.wrapping_sub(chain.since).cast_signed().max(0);
         (place, Duration::from_millis(waited as u64))
     }
 
@@ -80,16 +87,26 @@ impl Chains {
         (number, write): (u64, Write),
         now: Instant,
     ) -> SmallVec<[u64; 1]> {
-        let (mut finished, now) = (smallvec![number], self.tick(now));
-        let Some((key, chain)) = key.and_then(|key| Some((key, self.by_key.get_mut(&key)?))) else {
+        let mut finished = smallvec![number];
+        let now = self.tick(now);
+        let Some(key) = key else { return finished };
+        let Some(chain) = self.by_key.get_mut(&key) else {
             return finished;
         };
         if chain.first != write.place {
-            let waiting = (!write.is_dismissed).then(|| finished.remove(0));
-            self.ahead.insert((key, write.place), waiting);
-            return finished;
+            // An operator's skip or dead letter does not wait for the earlier records, which may be
+            // the stuck ones.
+            if write.is_dismissed {
+                self.ahead.insert((key, write.place), None);
+                return finished;
+            }
+            // If this record finished and an earlier write then failed, the next owner would repeat
+            // only the earlier one, and the key would end with its older value.
+            self.ahead.insert((key, write.place), Some(number));
+            return SmallVec::new();
         }
-        (chain.first, chain.since) = (chain.first.wrapping_add(1), now);
+        chain.first = chain.first.wrapping_add(1);
+        chain.since = now;
         while let Some(waiting) = self.ahead.remove(&(key, chain.first)) {
             finished.extend(waiting);
             chain.first = chain.first.wrapping_add(1);
@@ -113,6 +130,8 @@ impl Chains {
     /// Lets no write of the key finish from this place on. Returns whether there are later ones.
     pub(super) fn abandon(&mut self, key: OrderKey, place: u32) -> bool {
         self.abandoned.insert(key, place);
-        (self.by_key.get(&key)).is_some_and(|chain| chain.next != place.wrapping_add(1))
+        self.by_key
+            .get(&key)
+            .is_some_and(|chain| chain.next != place.wrapping_add(1))
     }
 }

@@ -69,19 +69,23 @@ impl<T> Scheduler<T> {
     /// The bytes to expect from one call, if they must fit into its partition's share.
     #[inline]
     pub(in crate::scheduler) fn expected_bytes(&self, id: usize) -> Option<u64> {
-        let (staging, stage, budget) = (&self.staging, &self.partitions[id].stage, &self.budget);
+        let staging = &self.staging;
+        let stage = &self.partitions[id].stage;
+        let budget = &self.budget;
         // The calls of a route without outputs free memory, so they continue beside a few stuck dead letters.
         let is_exempt = || {
             !(self.route_of(id).has_outputs || staging.has_transactions)
                 && stage.bytes <= budget.share() / LETTERS
                 && budget.free() > 0
         };
-        (staging.has_outputs() && budget.pool_free() == 0 && !is_exempt()).then(|| {
-            match stage.usual_bytes {
-                own @ 1.. if self.may_overdraw(id) => own.min(staging.largest),
-                _ => staging.largest,
-            }
-        })
+        if !staging.has_outputs() || budget.pool_free() > 0 || is_exempt() {
+            return None;
+        }
+        if stage.usual_bytes > 0 && self.may_overdraw(id) {
+            Some(stage.usual_bytes.min(staging.largest))
+        } else {
+            Some(staging.largest)
+        }
     }
 
     /// Whether the pool is overdrawn by less than the outputs of `concurrency` calls. A lower adaptive limit does not undo what the
@@ -93,7 +97,8 @@ impl<T> Scheduler<T> {
 
     #[inline]
     pub(in crate::scheduler) fn gate(&self, id: usize) -> Backpressure {
-        let (partition, staging) = (&self.partitions[id], &self.staging);
+        let partition = &self.partitions[id];
+        let staging = &self.staging;
         let has_room = |bytes: u64| {
             self.budget.reserved(partition.bytes)
                 >= bytes.saturating_mul(partition.running as u64 + 1)
@@ -102,12 +107,19 @@ impl<T> Scheduler<T> {
             return Backpressure::Open;
         }
         let may_overdraw = self.may_overdraw(id);
-        let tracker = partition.tracker().filter(|_| may_overdraw);
         let reach = (self.route_of(id).concurrency() / 2).min(MAX_REACH);
-        let next = tracker.and_then(|tracker| partition.stage.next_in_line(tracker, reach));
+        let next = match partition.tracker() {
+            Some(tracker) if may_overdraw => partition.stage.next_in_line(tracker, reach),
+            _ => None,
+        };
         let may_exempt = staging.repaying == 0 && (staging.held == 0 || may_overdraw);
-        let is_exempt = |own| next == Some(own) || may_exempt && partition.is_needed(own);
-        if (partition.queue.first_fresh()).is_some_and(|job| is_exempt(job.receipt)) {
+        let is_exempt =
+            |receipt| next == Some(receipt) || (may_exempt && partition.is_needed(receipt));
+        if partition
+            .queue
+            .first_fresh()
+            .is_some_and(|job| is_exempt(job.receipt))
+        {
             Backpressure::OldestFresh
         } else if partition.queue.oldest_retry().is_some_and(is_exempt) {
             Backpressure::OldestRetry
@@ -123,24 +135,38 @@ impl<T> Scheduler<T> {
         self.staging.has_outputs()
             || stage.count > 0
             || stage.held.is_some()
-            || (*gate, stage.excess) != (Backpressure::Open, ExcessMemory::None)
+            || *gate != Backpressure::Open
+            || stage.excess != ExcessMemory::None
     }
 
     #[inline(never)]
     pub(in crate::scheduler) fn refresh_gate(&mut self, id: usize) {
         let partition = &mut self.partitions[id];
-        let (tracker, stage) = (&partition.assigned.tracker, &mut partition.stage);
-        let new = match partition.bytes > self.budget.share() {
-            true if tracker.as_ref().is_some_and(|it| stage.can_commit(it)) => {
-                ExcessMemory::Repaying
-            }
-            true if stage.held.is_some() || stage.writing > 0 => ExcessMemory::Held,
-            _ => ExcessMemory::None,
+        let tracker = &partition.assigned.tracker;
+        let stage = &mut partition.stage;
+        let new = if partition.bytes <= self.budget.share() {
+            ExcessMemory::None
+        } else if tracker
+            .as_ref()
+            .is_some_and(|tracker| stage.can_commit(tracker))
+        {
+            ExcessMemory::Repaying
+        } else if stage.held.is_some() || stage.writing > 0 {
+            ExcessMemory::Held
+        } else {
+            ExcessMemory::None
         };
-        let old = std::mem::replace(&mut stage.excess, new);
-        let recount = |count, kind| count + usize::from(new == kind) - usize::from(old == kind);
-        self.staging.repaying = recount(self.staging.repaying, ExcessMemory::Repaying);
-        self.staging.held = recount(self.staging.held, ExcessMemory::Held);
+        match stage.excess {
+            ExcessMemory::None => {}
+            ExcessMemory::Repaying => self.staging.repaying -= 1,
+            ExcessMemory::Held => self.staging.held -= 1,
+        }
+        match new {
+            ExcessMemory::None => {}
+            ExcessMemory::Repaying => self.staging.repaying += 1,
+            ExcessMemory::Held => self.staging.held += 1,
+        }
+        stage.excess = new;
         self.partitions[id].gate = self.gate(id);
         let is_open = self.partitions[id].gate == Backpressure::Open;
         // Another partition's commit or acknowledgement can open the gate.
@@ -158,7 +184,10 @@ impl<T> Scheduler<T> {
     /// that for all partitions at once would cost each call in proportion to their number.
     pub(in crate::scheduler) fn check_next_gate(&mut self, route: RouteId) {
         while self.staging.has_outputs()
-            && let Some(id) = self.routes[route.0].turns.first().map(|it| it.partition)
+            && let Some(id) = self.routes[route.0]
+                .turns
+                .first()
+                .map(|claim| claim.partition)
             && self.partitions[id].gate != self.gate(id)
         {
             self.derive(id);

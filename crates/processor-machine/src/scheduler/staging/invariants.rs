@@ -12,30 +12,35 @@ impl Stage {
         objects: &Objects<T>,
         records: impl Iterator<Item = Stored<'a>>,
     ) {
-        let (mut counts, mut writes) = ((0, 0, 0, 0), Vec::new());
+        let mut writing = 0;
+        let mut count = 0;
+        let mut staged_bytes = 0;
+        let mut selected_bytes = 0;
+        let mut writes = Vec::new();
         for record in records {
-            let (number, bytes) = (record.receipt().number, bytes_of(record, objects));
+            let number = record.receipt().number;
+            let bytes = bytes_of(record, objects);
             match record.state() {
                 State::Writing(write) => {
                     writes.push((record.order_key(), number, *write, false));
-                    counts = (counts.0 + 1, counts.1 + 1, counts.2 + bytes, counts.3);
+                    writing += 1;
+                    count += 1;
+                    staged_bytes += bytes;
                 }
                 State::Staged(outputs) => {
                     assert!(self.first <= number);
-                    let selected = bytes * u64::from(outputs.is_selected);
-                    counts = (
-                        counts.0,
-                        counts.1 + 1,
-                        counts.2 + bytes,
-                        counts.3 + selected,
-                    );
+                    count += 1;
+                    staged_bytes += bytes;
+                    if outputs.is_selected {
+                        selected_bytes += bytes;
+                    }
                 }
                 State::Recalled(write) => writes.push((record.order_key(), number, *write, true)),
                 State::Pending | State::Finished => assert!(!objects.contains_key(&number)),
             }
         }
         assert_eq!(
-            counts,
+            (writing, count, staged_bytes, selected_bytes),
             (self.writing, self.count, self.bytes, self.selected_bytes)
         );
         self.chains.check(&writes);
@@ -46,12 +51,14 @@ impl<T> Scheduler<T> {
     /// The tickets of all writes that are not acknowledged.
     pub(crate) fn tickets(&self) -> Vec<Ticket> {
         let tickets = self.partitions.iter().flat_map(|(id, partition)| {
-            partition.stored().filter_map(move |it| match it.state() {
-                State::Writing(write) if write.unacknowledged > 0 => {
-                    Some(ticket(id, it.receipt().number, *write))
-                }
-                _ => None,
-            })
+            partition
+                .stored()
+                .filter_map(move |record| match record.state() {
+                    State::Writing(write) if write.unacknowledged > 0 => {
+                        Some(ticket(id, record.receipt().number, *write))
+                    }
+                    _ => None,
+                })
         });
         tickets.collect()
     }

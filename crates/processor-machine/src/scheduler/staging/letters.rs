@@ -28,12 +28,14 @@ impl AcceptedLetters {
     }
 
     pub(super) fn will_accept(&self, route: RouteId, bytes: u32, now: Instant) -> bool {
-        (self.flood(route, now)).is_some_and(|flood| bytes <= flood.largest)
+        self.flood(route, now)
+            .is_some_and(|flood| bytes <= flood.largest)
     }
 
     pub(super) fn accepted(&mut self, route: RouteId, bytes: u32, now: Instant) {
         let earlier = self.flood(route, now).map_or(0, |flood| flood.largest);
-        let (until, largest) = (now + GAP, earlier.max(bytes));
+        let until = now + GAP;
+        let largest = earlier.max(bytes);
         self.0.insert(route.0, Flood { until, largest });
     }
 }

@@ -33,10 +33,8 @@ impl Refill {
         transaction_time: Duration,
         now: Instant,
     ) -> Option<Self> {
-        let (freed, staged_bytes) = (
-            scheduler.staging.committed_bytes,
-            scheduler.staging.new_bytes,
-        );
+        let freed = scheduler.staging.committed_bytes;
+        let staged_bytes = scheduler.staging.new_bytes;
         let was_large = freed > 0 && freed + staged_bytes >= scheduler.limits.bytes / 2;
         (was_large && transaction_time < LONGEST_TRANSACTION).then(|| Self {
             transaction_time,

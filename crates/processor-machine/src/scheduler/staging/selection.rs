@@ -70,7 +70,10 @@ struct Chosen {
 }
 
 fn choose<T>(
-    (id, stage, objects, tracker): (usize, &mut Stage, &Objects<T>, &Tracker),
+    id: usize,
+    stage: &mut Stage,
+    objects: &Objects<T>,
+    tracker: &Tracker,
     is_in_order: bool,
     planner: &mut TransactionPlanner,
 ) -> Chosen {
@@ -78,14 +81,27 @@ fn choose<T>(
     if stage.count == 0 {
         return chosen;
     }
-    let (share, mut taken, mut waiting_keys) = (planner.next_share(id), 0_u64, BTreeSet::new());
-    let staged = (tracker.unfinished.from(stage.first)).filter(|it| is_staged(*it));
-    stage.first = (staged.clone().next()).map_or(stage.first, |it| it.receipt().number);
-    let (end, mut has_outputs) = (stage.rejected.first().copied(), false);
+    let share = planner.next_share(id);
+    let mut taken = 0_u64;
+    let mut waiting_keys = BTreeSet::new();
+    let staged = tracker
+        .unfinished
+        .from(stage.first)
+        .filter(|stored| is_staged(*stored));
+    if let Some(first) = staged.clone().next() {
+        stage.first = first.receipt().number;
+    }
+    let first_rejected = stage.rejected.first().copied();
+    let mut has_outputs = false;
     for stored in staged.take(stage.count) {
-        let (receipt, key) = (stored.receipt(), stored.order_key());
+        let receipt = stored.receipt();
+        let key = stored.order_key();
+        // Later records wait for a rejected one, or their outputs would commit before its dead
+        // letter.
+        if first_rejected.is_some_and(|rejected| rejected < receipt) {
+            break;
+        }
         let outputs = match stored.state() {
-            _ if end.is_some_and(|end| end < receipt) => break,
             State::Staged(outputs) if !outputs.is_selected => outputs.clone(),
             _ => continue,
         };
@@ -126,6 +142,28 @@ fn choose<T>(
     chosen
 }
 
+/// Finds a high count of records, up to `most`, for which `commit` returns a commit. More records
+/// usually need more ranges in the metadata, so this bisects. Any count that fits is correct.
+fn most_that_fit<C>(most: usize, commit: impl Fn(usize) -> Option<C>) -> Option<(usize, C)> {
+    if let Some(found) = commit(most) {
+        return Some((most, found));
+    }
+    let mut low = 0;
+    let mut high = most;
+    let mut best = commit(0).map(|found| (0, found));
+    while low + 1 < high {
+        let middle = low + (high - low) / 2;
+        match commit(middle) {
+            Some(found) => {
+                low = middle;
+                best = Some((middle, found));
+            }
+            None => high = middle,
+        }
+    }
+    best
+}
+
 impl<T> Scheduler<T> {
     /// Notes that a newly assigned partition continues from a stored commit.
     pub fn resume_commits(&mut self, name: &TopicPartition) {
@@ -154,46 +192,42 @@ impl<T> Scheduler<T> {
     ) -> Option<(Selection<T>, C)> {
         let id = *self.by_name.get(name)?;
         let partition = &mut self.partitions[id];
-        let (tracker, stage) = (partition.assigned.tracker.as_mut()?, &mut partition.stage);
+        let tracker = partition.assigned.tracker.as_mut()?;
+        let stage = &mut partition.stage;
         let is_in_order = is_in_order || tracker.omits_ranges();
-        let chosen = choose(
-            (id, stage, &partition.objects, tracker),
-            is_in_order,
-            planner,
-        );
+        let chosen = choose(id, stage, &partition.objects, tracker, is_in_order, planner);
         let mut taken = chosen.records;
         let staged = taken.iter().map(|record| record.receipt);
         // The record at which the choice has stopped counts too, to find out whether a larger transaction could have taken it.
         let wanted = staged.clone().chain(chosen.stopped.map(|(at, _)| at));
-        let reachable = match is_in_order {
-            true => (wanted.zip(tracker.unfinished.from(0)))
+        let reachable = if is_in_order {
+            wanted
+                .zip(tracker.unfinished.from(0))
                 .take_while(|(own, lowest)| *own == lowest.receipt())
-                .count(),
-            false => wanted.count(),
+                .count()
+        } else {
+            wanted.count()
         };
         let most = reachable.min(taken.len());
         let offsets = staged.map(|receipt| receipt.offset);
         let commit = |count| tracker.commit_after(offsets.clone().take(count), &encode);
-        let best = commit(most).map(|commit| (most, commit)).or_else(|| {
-            // More records usually need more ranges, and any count that fits is correct.
-            let (mut low, mut high, mut best) = (0, most, commit(0).map(|commit| (0, commit)));
-            while low + 1 < high {
-                let middle = low + (high - low) / 2;
-                match commit(middle) {
-                    Some(commit) => (low, best) = (middle, Some((middle, commit))),
-                    None => high = middle,
-                }
-            }
-            best
-        });
-        let is_stalled = most > 0 && best.as_ref().is_none_or(|(count, _)| *count == 0);
-        let unstaged = || tracker.unfinished.from(0).find(|it| !is_staged(*it));
-        // No record after one that was passed over is certain to let a transaction commit.
-        stage.awaited = (is_stalled.then(unstaged).flatten().map(Stored::receipt))
-            .filter(|own| chosen.skipped.is_none_or(|skipped| *own < skipped));
+        let best = most_that_fit(most, commit);
+        let count = best.as_ref().map_or(0, |(count, _)| *count);
+        let is_stalled = most > 0 && count == 0;
+        stage.awaited = None;
+        if is_stalled {
+            let unstaged = tracker
+                .unfinished
+                .from(0)
+                .find(|stored| !is_staged(*stored));
+            // No record after one that was passed over is certain to let a transaction commit.
+            let is_before_skipped =
+                |receipt: &Receipt| chosen.skipped.is_none_or(|skipped| *receipt < skipped);
+            stage.awaited = unstaged.map(Stored::receipt).filter(is_before_skipped);
+        }
         stage.held = chosen.held;
-        stage.is_metadata_full = best.as_ref().map_or(0, |(count, _)| *count) < most;
-        let (count, commit) = best?;
+        stage.is_metadata_full = count < most;
+        let (_, commit) = best?;
         stage.is_sequential = is_in_order || count < most;
         taken.truncate(count);
         for record in &taken {
@@ -202,8 +236,12 @@ impl<T> Scheduler<T> {
                 stage.selected_bytes += record.bytes;
             }
         }
-        let stopped = chosen.stopped.filter(|_| count == most && reachable > most);
-        let cutoff = stopped.map(|(_, cutoff)| cutoff);
+        // The cutoff counts only if neither the metadata nor the order would have stopped the
+        // selection there.
+        let cutoff = match chosen.stopped {
+            Some((_, cutoff)) if count == most && reachable > most => Some(cutoff),
+            _ => None,
+        };
         planner.selected(name, &taken, cutoff, chosen.held.is_some());
         // The partition must outlive its selection, as it outlives a running call.
         partition.selections += 1;
@@ -232,7 +270,9 @@ impl<T> Scheduler<T> {
             for record in &selection.taken {
                 self.finish_staged(id, record.receipt);
             }
-            self.partitions[id].stage.is_resumed &= selection.taken.is_empty();
+            if !selection.taken.is_empty() {
+                self.partitions[id].stage.is_resumed = false;
+            }
         }
         self.end_selection(&selection);
         selection.records
@@ -240,8 +280,11 @@ impl<T> Scheduler<T> {
 
     /// Stages the records of an aborted transaction again, unless they have been revoked or rewound.
     pub fn aborted(&mut self, selection: Selection<T>) {
-        let (id, is_owned) = (selection.owner.partition, self.is_owned(&selection));
-        for record in selection.taken.iter().filter(|_| is_owned) {
+        let id = selection.owner.partition;
+        if !self.is_owned(&selection) {
+            return self.end_selection(&selection);
+        }
+        for record in &selection.taken {
             match &mut self.partitions[id].assigned.tracker {
                 Some(tracker) if tracker.is_unfinished(record.receipt) => {
                     tracker.set_state(record.receipt.number, State::Staged(record.outputs.clone()));
@@ -260,12 +303,14 @@ impl<T> Scheduler<T> {
     }
 
     fn end_selection(&mut self, selection: &Selection<T>) {
-        let (id, is_owned) = (selection.owner.partition, self.is_owned(selection));
+        let id = selection.owner.partition;
+        let is_owned = self.is_owned(selection);
         let partition = &mut self.partitions[id];
         let bytes = selection.bytes();
-        match is_owned {
-            true => partition.stage.selected_bytes -= bytes,
-            false => self.budget.release(&mut partition.bytes, bytes),
+        if is_owned {
+            partition.stage.selected_bytes -= bytes;
+        } else {
+            self.budget.release(&mut partition.bytes, bytes);
         }
         partition.selections -= 1;
         self.revision += 1;

@@ -16,14 +16,17 @@ use crate::scheduler::{RouteId, Scheduler, Work};
 
 const MAX_CALLS: u32 = 64;
 
-/// Calls count as short once their mean duration is below the first, and until it exceeds the second, which includes their scheduling.
-const SHORT_NANOS: (u64, u64) = (2_000, 3_000);
+/// Calls count as short once their mean duration is below this.
+const SHORT_NANOS: u64 = 2_000;
+
+/// Calls count as short until their mean duration exceeds this, which includes their scheduling.
+const STILL_SHORT_NANOS: u64 = 3_000;
 
 /// The mean covers about this many calls.
 const WINDOW: u64 = 256;
 
 /// The highest mean, which also follows a call that has waited or failed. Several hundred short calls must come after it.
-const LONG_NANOS: u64 = 4 * SHORT_NANOS.0;
+const LONG_NANOS: u64 = 4 * SHORT_NANOS;
 
 /// One call counts for at most this long, since the operating system may have interrupted it.
 const LONGEST_CALL: Duration = Duration::from_micros(400);
@@ -80,18 +83,21 @@ impl CurrentTurn {
     #[inline]
     pub(in crate::scheduler) fn call_started(
         &mut self,
-        (partition, number): (usize, u64),
+        partition: usize,
+        number: u64,
         records: usize,
         now: Instant,
     ) -> u32 {
-        let (calls, call) = (self.open.map_or(0, |open| open.calls) + 1, Some(number));
-        if calls > 1 || self.is_short && records >= MIN_RECORDS {
+        let calls = self.open.map_or(0, |open| open.calls) + 1;
+        let call = Some(number);
+        if calls > 1 || (self.is_short && records >= MIN_RECORDS) {
             self.open = Some(Open {
                 partition,
                 calls,
                 call,
             });
-            (self.check).get_or_insert_with(|| (now + CHECK_INTERVAL, number));
+            self.check
+                .get_or_insert_with(|| (now + CHECK_INTERVAL, number));
         }
         self.open.map_or(0, |open| open.calls)
     }
@@ -120,8 +126,12 @@ impl<T> Scheduler<T> {
         let nanos = u64::from(duration.min(LONGEST_CALL).subsec_nanos());
         let total = turn.total_nanos - turn.total_nanos / WINDOW + nanos;
         turn.total_nanos = total.min(LONG_NANOS * WINDOW);
-        let (to_begin, to_end) = SHORT_NANOS;
-        turn.is_short = total < WINDOW * if turn.is_short { to_end } else { to_begin };
+        let threshold = if turn.is_short {
+            STILL_SHORT_NANOS
+        } else {
+            SHORT_NANOS
+        };
+        turn.is_short = total < WINDOW * threshold;
     }
 
     /// Reports a call that has waited or failed. If it [is solo](Work::is_solo), report this as soon as it begins to wait.
@@ -135,8 +145,12 @@ impl<T> Scheduler<T> {
     #[inline]
     pub fn keep_turn(&mut self, work: &Work<T>) {
         let turn = &mut self.routes[work.call.route.0].turn;
-        if let Some(open) = turn.open.as_mut().filter(|_| turn.is_short) {
-            (open.call).take_if(|call| *call == work.call.number && open.calls < MAX_CALLS);
+        if turn.is_short
+            && let Some(open) = &mut turn.open
+            && open.call == Some(work.call.number)
+            && open.calls < MAX_CALLS
+        {
+            open.call = None;
         }
     }
 
@@ -160,7 +174,11 @@ impl<T> Scheduler<T> {
             && !partition.permits.is_in_use()
             && !partition.queue.has_retry()
             && self.gate(id) == Backpressure::Open;
-        let work = may_continue.then(|| self.start_call(id, now)).flatten();
+        let work = if may_continue {
+            self.start_call(id, now)
+        } else {
+            None
+        };
         if work.is_none() {
             self.end_turn(route);
         }

@@ -11,7 +11,7 @@ impl Chains {
             let finished = self
                 .ahead
                 .iter()
-                .filter(|(at, it)| at.0 == *key && it.is_none());
+                .filter(|(at, number)| at.0 == *key && number.is_none());
             places.extend(finished.map(|((_, place), _)| *place));
             places.sort_unstable();
             assert!(places.into_iter().eq(chain.first..chain.next));
