@@ -1,9 +1,9 @@
 //! One handler call: its start, its timeout and its cancellation. [`failure`] decides what follows an error.
 
 pub(crate) mod actor;
+mod bad_records;
 mod failure;
 pub(crate) mod letters;
-mod named;
 pub(crate) mod outputs;
 pub(crate) mod span;
 
@@ -29,35 +29,42 @@ use crate::processor::model::{
 use crate::processor::shared::time_slice::TimeSlice;
 use crate::processor::shared::{Shared, State};
 
-/// For how long the records of an interrupted call wait for the operator's request.
+/// How long the records of an interrupted call are kept from starting again, so that the operator's
+/// `skip` or `dead_letter` can withdraw its record first.
 const WITHDRAWAL_DELAY: Duration = Duration::from_millis(100);
 
 const REGISTRY_TIMEOUT: &str = "handler_timeout expired while waiting for the schema registry";
 
-/// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
+/// One call of a handler, with its records. An attempt holds a slot of its route. Dropping an
+/// attempt that has not been settled returns the slot and leaves the records unfinished.
 pub(crate) struct Attempt {
     pub(crate) shared: Arc<Shared>,
-    /// `None` once settled.
+    /// The call's records and slot; `None` once they have been returned to the scheduler.
     work: Option<Work<Input>>,
     pub(crate) meter: Option<Meter>,
+    /// The call's first record, which is its only one unless the handler takes batches.
     pub(crate) first: Delivery,
     pub(crate) span: Span,
     task: Task,
 }
 
 /// A call's reservation in the rate limits. Dropping it reports that the handler has been entered.
-pub(crate) struct Meter(Arc<Shared>, RouteId);
+pub(crate) struct Meter {
+    shared: Arc<Shared>,
+    route: RouteId,
+}
 
 impl Drop for Meter {
     fn drop(&mut self) {
-        self.0
-            .with(|state| state.scheduler.entered(self.1, actor_kit::now()));
+        self.shared
+            .with(|state| state.scheduler.entered(self.route, actor_kit::now()));
     }
 }
 
 /// The first record of a call that the scheduler has just handed out.
 fn first_delivery(state: &State, work: &Work<Input>) -> Delivery {
     let received = work.first.record.clone().unwrap_or_else(|| {
+        // A small record has no allocation of its own, so each call copies it out of its segment.
         let (partition, record) = state.scheduler.packed(work).expect("it has no allocation");
         let assignment = Arc::clone(&state.assignments[partition]);
         Arc::new(Received::new(assignment, record.into()))
@@ -65,16 +72,21 @@ fn first_delivery(state: &State, work: &Work<Input>) -> Delivery {
     Delivery::after(work.first.failures, received)
 }
 
+/// Polls the handler's future. A call that has already been dropped stays pending.
 fn poll_call<T, E: Into<BoxError>>(
     call: Pin<&mut Option<impl Future<Output = Result<T, E>>>>,
     task: &mut Context<'_>,
 ) -> Poll<Result<T, Failure>> {
-    let poll = (call.as_pin_mut()).map_or(Poll::Pending, |call| call.poll(task));
-    poll.map_err(|error| Failure::Error(error.into()))
+    let Some(call) = call.as_pin_mut() else {
+        return Poll::Pending;
+    };
+    call.poll(task)
+        .map_err(|error| Failure::Error(error.into()))
 }
 
 impl Attempt {
-    /// It must be dropped outside the lock.
+    /// The caller holds the scheduler's lock. The attempt must be dropped after that lock has been
+    /// released, because its `Drop` takes the lock too.
     pub(crate) fn new(shared: &Arc<Shared>, state: &State, work: Work<Input>) -> Self {
         Self {
             shared: Arc::clone(shared),
@@ -103,7 +115,8 @@ impl Attempt {
         }
     }
 
-    /// For a record that is given up between its attempts. It counts those that have failed, or one.
+    /// An attempt for a record that an operator gives up while no handler has it. The record's
+    /// attempt number is the count of its failed calls, and at least 1.
     pub(crate) fn without_call(shared: &Arc<Shared>, state: &State, work: Work<Input>) -> Self {
         let failures = work.first.failures;
         let mut attempt = Self::new(shared, state, work);
@@ -112,12 +125,16 @@ impl Attempt {
         attempt
     }
 
+    /// Does the part of a call's start that must happen outside the scheduler's lock.
     fn prepare_call(&mut self) {
         if self.work.as_ref().is_some_and(Work::wants_workers) {
             self.shared.workers_wanted.notify_one();
         }
         let metered = self.work.as_ref().filter(|work| work.is_metered());
-        self.meter = metered.map(|work| Meter(Arc::clone(&self.shared), work.route()));
+        self.meter = metered.map(|work| Meter {
+            shared: Arc::clone(&self.shared),
+            route: work.route(),
+        });
         self.span = span::process(self);
     }
 
@@ -129,16 +146,20 @@ impl Attempt {
         self.work.as_ref().is_some_and(Work::is_given_up_early)
     }
 
+    /// All records of the call, as the handler receives them.
     pub(crate) fn deliveries(&self) -> impl Iterator<Item = Delivery> {
         let others = self.work.iter().flat_map(Work::jobs).skip(1);
-        let delivery =
-            |job: &PendingRecord<Input>| Some(Delivery::after(job.failures, job.record.clone()?));
-        once(self.first.clone()).chain(others.filter_map(delivery))
+        let others = others.filter_map(|pending: &PendingRecord<Input>| {
+            let received = pending.record.clone()?;
+            Some(Delivery::after(pending.failures, received))
+        });
+        once(self.first.clone()).chain(others)
     }
 
     fn records(&self) -> impl Iterator<Item = &Received> {
         let others = self.work.iter().flat_map(Work::jobs).skip(1);
-        once(&*self.first.received).chain(others.filter_map(|job| job.record.as_deref()))
+        let others = others.filter_map(|pending| pending.record.as_deref());
+        once(&*self.first.received).chain(others)
     }
 
     /// The assignment of the first record.
@@ -146,10 +167,14 @@ impl Attempt {
         &self.first.received.assignment
     }
 
-    /// The assignments of a sink's write, apart from that of its first record.
+    /// The assignments of the other partitions in a sink's write; see [`Self::assignment`] for the
+    /// first.
     pub(crate) fn other_assignments(&self) -> impl Iterator<Item = &Assignment> {
         let heads = self.work.iter().flat_map(Work::other_heads);
-        heads.filter_map(|job| Some(&*job.record.as_ref()?.assignment))
+        heads.filter_map(|pending| {
+            let received = pending.record.as_ref()?;
+            Some(&*received.assignment)
+        })
     }
 
     fn is_cancelled(&self) -> bool {
@@ -157,19 +182,28 @@ impl Attempt {
             || self.other_assignments().any(Assignment::is_cancelled)
     }
 
-    /// Reports to the breaker and the adaptive limit whether the call has used the dependency for a record whose index `counts`.
+    /// Notes whether the call has used the handler's dependency, for the circuit breaker and the
+    /// adaptive limit. Only the records whose index `counts` are considered. A call that has waited
+    /// has probably used the dependency, unless the handler has excluded all those records.
     pub(crate) fn note_contact(&mut self, has_waited: bool, counts: impl Fn(usize) -> bool) {
-        let is_excluded = (self.records().enumerate())
-            .all(|(index, record)| !counts(index) || record.is_excluded.load(Ordering::Relaxed));
+        let are_all_excluded = self
+            .records()
+            .enumerate()
+            .filter(|(index, _)| counts(*index))
+            .all(|(_, record)| record.is_excluded.load(Ordering::Relaxed));
         let Some(work) = &mut self.work else { return };
-        work.set_contact(match (is_excluded, has_waited) {
-            (true, _) => Contact::None,
-            (false, true) => Contact::Likely,
-            (false, false) => Contact::Unlikely,
-        });
+        let contact = if are_all_excluded {
+            Contact::None
+        } else if has_waited {
+            Contact::Likely
+        } else {
+            Contact::Unlikely
+        };
+        work.set_contact(contact);
     }
 
-    /// Calls a handler and acts on its result, for as long as each success finds another record ready.
+    /// Calls the handler and acts on its result. After a success, the worker takes the route's next
+    /// ready record under the same lock, and continues with that record.
     pub(crate) async fn run<F, E>(mut self, handler: impl Fn(&Self) -> F, slice: &mut TimeSlice)
     where
         F: Future<Output = Result<Vec<Message>, E>>,
@@ -184,20 +218,24 @@ impl Attempt {
 
         let mut now = actor_kit::now();
         loop {
-            let has_route = self.work.as_ref().is_some_and(Work::is_solo);
-            // Other workers may have delayed this one at the lock, which says nothing about the handler.
-            let entered = if has_route { now } else { actor_kit::now() };
+            // A solo call keeps the route's other calls from starting, until it returns or waits.
+            let is_solo = self.work.as_ref().is_some_and(Work::is_solo);
+            // Other workers may have delayed this one at the lock. That time is not the handler's,
+            // so the clock is read again unless the call is solo.
+            let entered = if is_solo { now } else { actor_kit::now() };
             let mut has_waited = false;
             let result = {
-                let (mut call, meter) = (pin!(None), self.meter.take());
-                let first =
+                let mut call = pin!(None);
+                let meter = self.meter.take();
+                let first_poll =
                     poll_fn(|task| Poll::Ready(self.enter(&handler, call.as_mut(), task))).await;
+                // The rate limits count the call from the moment at which the handler was entered.
                 drop(meter);
-                match first {
+                match first_poll {
                     Poll::Ready(result) => result,
                     Poll::Pending => {
                         has_waited = true;
-                        if has_route {
+                        if is_solo {
                             self.shared.with(|state| state.scheduler.waited(route));
                         }
                         self.supervise(call, timeout, true).await
@@ -214,6 +252,7 @@ impl Attempt {
                 None => return self.interrupted(),
             };
 
+            // The producer starts with the first output.
             if !outputs.is_empty()
                 && self.shared.started_producer().is_none()
                 && self.shared.producer().await.is_err()
@@ -224,7 +263,9 @@ impl Attempt {
             if has_waited {
                 slice.restart(now);
             }
-            // A task that is about to yield takes no record, and `consume_budget` does not yield otherwise.
+            // A worker that is about to yield takes no further record. `consume_budget` below
+            // yields only when tokio's budget is spent, so it cannot delay a record that is taken
+            // here.
             let may_continue =
                 coop::has_budget_remaining() && !slice.is_over(now, &self.shared.signal);
             let mut is_same_turn = false;
@@ -232,27 +273,35 @@ impl Attempt {
                 let Some(work) = self.work.take() else {
                     return false;
                 };
-                match has_waited {
-                    true => state.scheduler.waited(route),
-                    false => state.scheduler.returned_at_once(route, now - entered),
+                if has_waited {
+                    state.scheduler.waited(route);
+                } else {
+                    state.scheduler.returned_at_once(route, now - entered);
                 }
                 if may_continue {
                     state.scheduler.keep_turn(&work);
                 }
-                (self.shared).finish(state, work, Finish::Succeeded, &outputs, now);
-                self.work = may_continue
-                    .then(|| state.scheduler.start(route, now))
-                    .flatten();
-                if let Some(work) = &self.work {
-                    is_same_turn = work.continues_turn();
-                    let unused = Arc::get_mut(&mut self.first.received).filter(|_| is_same_turn);
-                    match unused.zip(state.scheduler.packed(work)) {
-                        Some((old, (_, record))) => {
-                            (old.record, old.is_excluded) = (record.into(), false.into());
-                            self.first.attempt = work.first.failures.saturating_add(1);
-                        }
-                        None => self.first = first_delivery(state, work),
-                    }
+                self.shared
+                    .finish(state, work, Finish::Succeeded, &outputs, now);
+                if !may_continue {
+                    return false;
+                }
+                self.work = state.scheduler.start(route, now);
+                let Some(next) = &self.work else {
+                    return false;
+                };
+                is_same_turn = next.continues_turn();
+                // Within a turn, the next record is of the same partition. It reuses the previous
+                // record's allocation, unless the handler has kept a clone of that delivery.
+                if is_same_turn
+                    && let Some(reused) = Arc::get_mut(&mut self.first.received)
+                    && let Some((_, record)) = state.scheduler.packed(next)
+                {
+                    reused.record = record.into();
+                    reused.is_excluded = false.into();
+                    self.first.attempt = next.first.failures.saturating_add(1);
+                } else {
+                    self.first = first_delivery(state, next);
                 }
                 is_same_turn
             });
@@ -268,7 +317,9 @@ impl Attempt {
         }
     }
 
-    /// Calls the handler and polls it once, so that a call that completes at once pays for no supervision. A pending one is left in `call`.
+    /// Calls the handler and polls its future once, so that a call that completes at once does not
+    /// pay for [`Self::supervise`]. A pending future is left in `call`. Returns `Ready(None)`
+    /// without a call if one of the partitions has been cancelled.
     fn enter<F, T, E>(
         &self,
         handler: impl Fn(&Self) -> F,
@@ -291,14 +342,18 @@ impl Attempt {
             }
             poll
         }));
-        caught
-            .unwrap_or_else(|payload| Poll::Ready(Err(Failure::panicked(&*payload))))
-            .map(Some)
+        match caught {
+            Ok(poll) => poll.map(Some),
+            Err(payload) => Poll::Ready(Some(Err(Failure::panicked(&*payload)))),
+        }
     }
 
-    /// Runs application code. Returns `None` if it was cancelled or interrupted. Either way it has been dropped before the key is released.
+    /// Polls the application's future `call` until it completes, panics or times out. Returns
+    /// `None` if it was cancelled or interrupted. The future is dropped before this returns, so the
+    /// key's next record cannot run beside it.
     ///
-    /// `is_pending` says that this task has just polled the call. Another poll before its wake-up would defeat a `yield_now`.
+    /// `is_pending` means that this task has just polled the future. Another poll before its
+    /// wake-up would defeat a `yield_now` in the handler.
     async fn supervise<T, E: Into<BoxError>>(
         &self,
         mut call: Pin<&mut Option<impl Future<Output = Result<T, E>>>>,
@@ -307,13 +362,16 @@ impl Attempt {
     ) -> Option<Result<T, Failure>> {
         let mut interrupted = pin!(async {
             let expired = async {
-                tokio::time::sleep(timeout?).await;
-                // Checked here, because dropping the call ends its lookups.
+                // Without a timeout, this future returns `None`, which disables its branch below.
+                let limit = timeout?;
+                tokio::time::sleep(limit).await;
+                // A slow schema registry is an outage, and not the record's fault. The lookups are
+                // counted here, because dropping the call ends them.
                 let is_looking_up = |record: Delivery| record.lookups().load(Ordering::Relaxed) > 0;
                 if self.deliveries().any(is_looking_up) {
                     return Some(Failure::Error(Outage::new(REGISTRY_TIMEOUT).into()));
                 }
-                timeout.map(Failure::TimedOut)
+                Some(Failure::TimedOut(limit))
             };
             tokio::select! {
                 biased;
@@ -322,8 +380,9 @@ impl Attempt {
             }
         });
         let raced = pin!(async {
-            // `select!` polls no branch once the call has used up the task's budget. The skipped poll would then be the
-            // one after the call's wake-up, and the call would never continue.
+            // A `select!` would not do here, because it polls no branch once the task's budget is
+            // spent. The poll that `is_pending` skips could then be the one after the call's
+            // wake-up, and the call would never continue.
             let result = poll_fn(|task| {
                 if !std::mem::take(&mut is_pending)
                     && let Poll::Ready(result) = poll_call(call.as_mut(), task)
@@ -334,7 +393,7 @@ impl Attempt {
                 pin!(coop::unconstrained(interrupted.as_mut())).poll(task)
             })
             .await;
-            // Dropping it runs application code too.
+            // Dropping the future runs application code too, whose panic must be caught.
             call.set(None);
             result
         });
@@ -368,9 +427,11 @@ impl Attempt {
         }
     }
 
-    /// Whether this is a sink's write of which only deleted topics are cancelled, so that its result counts for the others.
+    /// Whether this is a sink's write in which only the partitions of deleted topics are cancelled.
+    /// The write's result then still counts for its other partitions.
     fn outlasts_deletion(&self) -> bool {
-        self.assignments().any(|one| !one.is_deleted())
+        let has_survivor = self.assignments().any(|one| !one.is_deleted());
+        has_survivor
             && self
                 .assignments()
                 .all(|one| one.is_deleted() || !one.is_cancelled())
@@ -380,7 +441,8 @@ impl Attempt {
         once(self.assignment()).chain(self.other_assignments())
     }
 
-    /// Keeps the records from starting again until the operator's request has taken its own.
+    /// Delays the next call of these records, so that the operator's request that has interrupted
+    /// this call can withdraw its record first.
     fn interrupted(&mut self) {
         if !self.is_cancelled()
             && let Some(work) = &mut self.work
@@ -389,6 +451,7 @@ impl Attempt {
         }
     }
 
+    /// Ends the call, which has no outputs and whose records need no further call.
     pub(crate) fn finish(mut self, how: Finish) {
         if let Some(work) = self.work.take() {
             let shared = &self.shared;
@@ -400,7 +463,8 @@ impl Attempt {
 impl Drop for Attempt {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
-            let (shared, now) = (&self.shared, actor_kit::now());
+            let shared = &self.shared;
+            let now = actor_kit::now();
             shared.with(|state| state.scheduler.abandon(work, now));
         }
     }

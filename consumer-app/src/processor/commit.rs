@@ -25,16 +25,21 @@ pub(crate) type Stored = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
 
 pub(crate) type Restored = std::result::Result<Stored, ProcessorError>;
 
-/// Reads the group's commits, however long that takes. Without their metadata, finished records would be repeated, and the
-/// consumer needs the same response for its positions.
+/// Reads the group's commits, and retries for as long as `partitions` returns any. There is no
+/// timeout: without the commits' metadata, finished records would be repeated, and the consumer
+/// cannot find its positions without the same response either.
 async fn read_stored(shared: &Shared, partitions: impl Fn() -> Vec<TopicPartition>) -> Stored {
     const BACKOFF: Backoff = Backoff {
         base: Duration::from_millis(20),
         max: Duration::from_millis(500),
     };
     let mut attempt = 0_u32;
-    while let names @ [_, ..] = &partitions()[..] {
-        match shared.consumer.committed(names).await {
+    loop {
+        let names = partitions();
+        if names.is_empty() {
+            return Stored::new();
+        }
+        match shared.consumer.committed(&names).await {
             Ok(stored) => return stored,
             Err(error) if shared.stopping.initialized() => shared.tolerate(error),
             Err(error) => shared.report(error),
@@ -42,7 +47,6 @@ async fn read_stored(shared: &Shared, partitions: impl Fn() -> Vec<TopicPartitio
         sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await;
         attempt = attempt.saturating_add(1);
     }
-    Stored::new()
 }
 
 const fn is_metadata_too_large(code: ErrorCode) -> bool {
@@ -60,36 +64,50 @@ pub(crate) struct LastCommit<'a> {
 
 /// Commits periodically, for as long as the processor runs.
 pub(crate) async fn run(shared: &Arc<Shared>) -> Infallible {
-    match shared.settings.is_transactional() {
-        false => offsets::commit_periodically(shared).await,
-        true => transactions::run(shared).await,
+    if shared.settings.is_transactional() {
+        transactions::run(shared).await
+    } else {
+        offsets::commit_periodically(shared).await
     }
 }
 
 /// Reads the commits from which newly assigned partitions continue.
 pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> Restored {
-    match shared.settings.is_transactional() {
-        false => Ok(read_stored(shared, || partitions.to_vec()).await),
-        true => rebalances::restore(shared, partitions).await,
+    if shared.settings.is_transactional() {
+        rebalances::restore(shared, partitions).await
+    } else {
+        Ok(read_stored(shared, || partitions.to_vec()).await)
     }
 }
 
-/// Commits before the interval is over, for a start position or for a job that has read all its records. Returns whether all
-/// are known to be committed.
-pub(crate) async fn hasten(shared: &Shared, names: &[TopicPartition], are_finished: bool) -> bool {
+/// Commits without waiting for the commit interval, for a start position or for a job that has read
+/// all its records. Returns whether all of `names` are known to be committed.
+///
+/// With transactions, this only requests the next one. A plain commit is sent only if the
+/// partitions' records `are_finished`.
+pub(crate) async fn early(shared: &Shared, names: &[TopicPartition], are_finished: bool) -> bool {
     if shared.settings.is_transactional() {
         shared.transactions.wanted.notify_one();
         return false;
     }
+    if !are_finished {
+        return false;
+    }
     let deadline = Instant::now() + CLOSE_TIMEOUT;
-    // The periodic and the final commit report any failure that lasts.
-    are_finished && offsets::commit_by(shared, names, deadline).await.is_ok()
+    // The error is dropped, because the periodic and the final commit report any failure that
+    // lasts.
+    offsets::commit_by(shared, names, deadline).await.is_ok()
 }
 
-/// Commits a job that has finished all its records, and returns whether it may end. A shutdown's own commit has a deadline, at
-/// which a transient error would fail the job. Records that finish in transactions are committed already.
+/// Commits a job that has finished all its records, and returns whether it may end. The job does
+/// not leave this to the shutdown, whose commit has a deadline at which a transient error would
+/// fail it.
 pub(crate) async fn finished_job(shared: &Shared, partitions: &[TopicPartition]) -> Result<bool> {
-    Ok(shared.settings.is_transactional() || offsets::commit_job(shared, partitions).await?)
+    // With transactions, a record finishes only when it is committed.
+    if shared.settings.is_transactional() {
+        return Ok(true);
+    }
+    offsets::commit_job(shared, partitions).await
 }
 
 /// Whether a drain should start the partition's waiting records, because the next owner would otherwise repeat finished ones.
@@ -104,9 +122,10 @@ pub(crate) async fn finally(
     partitions: &[TopicPartition],
     deadline: Instant,
 ) -> Result<()> {
-    match shared.settings.is_transactional() {
-        false => offsets::commit_finally(shared, partitions, deadline).await,
-        true => rebalances::commit_finally(shared, partitions, deadline).await,
+    if shared.settings.is_transactional() {
+        rebalances::commit_finally(shared, partitions, deadline).await
+    } else {
+        offsets::commit_finally(shared, partitions, deadline).await
     }
 }
 
@@ -116,11 +135,12 @@ pub(crate) async fn at_shutdown(
     partitions: Vec<TopicPartition>,
     close_at: Instant,
 ) -> LastCommit<'_> {
-    match shared.settings.is_transactional() {
-        false => offsets::commit_at_shutdown(shared, partitions, close_at).await,
-        true => LastCommit {
+    if shared.settings.is_transactional() {
+        LastCommit {
             result: Box::pin(ready(finally(shared, &partitions, close_at).await)),
             close_timeout: CLOSE_TIMEOUT,
-        },
+        }
+    } else {
+        offsets::commit_at_shutdown(shared, partitions, close_at).await
     }
 }

@@ -34,11 +34,13 @@ use crate::processor::model::CLOSE_TIMEOUT;
 use crate::processor::shared::{Shared, log};
 use crate::{Consumer, Error, ShareConsumer};
 
+/// The consumer that feeds the processor.
 pub(crate) enum Member {
     Consumer(Box<Consumer>, Option<Box<HeldStarts>>),
     Share(Box<ShareConsumer>),
 }
 
+/// Runs the processor until its consumer has closed.
 pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     let stuck = StuckWatch::register(shared);
     let run = async {
@@ -47,7 +49,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
             Member::Share(consumer) => share_group::run(shared, consumer).await,
         }
     };
-    let life = async {
+    let run_with_services = async {
         tokio::select! {
             biased;
             never = log::lifecycle(shared) => match never {},
@@ -59,7 +61,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
         }
     };
     // The application's rebalance listener may panic.
-    let result = AssertUnwindSafe(life).catch_unwind().await;
+    let result = AssertUnwindSafe(run_with_services).catch_unwind().await;
     if let Err(error) = result.unwrap_or(Err(Error::Failed)) {
         shared.fail(error.into());
         handover::release(shared, &shared.assigned());
@@ -69,6 +71,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     shared.exit.driver_ended();
 }
 
+/// Polls and commits for a consumer group until the shutdown. Then drains, commits and closes.
 async fn run_group(
     shared: &Arc<Shared>,
     consumer: &mut Consumer,
@@ -76,7 +79,8 @@ async fn run_group(
 ) -> Result<(), Error> {
     let drained = async {
         shared.stopping.wait().await;
-        let (partitions, drain_timeout) = (shared.assigned(), shared.settings.drain_timeout);
+        let partitions = shared.assigned();
+        let drain_timeout = shared.settings.drain_timeout;
         let close_at = Instant::now() + drain_timeout + CLOSE_TIMEOUT;
         handover::end_handlers(shared, &partitions, drain_timeout, CLOSE_TIMEOUT).await;
         commit::at_shutdown(shared, partitions, close_at).await
@@ -96,6 +100,7 @@ async fn run_group(
     committed.and(closed)
 }
 
+/// The scheduler's timer: makes records ready again when their backoff has ended.
 async fn end_backoffs(shared: &Shared) -> Infallible {
     loop {
         let next = shared.with(|state| {
@@ -104,7 +109,9 @@ async fn end_backoffs(shared: &Shared) -> Infallible {
         });
         let changed = shared.retry_changed.notified();
         match next {
-            Some(due) => timeout_at(due.into(), changed).await.unwrap_or_default(),
+            Some(due) => {
+                let _ = timeout_at(due.into(), changed).await;
+            }
             None => changed.await,
         }
         tokio::task::yield_now().await;

@@ -19,7 +19,7 @@ pub(crate) use self::dead_letter::{
 };
 pub(crate) use self::delivery::{Delivery, Input, Received};
 pub(crate) use self::error::{
-    BoxError, Failure, Named, Outage, Permanent, ProcessorError, ReplyDropped, Unavailable,
+    BadRecordList, BoxError, Failure, Outage, Permanent, ProcessorError, ReplyDropped, Unavailable,
 };
 pub(crate) use self::settings::{
     CLOSE_TIMEOUT, CONCURRENCY_RULE, EntryPoint, FOREVER, Guarantee, HandlerKind, LOCK_OVERHEAD,

@@ -4,10 +4,10 @@
 pub(crate) mod commit_state;
 pub(crate) mod exit;
 pub(crate) mod log;
+pub(crate) mod membership;
 pub(crate) mod outage_log;
 pub(crate) mod position;
 pub(crate) mod renewal;
-pub(crate) mod standing;
 pub(crate) mod time_slice;
 pub(crate) mod transaction_state;
 
@@ -35,9 +35,11 @@ use crate::reports::{GivenUp, ProcessorMetrics, TransactionMetrics};
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition, producer_keys};
 
-/// A sink has one slot, and can name many bad records in one write.
+/// The fewest calls of a `DeadLetterSink` that may run at once. A `run_sink` handler has one slot
+/// by default, but can name many bad records in one write.
 const MIN_LETTER_WRITES: usize = 16;
 
+/// What the driver, the workers and the handles of one processor share.
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) consumer: ConsumerHandle,
@@ -65,7 +67,7 @@ pub(crate) struct Shared {
     producer: OnceCell<Producer>,
     /// Wakes the tasks in [`until`](Self::until).
     changed: Notify,
-    /// For each route.
+    /// For each route, wakes a worker when a call can start.
     pub(crate) work_ready: Vec<Notify>,
     state: Mutex<State>,
 }
@@ -74,10 +76,11 @@ pub(crate) struct State {
     pub(crate) scheduler: Scheduler<Input>,
     /// The tasks that wait for the acknowledgements of dead letters.
     pub(crate) awaited_letters: BTreeMap<Ticket, oneshot::Sender<()>>,
-    /// The same for the commits of their transactions.
+    /// The tasks that wait for the transactions of dead letters to commit.
     pub(crate) staged_letters: BTreeMap<Receipt, oneshot::Sender<()>>,
     pub(crate) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
-    /// How often partitions were assigned. A removal that was observed earlier does not concern them.
+    /// How often partitions have been assigned. A task compares two readings to learn whether an
+    /// assignment has come between them.
     pub(crate) takeovers: u64,
     /// The latest rebalance has ended with an assignment, and the listeners have returned.
     pub(crate) is_assignment_settled: bool,
@@ -87,32 +90,36 @@ pub(crate) struct State {
     /// In a share group, the finished records that the consumer has yet to acknowledge.
     pub(crate) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
     pub(crate) totals: ProcessorMetrics,
-    /// For each route.
+    /// For each route, the counts of its finished and given-up records.
     pub(crate) given_up: Vec<GivenUp>,
     pub(crate) outage_log: OutageLog,
     last_connection_failure: Option<Instant>,
     pub(crate) error: Option<ProcessorError>,
-    /// The result if there is no other error.
+    /// The processor's result if there is no other error: a signal has stopped a job before its
+    /// end.
     pub(crate) interruption: Option<ProcessorError>,
     /// The revision of the scheduler that the tasks in [`Shared::until`] have seen, if there are any.
     watched: Option<u64>,
-    /// As of the latest access.
-    signals: Signals,
+    /// The conditions after the latest access, with which the next access compares its own.
+    wake_conditions: WakeConditions,
 }
 
 impl State {
+    /// Counts a finished record, for the metrics and the health.
     #[inline]
     pub(crate) fn count(&mut self, route: RouteId, how: Finish) {
         self.totals.count(how, 1);
         let own = &mut self.given_up[route.index()];
         own.finished += 1;
-        own.records += u64::from(how != Finish::Succeeded);
+        if how != Finish::Succeeded {
+            own.records += 1;
+        }
     }
 }
 
-/// What tasks are woken for.
+/// The facts about the state whose change wakes a task.
 #[derive(Clone, Copy, Default)]
-struct Signals {
+struct WakeConditions {
     is_intake_due: bool,
     is_commit_urgent: bool,
     has_withdrawals: bool,
@@ -120,10 +127,12 @@ struct Signals {
     startable: RouteSet,
 }
 
-/// The routes of which an access to the state wakes a worker.
+/// In which routes an access to the state wakes a worker.
 #[derive(Clone, Copy)]
 enum Wake {
+    /// In every route that can start a call.
     Startable,
+    /// Only in the routes that could not start a call before the access.
     NewlyStartable,
 }
 
@@ -152,10 +161,12 @@ impl Shared {
             watched: None,
             error: None,
             interruption: None,
-            signals: Signals::default(),
+            wake_conditions: WakeConditions::default(),
         };
         state.commits.max_metadata = settings.max_metadata;
-        state.totals.transactions = (settings.is_transactional()).then(TransactionMetrics::default);
+        state.totals.transactions = settings
+            .is_transactional()
+            .then(TransactionMetrics::default);
         Self {
             // The start has rejected an invalid value.
             partitioner: producer_keys::partitioner(consumer.config()).unwrap_or_default(),
@@ -186,8 +197,10 @@ impl Shared {
 
     /// The producer of outputs and dead letters, which starts on first use.
     pub(crate) async fn producer(&self) -> Result<&Producer, Error> {
-        let start =
-            || (self.consumer).producer(self.settings.writes(), self.settings.topic_policy());
+        let start = || {
+            self.consumer
+                .producer(self.settings.writes(), self.settings.topic_policy())
+        };
         let producer = self.producer.get_or_try_init(start).await?;
         if let Some(end) = lock(&self.state).writes_end {
             producer.write_until(end);
@@ -244,11 +257,13 @@ impl Shared {
         }
     }
 
-    /// Like [`with`](Self::with), for a worker between two calls. A long turn wakes no task until it ends.
+    /// Like [`with`](Self::with), for a worker between two calls. `access` returns whether the
+    /// worker continues its partition's turn. No task is woken until that turn ends.
     #[inline]
-    pub(crate) fn between_calls(&self, is_same_turn: impl FnOnce(&mut State) -> bool) {
+    pub(crate) fn between_calls(&self, access: impl FnOnce(&mut State) -> bool) {
         let mut state = lock(&self.state);
-        if !is_same_turn(&mut state) {
+        let is_same_turn = access(&mut state);
+        if !is_same_turn {
             self.wake(state, Wake::Startable);
         }
     }
@@ -260,17 +275,21 @@ impl Shared {
         result
     }
 
+    /// Releases the lock, and then wakes the tasks whose conditions have changed under it.
     fn wake(&self, mut state: MutexGuard<'_, State>, wake: Wake) {
-        let new = Signals {
+        let new = WakeConditions {
             is_intake_due: state.scheduler.is_intake_due() || !state.acknowledgements.is_empty(),
             is_commit_urgent: state.scheduler.is_commit_urgent(),
             has_withdrawals: state.scheduler.has_withdrawals(),
             next_retry: state.scheduler.next_retry(),
             startable: state.scheduler.startable(),
         };
-        let old = std::mem::replace(&mut state.signals, new);
+        let old = std::mem::replace(&mut state.wake_conditions, new);
         let revision = state.scheduler.revision();
-        let has_changed = state.watched.take_if(|seen| *seen != revision).is_some();
+        let has_changed = state.watched.is_some_and(|seen| seen != revision);
+        if has_changed {
+            state.watched = None;
+        }
         drop(state);
         if has_changed {
             self.changed.notify_waiters();
@@ -296,8 +315,9 @@ impl Shared {
         }
     }
 
-    /// Ends a call whose records need no further one. If it has outputs, the producer must have started. Returns the ticket of their
-    /// write, unless they are staged or dropped.
+    /// Ends a call whose records need no further call. If it has outputs, the producer must have
+    /// started. Returns the ticket of their write, unless they are staged for a transaction or
+    /// dropped.
     #[inline]
     pub(crate) fn finish(
         &self,
@@ -313,11 +333,13 @@ impl Shared {
         if self.settings.is_transactional() {
             state.scheduler.stage(work, outputs, how, now);
         } else if outputs.is_empty() && !state.scheduler.follows_write(&work) {
-            for job in work.jobs() {
-                self.count(state, &job.record, work.route(), how);
+            for pending in work.jobs() {
+                self.count(state, &pending.record, work.route(), how);
             }
             state.scheduler.settle(work, how.outcome(), now);
         } else {
+            // The record finishes when its outputs, and the writes that it must follow, are
+            // acknowledged.
             let send = |ticket| {
                 let producer = self.started_producer().expect("the caller has started it");
                 producer.write(ticket, outputs, now)
@@ -337,11 +359,14 @@ impl Shared {
         }
     }
 
-    /// A record has finished outside a transaction. A share group acknowledges it with its next poll.
+    /// Counts a record that has finished outside a transaction. In a share group, also leaves its
+    /// acknowledgement for the next poll.
     #[inline]
     fn count(&self, state: &mut State, record: &Input, route: RouteId, how: Finish) {
         state.count(route, how);
-        if let (Some(record), true) = (record, self.settings.is_share_group()) {
+        if self.settings.is_share_group()
+            && let Some(record) = record
+        {
             // A dead letter is accepted, because a reject could make the broker write a second one.
             let kind = match how {
                 Finish::Skipped => AcknowledgeType::Reject,
@@ -376,16 +401,22 @@ impl Shared {
             ProcessorError::HandlerUnavailable(_) => Stop::NoHandler,
             _ => Stop::Error,
         };
+        // A later error is dropped outside the lock, because that can run application code.
         let mut error = Some(error);
-        self.with(|state| state.error = state.error.take().or_else(|| error.take()));
+        self.with(|state| {
+            if state.error.is_none() {
+                state.error = error.take();
+            }
+        });
         self.stop(cause);
     }
 
     /// Stops if the error needs an operator, and tolerates any other.
     pub(crate) fn report(&self, error: Error) {
-        match error.needs_operator() {
-            true => self.fail(error.into()),
-            false => self.tolerate(error),
+        if error.needs_operator() {
+            self.fail(error.into());
+        } else {
+            self.tolerate(error);
         }
     }
 

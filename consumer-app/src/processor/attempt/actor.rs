@@ -69,8 +69,8 @@ impl<F: Future<Output = Result<(), BoxError>>> Call<'_, F> {
 }
 
 impl<F: Future<Output = Result<(), BoxError>>> Drop for Call<'_, F> {
-    /// A system that stops does not poll its tasks again, so an acknowledgement may be unread. Without one, the record stays
-    /// unfinished and uses no attempt.
+    /// Reads a reply that has already arrived, because an actix system that stops does not poll its
+    /// tasks again. Without a successful reply, the record stays unfinished and uses no attempt.
     fn drop(&mut self) {
         if self.attempt.is_some()
             && let Some(Ok(())) = self.reply.as_mut().now_or_never()

@@ -1,14 +1,16 @@
 //! Carries out the scheduler's verdict on a failed call: a retry, a skip, a dead letter or a stop.
 
+use std::collections::btree_map::Entry;
+
 use processor_machine::{Fault, Finish, Mark, Next};
 use tracing::{debug, warn};
 
+use super::bad_records::errors_by_index;
 use super::letters::Letter;
-use super::named::errors_by_index;
 use super::{Attempt, span};
 use crate::processor::model::{
-    BoxError, Failure, HandlerKind, LastResort, Named, ProcessorError, ReplyDropped, Unavailable,
-    summary,
+    BadRecordList, BoxError, Failure, HandlerKind, LastResort, ProcessorError, ReplyDropped,
+    Unavailable, summary,
 };
 use crate::processor::shared::outage_log::Line;
 
@@ -28,34 +30,44 @@ impl Attempt {
         }
     }
 
+    /// Reports a failed call to the scheduler, and carries out its verdict.
     pub(crate) fn fail(mut self, mut failure: Failure) {
         span::failed(&self.span, &failure);
+        // The partition's next owner gets these records again, so the failure must not give them
+        // up.
         if self.is_cancelled() && !self.outlasts_deletion() {
             return;
         }
         let kind = self.shared.settings.kind_of(self.assignment().route);
         if matches!(kind, HandlerKind::Batch(_) | HandlerKind::Sink(..))
-            && let Some(named) = failure.find::<Named>()
+            && let Some(named) = failure.find::<BadRecordList>()
             && let Some(mut errors) = errors_by_index(named, self.len())
         {
-            // A sink's outage that names its record concerns no other, even if the write has no other.
-            let is_local = |own: &Failure| kind.is_sink() && own.mark() == Some(Mark::Outage);
-            match errors.remove(&0) {
-                Some(own) if self.len() == 1 && !is_local(&own) => failure = own,
-                first => {
-                    errors.extend(first.map(|error| (0, error)));
-                    return self.fail_named(errors, named.are_others_written, &summary(&failure));
-                }
+            // An error that names the only record of a call counts as that call's error. The
+            // exception is an outage that a sink reports for a named record: it concerns no other
+            // record, whereas a failed write would suggest that the whole sink is down.
+            let is_local_outage =
+                |own: &Failure| kind.is_sink() && own.mark() == Some(Mark::Outage);
+            if self.len() == 1
+                && let Entry::Occupied(only) = errors.entry(0)
+                && !is_local_outage(only.get())
+            {
+                failure = only.remove();
+            } else {
+                return self.fail_bad_records(errors, named.are_others_written, &summary(&failure));
             }
         }
-        let (error, at) = (summary(&failure), self.shared.settings.wall_time());
-        let mut fault = Fault::new(&error, failure.mark(), failure.delay(), at);
+        let error = summary(&failure);
+        let failed_at = self.shared.settings.wall_time();
+        let mut fault = Fault::new(&error, failure.mark(), failure.delay(), failed_at);
         fault.strain = failure.strain();
         fault.is_dropped = matches!(failure, Failure::Dropped);
         let Some(work) = self.work.take() else { return };
         let verdict = self.shared.with(|state| {
             let verdict = state.scheduler.failed(work, fault, actor_kit::now());
-            state.totals.retries += u64::from(verdict.next != Next::GiveUp);
+            if verdict.next != Next::GiveUp {
+                state.totals.retries += 1;
+            }
             verdict
         });
         self.work = verdict.given_up;
@@ -77,11 +89,14 @@ impl Attempt {
     }
 
     pub(super) fn log(&self, error: &str, action: &str) {
-        let (received, attempt) = (&self.first.received, self.first.attempt);
-        let (partition, offset) = (&received.assignment.partition, received.offset());
+        let received = &self.first.received;
+        let attempt = self.first.attempt;
+        let partition = &received.assignment.partition;
+        let offset = received.offset();
         warn!(%partition, offset, attempt, error, "handler failed; {action}");
     }
 
+    /// Logs a call that has met an outage, at the rate that the `OutageLog` allows.
     pub(super) fn log_outage(&self, error: &str, action: &str) {
         let received = &self.first.received;
         let now = actor_kit::now();
@@ -106,22 +121,27 @@ impl Attempt {
         });
     }
 
+    /// Applies the route's last resort to the record: a skip, a dead letter or a stop.
     pub(crate) fn give_up(self, failure: Failure) {
         if let Some(letter) = self.begin_to_give_up(failure) {
             letter.post();
         }
     }
 
-    /// Returns the record's dead letter, if that is its last resort.
+    /// Skips the record or stops the processor. If the route's last resort is a dead letter
+    /// instead, returns that letter for the caller to write.
     pub(super) fn begin_to_give_up(self, failure: Failure) -> Option<Letter> {
-        let (received, error) = (&self.first.received, &summary(&failure));
+        let received = &self.first.received;
+        let error = &summary(&failure);
         let policy = self.shared.settings.policy_of(received.assignment.route);
-        let why = match self.is_given_up_early() {
-            true => " early, because failed records have filled the partition",
-            false => "",
+        let why = if self.is_given_up_early() {
+            " early, because failed records have filled the partition"
+        } else {
+            ""
         };
         match policy.last_resort() {
-            // A delivery may be dropped before the application has seen it.
+            // A delivery can be dropped before the application has seen it. Skipping that record
+            // would lose it, so the next arm stops the processor instead.
             LastResort::Skip if !matches!(failure, Failure::Dropped) => {
                 self.log(error, &format!("skipping the record{why}"));
                 self.finish(Finish::Skipped);

@@ -29,10 +29,12 @@ pub(crate) struct Letter {
 }
 
 impl Letter {
-    /// Starts the write. A letter for a topic then waits in the stage like an output: a task would take many times the memory of a
-    /// small record, and every record can fail.
+    /// Starts the write, and does not wait for it. A letter for a topic waits in the scheduler like
+    /// an output, without a task of its own: every record can fail, and a task takes many times the
+    /// memory of a small record.
     pub(super) fn post(self) {
-        let (attempt, failure) = (self.attempt, self.failure);
+        let attempt = self.attempt;
+        let failure = self.failure;
         match self.destination {
             Destination::Topic(topic) if attempt.shared.started_producer().is_some() => {
                 attempt.send_letter(&topic, failure, None);
@@ -88,7 +90,8 @@ impl Attempt {
         Some(self)
     }
 
-    /// The producer must have started. Outside a transaction, `caller` is notified of the acknowledgement.
+    /// Hands the record's dead letter to the producer, which must have started, or stages it for a
+    /// transaction. Outside a transaction, `caller` is notified when the broker acknowledges it.
     fn send_letter(
         mut self,
         topic: &Arc<str>,
@@ -98,13 +101,20 @@ impl Attempt {
         let letters = [self.dead_letter(failure).to_message(topic)];
         let Some(work) = self.work.take() else { return };
         self.shared.with(|state| {
-            let (how, now) = (Finish::DeadLettered, actor_kit::now());
-            let ticket = self.shared.finish(state, work, how, &letters, now);
-            state.awaited_letters.extend(ticket.zip(caller));
+            let now = actor_kit::now();
+            let ticket = self
+                .shared
+                .finish(state, work, Finish::DeadLettered, &letters, now);
+            if let Some(ticket) = ticket
+                && let Some(caller) = caller
+            {
+                state.awaited_letters.insert(ticket, caller);
+            }
         });
     }
 
-    /// Returns whether the sink has stored the letter. The record gives its slot back at once, so only the memory limits these calls.
+    /// Passes the letter to the application's `DeadLetterSink`, and returns whether it was stored.
+    /// The record returns its slot at once, so only the memory limits how many letters wait.
     async fn store_letter(mut self, sink: Arc<AnySink>, failure: Failure) -> bool {
         if let Some(work) = &mut self.work {
             self.shared.with(|state| {
@@ -121,9 +131,10 @@ impl Attempt {
             };
             self.supervise(pin!(Some(write)), None, false).await
         };
-        // The record may return to its queue.
+        // An interrupted record returns to its queue, and must not keep the letter's bytes there.
         if let Some(work) = &mut self.work {
-            (self.shared).with(|state| state.scheduler.set_extra_bytes(work, SINK_LETTER_BYTES, 0));
+            self.shared
+                .with(|state| state.scheduler.set_extra_bytes(work, SINK_LETTER_BYTES, 0));
         }
         match result {
             Some(Ok(())) => {
@@ -145,12 +156,14 @@ pub(crate) async fn check_topics(shared: &Shared) -> Infallible {
     std::future::pending().await
 }
 
+/// Waits for Metadata to report on `topic`, and warns if it is missing or denied.
 async fn check_topic(shared: &Shared, topic: &str) {
     const BACKOFF: Backoff = Backoff {
         base: Duration::from_millis(100),
         max: Duration::from_secs(30),
     };
-    let (consumer, mut attempt) = (&shared.consumer, 0);
+    let consumer = &shared.consumer;
+    let mut attempt = 0;
     let error = loop {
         if let Some(status) = consumer.topic_status(topic.into(), attempt).await {
             break status;

@@ -14,13 +14,15 @@ use crate::processor::shared::Shared;
 /// The results that are applied under one lock, so that a large response does not stop the handlers for long.
 const RESULTS_PER_LOCK: usize = 256;
 
+/// Passes the producer's results to the scheduler, and the scheduler's withdrawals to the producer.
+/// With transactions it does nothing, because each transaction reports its own outcome.
 pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
-    let is_written = !shared.settings.is_transactional();
+    let is_transactional = shared.settings.is_transactional();
     let producer = loop {
-        match shared.started_producer().filter(|_| is_written) {
-            Some(producer) => break producer,
-            None => shared.writes_changed.notified().await,
+        if !is_transactional && let Some(producer) = shared.started_producer() {
+            break producer;
         }
+        shared.writes_changed.notified().await;
     };
     loop {
         let mut results = tokio::select! {
@@ -32,7 +34,8 @@ pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
         for tickets in results.written.chunks(RESULTS_PER_LOCK) {
             acknowledge(shared, tickets);
         }
-        // A rejection that stops the processor has withdrawn the later writes of its key when this returns.
+        // If a rejection stops the processor, `reject` withdraws the later writes of the record's
+        // key. It must therefore precede `take_withdrawals`.
         for (ticket, error) in &results.failed {
             reject(shared, *ticket, error.clone());
         }
@@ -57,18 +60,24 @@ fn acknowledge(shared: &Shared, tickets: &[Ticket]) {
     shared.with(|state| {
         state.scheduler.acknowledged(tickets, actor_kit::now());
         for ticket in tickets {
-            // The runtime may be shutting down.
-            (state.awaited_letters.remove(ticket)).map(|caller| caller.send(()));
+            if let Some(caller) = state.awaited_letters.remove(ticket) {
+                // The caller is gone if the runtime is shutting down.
+                let _ = caller.send(());
+            }
         }
         shared.count_written(state);
     });
 }
 
+/// Acts on a failed write. If the output itself is at fault, or the policy for its unwritable topic
+/// says so, its input record fails. Any other failure, and that of any dead letter, stops the
+/// processor.
 fn reject(shared: &Arc<Shared>, ticket: Ticket, error: ProduceError) {
-    let Some((attempt, how)) = shared.with(|state| {
+    let failed = shared.with(|state| {
         let (work, how) = state.scheduler.write_failed(ticket, actor_kit::now())?;
         Some((Attempt::new(shared, state, work), how))
-    }) else {
+    });
+    let Some((attempt, how)) = failed else {
         return;
     };
     let fails_input = error.is_caused_by_record()
@@ -85,7 +94,8 @@ fn reject(shared: &Arc<Shared>, ticket: Ticket, error: ProduceError) {
 
 impl Attempt {
     pub(super) fn cannot_write(self, error: ProduceError) {
-        let (partition, record) = (&self.assignment().partition, &self.first.received);
+        let partition = &self.assignment().partition;
+        let record = &self.first.received;
         let error = ProcessorError::cannot_write(partition, record.offset(), error);
         self.shared.fail(error);
     }

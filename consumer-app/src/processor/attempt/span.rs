@@ -7,14 +7,25 @@ use super::Attempt;
 use crate::processor::model::Failure;
 
 pub(crate) fn process(attempt: &Attempt) -> Span {
-    let (record, shared) = (&attempt.first, &attempt.shared);
+    let record = &attempt.first;
+    let shared = &attempt.shared;
     // These are closures, so that a disabled span costs nothing.
-    let single = || Some(record).filter(|_| attempt.len() == 1);
-    // A sink's write may span partitions and topics.
-    let partition = || (attempt.other_assignments().next().is_none()).then(|| record.partition());
+    let single = || (attempt.len() == 1).then_some(record);
+    let is_tombstone = || single().is_some_and(|record| record.value().is_none());
+    let takes_batches = || {
+        let kind = shared.settings.kind_of(attempt.assignment().route);
+        kind.batch_size() > 1
+    };
+    // A sink's write may span partitions and topics, and then has no single destination.
+    let partition = || {
+        let has_one_partition = attempt.other_assignments().next().is_none();
+        has_one_partition.then(|| record.partition())
+    };
     let topic = || {
-        let mut others = attempt.other_assignments();
-        (others.all(|other| other.partition.topic() == record.topic())).then(|| record.topic())
+        let has_one_topic = attempt
+            .other_assignments()
+            .all(|other| other.partition.topic() == record.topic());
+        has_one_topic.then(|| record.topic())
     };
     let span = info_span!(
         target: "consumer_app::processor",
@@ -31,9 +42,9 @@ pub(crate) fn process(attempt: &Attempt) -> Span {
         messaging.destination.partition.id = partition().map(display),
         messaging.consumer.group.name = shared.group(),
         messaging.client.id = shared.consumer.config().client_id(),
-        messaging.batch.message_count = (shared.settings.kind_of(attempt.assignment().route).batch_size() > 1).then_some(attempt.len() as i64),
+        messaging.batch.message_count = takes_batches().then_some(attempt.len() as i64),
         messaging.kafka.offset = single().map(|record| record.offset()),
-        messaging.kafka.message.tombstone = single().and_then(|record| record.value().is_none().then_some(true)),
+        messaging.kafka.message.tombstone = is_tombstone().then_some(true),
     );
     #[cfg(feature = "opentelemetry")]
     if !span.is_disabled() {
@@ -74,5 +85,6 @@ fn producer_context(
     });
     let headers: std::collections::HashMap<_, _> = headers.collect();
     let context = propagator.extract_with_context(&opentelemetry::Context::new(), &headers);
-    Some(context.span().span_context().clone()).filter(|context| context.is_valid())
+    let span_context = context.span().span_context().clone();
+    span_context.is_valid().then_some(span_context)
 }

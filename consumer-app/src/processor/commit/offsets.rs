@@ -26,14 +26,19 @@ const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The partitions that a commit did not store.
 type Failures = BTreeMap<TopicPartition, GroupError>;
 
+/// Which offsets a commit sends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
+    /// The checkpoints that differ from the partition's last commit.
     Changed,
     /// The last commit again, so that only `commit_interval` decides when progress is committed.
     Renewal,
+    /// The current checkpoint of every partition.
     All,
 }
 
+/// Commits a finished job, and returns whether it may shut down. After a transient error, or if
+/// partitions were assigned during the commit, the caller must try again.
 pub(super) async fn commit_job(shared: &Shared, partitions: &[TopicPartition]) -> Result<bool> {
     let takeovers = shared.with(|state| state.takeovers);
     let mut failures = commit(shared, partitions.to_vec(), Scope::All, None).await?;
@@ -51,11 +56,14 @@ pub(super) async fn commit_job(shared: &Shared, partitions: &[TopicPartition]) -
     }))
 }
 
+/// Starts the last commit. Returns when it has ended, when a rebalance holds it back, or at
+/// `close_at`; in the latter two cases it continues while the consumer closes.
 pub(super) async fn commit_at_shutdown(
     shared: &Shared,
     mut partitions: Vec<TopicPartition>,
     close_at: Instant,
 ) -> LastCommit<'_> {
+    // A job that has committed its current assignment has nothing left to commit.
     if shared.with(|state| state.commits.completed_at == Some(state.takeovers)) {
         partitions.clear();
     }
@@ -71,6 +79,7 @@ pub(super) async fn commit_at_shutdown(
     }
 }
 
+/// The last commit of these partitions. Warns of each one whose metadata omits finished records.
 pub(super) async fn commit_finally(
     shared: &Shared,
     partitions: &[TopicPartition],
@@ -78,9 +87,10 @@ pub(super) async fn commit_finally(
 ) -> Result<()> {
     for partition in partitions {
         if let Some((next, omitted @ 1..)) = shared.with(|state| encode(state, partition)) {
-            let remedy = match shared.settings.waits_for_metadata() {
-                true => "set max_commit_metadata to the brokers' offset.metadata.max.bytes",
-                false => "on_full_commit_metadata(FullMetadata::Wait) prevents this",
+            let remedy = if shared.settings.waits_for_metadata() {
+                "set max_commit_metadata to the brokers' offset.metadata.max.bytes"
+            } else {
+                "on_full_commit_metadata(FullMetadata::Wait) prevents this"
             };
             warn!(
                 %partition,
@@ -112,12 +122,21 @@ pub(super) async fn commit_periodically(shared: &Shared) -> Infallible {
 
 /// Reports one error per periodic commit, and stops the processor if any of them needs an operator.
 fn report(shared: &Shared, result: Result<Failures>) {
-    match result.map(|failures| failures.into_values().min_by_key(is_transient)) {
-        Ok(None) => {}
-        Ok(Some(error)) if is_transient(&error) => shared.tolerate(error.into()),
-        Ok(Some(error)) => shared.fail(Error::from(error).into()),
-        Err(error) => shared.fail(error.into()),
+    let failures = match result {
+        Ok(failures) => failures,
+        Err(error) => return shared.fail(error.into()),
+    };
+    match most_severe(failures) {
+        None => {}
+        Some(error) if is_transient(&error) => shared.tolerate(error.into()),
+        Some(error) => shared.fail(Error::from(error).into()),
     }
+}
+
+/// The first error that needs an operator, or else the first transient one.
+fn most_severe(failures: Failures) -> Option<GroupError> {
+    // `false` sorts before `true`.
+    failures.into_values().min_by_key(is_transient)
 }
 
 /// Commits these partitions by `deadline`. A deleted topic has no records to redeliver, so it causes no error.
@@ -126,13 +145,14 @@ pub(super) async fn commit_by(
     partitions: &[TopicPartition],
     deadline: Instant,
 ) -> Result<()> {
-    // The coordinator's own timeout comes first, because its error names the cause.
+    // The coordinator's timeout expires 2 % earlier than this function's, because its error names
+    // the cause.
     let margin = deadline.saturating_duration_since(Instant::now()) / 50;
     let own_deadline = Some(deadline - margin);
     let committed = commit(shared, partitions.to_vec(), Scope::All, own_deadline);
     let mut failures = match timeout_at(deadline, committed).await {
         Ok(Ok(failures)) => failures,
-        // The close did not wait any longer.
+        // `Closed` means that the consumer's close has stopped waiting for the commit.
         Err(_) | Ok(Err(Error::Closed)) => {
             let group = shared.group().into();
             let error = GroupError::TimedOut { group, last: None };
@@ -145,8 +165,10 @@ pub(super) async fn commit_by(
         shared.tolerate(error.into());
     }
     let failed = failures.keys().cloned().collect();
-    let error = failures.into_values().min_by_key(is_transient);
-    error.map_or(Ok(()), |error| Err(error.in_final_commit(failed).into()))
+    match most_severe(failures) {
+        Some(error) => Err(error.in_final_commit(failed).into()),
+        None => Ok(()),
+    }
 }
 
 /// Completes when commits wait for the end of a rebalance.
@@ -157,7 +179,8 @@ async fn until_held(shared: &Shared) {
     }
 }
 
-/// Commits these partitions, and again with shorter metadata those that the broker rejects as too large.
+/// Commits these partitions. If the broker rejects metadata as too large, commits those partitions
+/// again with shorter metadata.
 async fn commit(
     shared: &Shared,
     mut partitions: Vec<TopicPartition>,
@@ -171,18 +194,25 @@ async fn commit(
             return Ok(failures);
         }
         failures.retain(|partition, _| !offsets.contains_key(partition));
-        let length =
-            |(name, own): (&TopicPartition, &BoundOffset)| (name.clone(), own.next.metadata.len());
-        let mut lengths = BTreeMap::from_iter(offsets.iter().map(length));
+        // The length of each partition's metadata in this commit.
+        let mut lengths: BTreeMap<_, _> = offsets
+            .iter()
+            .map(|(name, offset)| (name.clone(), offset.next.metadata.len()))
+            .collect();
         let timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
         let mut outcome = shared.consumer.send_commit(Some(offsets), timeout).await?;
-        if let (true, Err(error)) = (outcome.failed.is_empty(), outcome.result()) {
+        if outcome.failed.is_empty()
+            && let Err(error) = outcome.result()
+        {
             // The commit was rejected as a whole, before it was sent. If one partition is the cause, the others follow without it.
             if let GroupError::NotAssigned { partition, .. } = &error
                 && lengths.remove(partition).is_some()
             {
-                let unsent = lengths.keys().chain([partition]);
-                shared.with(|state| unsent.for_each(|name| not_stored(state, name)));
+                shared.with(|state| {
+                    for name in lengths.keys().chain([partition]) {
+                        not_stored(state, name);
+                    }
+                });
                 failures.insert(partition.clone(), error);
                 partitions = lengths.into_keys().collect();
                 continue;
@@ -191,6 +221,7 @@ async fn commit(
         }
         // The coordinator also reports on earlier commits of partitions that are being revoked.
         outcome.failed.retain(|name, _| lengths.contains_key(name));
+        // Only the partitions whose metadata is too large, and can shrink, are committed again.
         lengths.retain(|partition, length| {
             *length > 0 && outcome.failed.get(partition).is_some_and(is_too_large)
         });
@@ -220,39 +251,62 @@ fn not_stored(state: &mut State, partition: &TopicPartition) {
     state.scheduler.commit_again(partition);
 }
 
+/// The offsets to commit for these partitions. Notes each as sent.
 fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> BoundOffsets {
     let now = Instant::now();
-    let offsets = partitions.iter().filter_map(|partition| {
-        // The id is read before the position, so that a checkpoint of a deleted topic never gets the id of its successor.
-        let owned = shared.consumer.ports.shared.owned(partition)?;
-        let (topic_id, has_offset) = (owned.topic_id(), owned.group_offset().is_some());
-        let has_position = synchronise(shared, partition);
-        shared.with(|state| {
-            let previous = state.commits.sent.get(partition).cloned();
-            // The position of a new assignment may still be unknown.
-            if scope == Scope::Renewal && previous.is_none() && !has_position {
-                state.commits.renewal.failed(now);
-            }
-            let mut current = || {
-                let (next, omitted) = has_position.then(|| encode(state, partition))??;
-                if omitted == 0 {
-                    state.commits.incomplete.remove(partition);
-                } else {
-                    state.commits.incomplete.insert(partition.clone());
-                }
-                Some(BoundOffset::new(topic_id, next))
-            };
-            let next = match scope {
-                Scope::Changed => current().filter(|next| previous.as_ref() != Some(next)),
-                Scope::Renewal => previous.or_else(|| has_offset.then(current)?),
-                Scope::All => current(),
-            }?;
-            state.commits.sent.insert(partition.clone(), next.clone());
-            state.commits.renewal.committed(partition, now);
+    partitions
+        .iter()
+        .filter_map(|partition| {
+            let next = next_offset(shared, partition, scope, now)?;
             Some((partition.clone(), next))
         })
-    });
-    offsets.collect()
+        .collect()
+}
+
+/// The offset to commit for one partition, if `scope` includes it. Notes the offset as sent.
+fn next_offset(
+    shared: &Shared,
+    partition: &TopicPartition,
+    scope: Scope,
+    now: Instant,
+) -> Option<BoundOffset> {
+    // The topic id is read before the position, so that a checkpoint of a deleted topic never gets
+    // the id of its successor.
+    let owned = shared.consumer.ports.shared.owned(partition)?;
+    let topic_id = owned.topic_id();
+    let has_group_offset = owned.group_offset().is_some();
+    let has_position = synchronise(shared, partition);
+    shared.with(|state| {
+        let previous = state.commits.sent.get(partition).cloned();
+        // The position of a new assignment may still be unknown, so its renewal is tried again.
+        if scope == Scope::Renewal && previous.is_none() && !has_position {
+            state.commits.renewal.failed(now);
+        }
+        let mut current = || {
+            if !has_position {
+                return None;
+            }
+            let (next, omitted) = encode(state, partition)?;
+            if omitted == 0 {
+                state.commits.incomplete.remove(partition);
+            } else {
+                state.commits.incomplete.insert(partition.clone());
+            }
+            Some(BoundOffset::new(topic_id, next))
+        };
+        let next = match (scope, previous) {
+            (Scope::Changed, previous) => {
+                current().filter(|next| previous.as_ref() != Some(next))?
+            }
+            (Scope::Renewal, Some(previous)) => previous,
+            // The group has no offset that could expire.
+            (Scope::Renewal, None) if !has_group_offset => return None,
+            (Scope::Renewal, None) | (Scope::All, _) => current()?,
+        };
+        state.commits.sent.insert(partition.clone(), next.clone());
+        state.commits.renewal.committed(partition, now);
+        Some(next)
+    })
 }
 
 /// A partition's commit, and the number of finished offsets for which its metadata has no room.
@@ -289,7 +343,8 @@ const fn is_topic_gone(error: &GroupError) -> bool {
     )
 }
 
-/// A member that has lost its partitions rejoins, and a later commit replaces one that the broker failed to store.
+/// Whether the processor can continue after this error. A member that has lost its partitions
+/// rejoins, and a later commit replaces one that the broker has failed to store.
 const fn is_transient(error: &GroupError) -> bool {
     error.is_retriable()
         || is_topic_gone(error)

@@ -1,8 +1,11 @@
-//! Commits staged outputs together with their offsets, one transaction at a time, in place of `commits`.
+//! Commits staged outputs together with their input offsets, one transaction at a time. Under
+//! exactly-once, this module takes the place of [`offsets`](super::offsets).
 //!
-//! Periodic and final commits are rounds of the same loop, so outputs and offsets always come from one selection. The producer
-//! settles each transaction before it returns. If it cannot tell the outcome, the group's committed offsets do. The [`TransactionPlanner`]
-//! decides what each transaction takes, and when the next begins.
+//! One loop runs all transactions. Each pass is a *round*, which selects staged records and commits
+//! them. Periodic and final commits are rounds of the same loop, so outputs and offsets always come
+//! from one selection. The producer ends each transaction before it returns. If it cannot determine
+//! the outcome, the group's committed offsets reveal it. The [`TransactionPlanner`] decides what
+//! each transaction takes, and when the next begins.
 
 pub(super) mod rebalances;
 mod renewals;
@@ -29,7 +32,7 @@ use self::settlement::{count, partly_committed, report, resolve, settle, unwrita
 use crate::config::GroupProtocol;
 use crate::processor::model::{Guarantee, Input, ProcessorError};
 use crate::processor::shared::position::{synchronise, take_uncommitted};
-use crate::processor::shared::{Shared, renewal, standing};
+use crate::processor::shared::{Shared, membership, renewal};
 use crate::producer::member_of;
 use crate::producer::unknown_outcome::{Resolution, is_same};
 use crate::reports::TransactionWait;
@@ -38,7 +41,7 @@ use crate::{OffsetAndMetadata, TopicPartition};
 const JOIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One partition's part of a transaction.
-struct Part {
+struct TransactionPart {
     partition: TopicPartition,
     offset: BoundOffset,
     selection: Selection<Input>,
@@ -52,13 +55,16 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
     std::future::pending().await
 }
 
+/// Starts the transactional producer, and then runs rounds and renewals until an error is fatal.
 async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, ProcessorError> {
     let transactions = &shared.transactions;
-    let (turn, rounds) = (&transactions.turn, &transactions.rounds);
+    let rounds = &transactions.rounds;
     if let Some(coordinator) = &shared.consumer.ports.coordinator {
         coordinator.do_send(UseTransactions::default());
     }
-    let starting = turn.lock().await;
+    // A takeover waits for this lock. It thereby reads the group's offsets only after
+    // InitProducerId has ended any open transaction of this transactional id.
+    let starting = transactions.round_lock.lock().await;
     until_admitted(shared).await?;
     let producer = shared.producer().await?;
     let wait = TransactionWait::ProducerId(actor_kit::now());
@@ -75,7 +81,7 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
             () = sleep_until(next_round) => true,
             () = renewal::until_due(shared) => false,
         };
-        let own_turn = turn.lock().await;
+        let round_guard = transactions.round_lock.lock().await;
         // The renewal comes first, because outputs that cannot be written hold a transaction until its timeout.
         renewals::renew_if_due(shared, producer, planner.is_failing()).await?;
         if !is_round_due {
@@ -87,18 +93,24 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
         match round(shared, producer, &mut planner, &mut check).await? {
             NextTransaction::Complete(retry) => {
                 rounds.send_modify(|rounds| {
-                    (rounds.complete, rounds.held) = (rounds.begun, planner.held().to_vec());
+                    rounds.complete = rounds.begun;
+                    rounds.held = planner.held().to_vec();
                 });
-                next_round = retry.map_or(next_round, |at| next_round.min(at.into()));
-                drop(own_turn);
+                if let Some(retry_at) = retry {
+                    next_round = next_round.min(retry_at.into());
+                }
+                drop(round_guard);
                 await_refill(shared, began.elapsed()).await;
             }
             NextTransaction::Backoff(until) => next_round = until.into(),
+            // This round has left records out, so the next one begins at once.
             _ => transactions.wanted.notify_one(),
         }
     }
 }
 
+/// After a transaction that has freed much of the memory, lets the handlers stage more records
+/// before the next round. [`Refill`] decides whether to wait, and for how long.
 async fn await_refill(shared: &Shared, transaction_time: Duration) {
     let now = actor_kit::now();
     let refill =
@@ -115,7 +127,8 @@ async fn await_refill(shared: &Shared, transaction_time: Duration) {
     }
 }
 
-/// Under KIP-848 the group rejects a second instance with a static id, which must not have fenced the member's producer by then.
+/// Waits until a static member has joined its group. Under KIP-848 the group rejects a second
+/// instance with the same id, and that instance must not fence the running member's producer first.
 async fn until_admitted(shared: &Shared) -> crate::Result<()> {
     let config = shared.consumer.config();
     if config.group_protocol() != GroupProtocol::Classic && config.group_instance_id().is_some() {
@@ -142,15 +155,20 @@ fn denied_input(error: &TransactionError) -> Option<&str> {
     }
 }
 
+/// Selects staged records, commits them in one transaction and applies its outcome. Returns when
+/// the next round should begin.
 async fn round(
     shared: &Arc<Shared>,
     producer: &Producer,
     planner: &mut TransactionPlanner,
     check: &mut TopicIdCheck,
 ) -> Result<NextTransaction, ProcessorError> {
-    let confirmed_at = match planner.is_fenced() {
-        true => confirmed_at(shared).await,
-        false => None,
+    // After the group has rejected a transaction's generation, the planner needs to know whether a
+    // heartbeat has confirmed the membership since.
+    let confirmed_at = if planner.is_fenced() {
+        confirmed_at(shared).await
+    } else {
+        None
     };
     let member = identity(shared).await?;
     let now = actor_kit::now();
@@ -159,10 +177,13 @@ async fn round(
     }
     let was_unavailable = planner.unavailable().is_some();
     let mut parts = select(shared, planner);
+    // `LeaderUnknown` makes the metadata actor refresh, which reveals an input topic that was
+    // recreated.
     if check.is_due(!parts.is_empty(), actor_kit::now()) {
         shared.consumer.ports.metadata.do_send(LeaderUnknown);
     }
-    let (health, began) = (&shared.consumer.ports.registry, Instant::now());
+    let health = &shared.consumer.ports.registry;
+    let began = Instant::now();
     let (error, writes) = if parts.is_empty() {
         (None, WriteReport::default())
     } else {
@@ -176,30 +197,37 @@ async fn round(
     let ending = match error.as_ref().and_then(denied_input) {
         Some(topic) => {
             let partitions = parts.iter().map(|part| part.partition.clone());
-            Ending::UnknownInputs(partitions.filter(|it| it.topic() == topic).collect())
+            let denied = partitions.filter(|partition| partition.topic() == topic);
+            Ending::UnknownInputs(denied.collect())
         }
         None => Ending::of(error.as_ref()),
     };
     let mut selections = Vec::from_iter(parts.iter_mut().map(|part| &mut part.selection));
     let conclusion = planner.end(&mut selections, &ending, &writes, actor_kit::now());
-    let stop = (error.as_ref()).and_then(|error| unwritable(&parts, error));
-    // Held records free no memory, which the other partitions must learn even if no transaction runs.
+    let unwritable_error = error.as_ref().and_then(|error| unwritable(&parts, error));
+    // Records that are held for a retry free no memory. The scheduler must learn of that for the
+    // other partitions, even if this round has run no transaction.
     if !parts.is_empty() || was_unavailable || !planner.held().is_empty() {
         let rejections = conclusion.rejections;
         settle(shared, planner, parts, error.as_ref(), &writes, rejections);
     }
-    // A missing or denied output topic stops every run, which must not cost the offsets.
+    // A missing or denied output topic stops every run of the processor before it commits. The
+    // renewal keeps the group's offsets from expiring meanwhile.
     if let Some(TransactionError::Fatal(FatalError::Produce(_))) = error {
         renewals::renew_before_failing(shared, producer).await;
     }
-    report(shared, error, was_unavailable).map_err(|error| stop.unwrap_or(error))?;
-    Ok(conclusion.next)
+    match report(shared, error, was_unavailable) {
+        Ok(()) => Ok(conclusion.next),
+        // The error for an unwritable topic also names the input record.
+        Err(fatal) => Err(unwritable_error.unwrap_or(fatal)),
+    }
 }
 
 /// When a heartbeat last succeeded.
 async fn confirmed_at(shared: &Shared) -> Option<std::time::Instant> {
     let now = actor_kit::now();
-    now.checked_sub(standing::standing(shared).await?.unconfirmed_for)
+    let status = membership::status(shared).await?;
+    now.checked_sub(status.unconfirmed_for)
 }
 
 /// Runs the transaction of these parts, and returns why it did not commit.
@@ -207,13 +235,13 @@ async fn commit(
     shared: &Shared,
     producer: &Producer,
     member: Member,
-    parts: &[Part],
+    parts: &[TransactionPart],
     suspects: Vec<Unavailable>,
 ) -> (Option<TransactionError>, WriteReport) {
     let records = parts.iter().flat_map(|part| &part.selection.taken);
     let messages = Vec::from_iter(records.map(|record| record.outputs.messages.clone()));
     let offsets = parts.iter().map(|part| (&part.partition, &part.offset));
-    let (result, writes) = transact(shared, producer, (messages, suspects), member, offsets).await;
+    let (result, writes) = transact(shared, producer, messages, suspects, member, offsets).await;
     let error = match result {
         Err(TransactionError::Unknown) => match resolve(shared, parts, writes.verdict).await {
             Resolution::Committed => None,
@@ -228,12 +256,15 @@ async fn commit(
     (error, writes)
 }
 
-/// `member` must have been read before the offsets were chosen. A newer generation could otherwise commit a partition that was lost in
-/// between, since the broker checks only the generation.
+/// Writes `messages` and `offsets` in one transaction.
+///
+/// `member` must have been read before the offsets were chosen. A newer generation could otherwise
+/// commit a partition that was lost in between, since the broker checks only the generation.
 async fn transact(
     shared: &Shared,
     producer: &Producer,
-    (messages, suspects): (Vec<PackedMessages>, Vec<Unavailable>),
+    messages: Vec<PackedMessages>,
+    suspects: Vec<Unavailable>,
     member: Member,
     offsets: impl Iterator<Item = (&TopicPartition, &BoundOffset)>,
 ) -> (Result<(), TransactionError>, WriteReport) {
@@ -251,45 +282,67 @@ async fn identity(shared: &Shared) -> crate::Result<Member> {
     shared.consumer.group_metadata().await.map(member_of)
 }
 
-fn select(shared: &Shared, planner: &mut TransactionPlanner) -> Vec<Part> {
-    let is_in_order = shared.settings.guarantee == Guarantee::ExactlyOnceInOrder;
-    let (changed, now) = (take_uncommitted(shared), actor_kit::now());
+/// Takes the staged records of the next transaction out of the scheduler, partition by partition.
+fn select(shared: &Shared, planner: &mut TransactionPlanner) -> Vec<TransactionPart> {
+    let changed = take_uncommitted(shared);
+    let now = actor_kit::now();
     let partitions = shared.with(|state| planner.begin(&mut state.scheduler, changed, now));
-    let parts = partitions.into_iter().filter_map(|partition| {
-        // The id is read before the position, so that a checkpoint of a deleted topic never gets the id of its successor.
-        let topic_id = shared.consumer.ports.shared.owned(&partition)?.topic_id();
-        synchronise(shared, &partition).then_some(())?;
-        shared.with(|state| {
-            // The broker has accepted the stored length, and the ranges in it cannot be dropped.
-            let stored = state.commits.stored_for(&partition, topic_id);
-            let stored = stored.map_or(0, |stored| stored.metadata.len());
-            let limit = state.commits.metadata_limit(&partition).max(stored);
-            let encode = |checkpoint: Checkpoint| {
-                let (position, finished) = (checkpoint.position, checkpoint.finished);
-                let (metadata, count) = finished.encode_long(&partition, position.offset, limit);
-                // The next owner would write the outputs of an omitted range again.
-                (count == finished.ranges.len()).then_some(OffsetAndMetadata {
-                    offset: position.offset,
-                    leader_epoch: position.leader_epoch,
-                    metadata,
-                })
-            };
-            let scheduler = &mut state.scheduler;
-            let (selection, mut next) =
-                scheduler.take_staged(&partition, is_in_order, planner, encode)?;
-            scheduler.store_delay(&partition, next.offset, &mut next.metadata, limit);
-            let stored = state.commits.stored_for(&partition, topic_id);
-            let is_stored = stored.is_some_and(|stored| is_same(stored, &next));
-            if selection.taken.is_empty() && is_stored {
-                state.scheduler.omitted(selection);
+    let mut parts = Vec::new();
+    for partition in partitions {
+        if let Some(part) = select_part(shared, planner, &partition) {
+            parts.push(part);
+        }
+    }
+    parts
+}
+
+/// One partition's staged records and their offset. Returns `None` if it has nothing new to commit.
+fn select_part(
+    shared: &Shared,
+    planner: &mut TransactionPlanner,
+    partition: &TopicPartition,
+) -> Option<TransactionPart> {
+    let is_in_order = shared.settings.guarantee == Guarantee::ExactlyOnceInOrder;
+    // The topic id is read before the position, so that a checkpoint of a deleted topic never gets
+    // the id of its successor.
+    let topic_id = shared.consumer.ports.shared.owned(partition)?.topic_id();
+    if !synchronise(shared, partition) {
+        return None;
+    }
+    shared.with(|state| {
+        // The limit is at least the length of the stored metadata. The broker has accepted that
+        // length, and the next commit must list the same ranges again.
+        let stored = state.commits.stored_for(partition, topic_id);
+        let stored_length = stored.map_or(0, |stored| stored.metadata.len());
+        let limit = state.commits.metadata_limit(partition).max(stored_length);
+        let encode = |checkpoint: Checkpoint| {
+            let position = checkpoint.position;
+            let finished = checkpoint.finished;
+            let (metadata, listed) = finished.encode_long(partition, position.offset, limit);
+            // The next owner would write the outputs of an omitted range again.
+            if listed != finished.ranges.len() {
                 return None;
             }
-            Some(Part {
-                partition: partition.clone(),
-                offset: BoundOffset::new(topic_id, next),
-                selection,
+            Some(OffsetAndMetadata {
+                offset: position.offset,
+                leader_epoch: position.leader_epoch,
+                metadata,
             })
+        };
+        let scheduler = &mut state.scheduler;
+        let (selection, mut next) =
+            scheduler.take_staged(partition, is_in_order, planner, encode)?;
+        scheduler.store_delay(partition, next.offset, &mut next.metadata, limit);
+        let stored = state.commits.stored_for(partition, topic_id);
+        let is_stored = stored.is_some_and(|stored| is_same(stored, &next));
+        if selection.taken.is_empty() && is_stored {
+            state.scheduler.omitted(selection);
+            return None;
+        }
+        Some(TransactionPart {
+            partition: partition.clone(),
+            offset: BoundOffset::new(topic_id, next),
+            selection,
         })
-    });
-    parts.collect()
+    })
 }

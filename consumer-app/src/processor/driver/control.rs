@@ -85,17 +85,21 @@ pub enum ControlError {
 /// processor, so that no control is lost in between.
 pub(crate) type EarlyControls = Arc<Mutex<Vec<(Option<Arc<str>>, Control)>>>;
 
+/// Applies a control to the route with this name, or to the whole processor.
 pub(crate) fn apply(
     shared: &Shared,
     route: Option<&str>,
     control: Control,
 ) -> Result<(), ControlError> {
-    let scope = route.map(|name| {
-        let mut routes = shared.routes();
-        let found = routes.find(|route| shared.settings.name_of(*route) == name);
-        found.ok_or_else(|| ControlError::UnknownRoute(name.to_owned()))
-    });
-    let scope = scope.transpose()?;
+    let scope = match route {
+        Some(name) => {
+            let found = shared
+                .routes()
+                .find(|route| shared.settings.name_of(*route) == name);
+            Some(found.ok_or_else(|| ControlError::UnknownRoute(name.to_owned()))?)
+        }
+        None => None,
+    };
     shared.with(|state| state.scheduler.control(scope, control));
     shared.workers_wanted.notify_one();
     // The intake's demand depends on the concurrency, and in a share group on all controls.
@@ -200,6 +204,7 @@ impl ProcessorHandle {
         match self.shared() {
             Some(shared) if shared.stopping.initialized() => Err(ControlError::Stopped),
             Some(shared) => apply(&shared, self.route.as_deref(), control),
+            // The sender is gone without a processor, so the start has failed.
             None if self.started.has_changed().is_err() => Err(ControlError::Stopped),
             None => {
                 early.push((self.route.clone(), control));
@@ -261,20 +266,26 @@ impl ProcessorHandle {
         let dismissal = shared.transactions.begin_dismissal(partition);
         let (attempt, receipt, last_error) = withdraw(&shared, partition, offset).await?;
         warn!(%partition, offset, "writing a dead letter at the application's request");
-        let cause = last_error.map_or_else(String::new, |error| format!("; last error: {error}"));
+        let cause = match last_error {
+            Some(error) => format!("; last error: {error}"),
+            None => String::new(),
+        };
         let failure =
             Failure::Error(format!("given up through the processor's handle{cause}").into());
         let is_staged =
             shared.settings.is_transactional() && matches!(destination, Destination::Topic(_));
         let (caller, mut committed) = oneshot::channel();
-        let letter = is_staged.then_some((receipt, caller));
-        shared.with(|state| state.staged_letters.extend(letter));
+        shared.with(|state| {
+            if is_staged {
+                state.staged_letters.insert(receipt, caller);
+            }
+        });
         let letter = Letter {
             attempt,
             destination,
             failure,
         };
-        // A task, so that dropping this future does not abandon the write.
+        // The write runs in a task, so that dropping this future does not abandon it.
         let write = shared.runtime.spawn(async move {
             let _dismissal = dismissal;
             letter.write().await
@@ -285,14 +296,20 @@ impl ProcessorHandle {
             // A revocation, a rewind or the processor's end may come before the commit.
             let has_left = |state: &mut State| {
                 let tracker = state.scheduler.tracker(partition);
-                (!tracker.is_some_and(|it| it.is_unfinished(receipt))).then_some(())
+                let is_unfinished = tracker.is_some_and(|tracker| tracker.is_unfinished(receipt));
+                (!is_unfinished).then_some(())
             };
             shared.until(has_left).await;
             is_written = committed.try_recv().is_ok();
         }
-        is_written.then_some(()).ok_or(ControlError::NotWritten)
+        if is_written {
+            Ok(())
+        } else {
+            Err(ControlError::NotWritten)
+        }
     }
 
+    /// The processor, if it is running. Before the start, no record is unfinished.
     fn running(
         &self,
         partition: &TopicPartition,
@@ -311,7 +328,8 @@ fn not_unfinished(partition: &TopicPartition, offset: i64) -> ControlError {
     ControlError::NotUnfinished { partition, offset }
 }
 
-/// Takes the record out of the schedule. Returns its receipt too, and its last error if that is known.
+/// Takes an unfinished record out of the scheduler, after interrupting its call or waiting for its
+/// transaction. Returns its receipt too, and its last error if that is known.
 async fn withdraw(
     shared: &Arc<Shared>,
     partition: &TopicPartition,
@@ -321,7 +339,7 @@ async fn withdraw(
     let assignment = assignment.ok_or_else(|| not_unfinished(partition, offset))?;
     let _interrupt = assignment.interrupt(offset);
     let deadline = Instant::now() + WITHDRAWAL_TIMEOUT;
-    let mut turn = None;
+    let mut round_guard = None;
     loop {
         let mut revision = 0;
         let found = shared.with(|state| {
@@ -342,18 +360,22 @@ async fn withdraw(
         });
         match found {
             Ok(taken) => return Ok(taken),
-            // One transaction can follow another at once, so only their turn is certain to find the record between two.
-            Err(Withdrawal::InTransaction) if turn.is_none() => {
+            // One transaction can follow another at once. Only the holder of the round lock is
+            // certain to find the record between two of them.
+            Err(Withdrawal::InTransaction) if round_guard.is_none() => {
                 let limit = transaction_timeout(shared.consumer.config()).unwrap_or_default()
                     + WITHDRAWAL_TIMEOUT;
-                let partition = partition.clone();
-                let next = timeout(limit, shared.transactions.turn.lock()).await;
-                turn = Some(next.map_err(|_| ControlError::InTransaction { partition, offset })?);
+                let Ok(guard) = timeout(limit, shared.transactions.round_lock.lock()).await else {
+                    let partition = partition.clone();
+                    return Err(ControlError::InTransaction { partition, offset });
+                };
+                round_guard = Some(guard);
                 continue;
             }
-            // The loop of transactions has ended.
+            // The record is in a transaction although no round is running, so the loop has ended.
             Err(Withdrawal::InTransaction) => return Err(ControlError::Stopped),
-            Err(Withdrawal::Busy) if Instant::now() < deadline => turn = None,
+            // The interrupted call has yet to end. Transactions may continue meanwhile.
+            Err(Withdrawal::Busy) if Instant::now() < deadline => round_guard = None,
             Err(Withdrawal::Busy) => {
                 let partition = partition.clone();
                 return Err(ControlError::StillRunning { partition, offset });

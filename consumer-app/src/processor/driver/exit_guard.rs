@@ -19,7 +19,8 @@ use crate::processor::model::lock;
 /// An unreachable coordinator delays the exit by no more than this.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
 
-/// The processors of the armed guards. No other lock is taken under it.
+/// The processors of the armed guards, each with its runtime. No other lock is taken under this
+/// one.
 static GUARDED: Mutex<Vec<(Id, Weak<ProcessorHandle>)>> = Mutex::new(Vec::new());
 
 /// Guards the processor until `ended` completes. Its driver must run on another thread.
@@ -31,6 +32,7 @@ pub(crate) fn spawn(processor: ProcessorHandle, ended: impl Future<Output = ()> 
     });
 }
 
+/// Stops all guarded processors of this runtime, and starts the clock of their exit.
 fn begin_exits(runtime: Id) {
     let guarded = lock(&GUARDED).clone();
     let own = guarded.iter().filter(|(id, _)| *id == runtime);
@@ -47,7 +49,8 @@ struct ExitGuard {
 
 impl ExitGuard {
     fn arm(processor: ProcessorHandle) -> Self {
-        let (runtime, processor) = (Handle::current().id(), Arc::new(processor));
+        let runtime = Handle::current().id();
+        let processor = Arc::new(processor);
         let mut guarded = lock(&GUARDED);
         guarded.retain(|(_, processor)| processor.strong_count() > 0);
         guarded.push((runtime, Arc::downgrade(&processor)));

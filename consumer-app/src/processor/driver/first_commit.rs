@@ -16,12 +16,13 @@ pub(super) async fn run(shared: &Shared, starts: Option<Box<HeldStarts>>) -> Inf
         state.assignments.contains_key(held.state.name())
             && (!shared.settings.has_listener || state.is_assignment_settled)
     };
+    // Commits the ready start positions, and returns those that need not be held any longer.
     let commit = async |held: &mut Vec<HeldStart>| {
         let names = shared.with(|state| {
             let ready = held.iter().filter(|held| is_ready(state, held));
             Vec::from_iter(ready.map(|held| held.state.name().clone()))
         });
-        commit::hasten(shared, &names, true).await;
+        commit::early(shared, &names, true).await;
         shared.with(|state| {
             held.extract_if(.., |held| is_ready(state, held) && is_covered(state, held))
                 .collect()
@@ -33,12 +34,16 @@ pub(super) async fn run(shared: &Shared, starts: Option<Box<HeldStarts>>) -> Inf
     std::future::pending().await
 }
 
-/// Whether no commit of the position itself will follow: the group has it already, or the commit must stay at an unfinished record
-/// from before the reset.
+/// Whether a held start position needs no further commit: the group has stored it already, or the
+/// commit must stay at an unfinished record from before the reset.
 fn is_covered(state: &mut State, held: &HeldStart) -> bool {
-    let (name, offset) = (held.state.name(), held.position.offset);
+    let name = held.state.name();
+    let offset = held.position.offset;
     follow_jump(state, &held.state);
-    let next = (state.scheduler.tracker(name)).and_then(|tracker| tracker.checkpoint());
+    let next = state
+        .scheduler
+        .tracker(name)
+        .and_then(|tracker| tracker.checkpoint());
     let stored = state.commits.stored_for(name, held.state.topic_id());
     next.is_some_and(|next| next.position.offset != offset)
         || stored.is_some_and(|stored| stored.offset == offset)

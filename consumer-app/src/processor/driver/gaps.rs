@@ -17,11 +17,13 @@ use crate::facade::read_limit;
 use crate::gap::GapCheck;
 use crate::processor::shared::Shared;
 
-/// A probe discards the response in flight. This interval is twice the time for which responses are sized.
+/// The seek of a [`GapCheck`] discards the Fetch response in flight. This interval is twice the
+/// time for which responses are sized, so that a slow response can arrive first.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) async fn run(shared: &Shared) -> Infallible {
-    let (mut gap, limit) = (GapCheck::default(), read_limit(shared.consumer.config()));
+    let mut gap = GapCheck::default();
+    let limit = read_limit(shared.consumer.config());
     loop {
         sleep(CHECK_INTERVAL).await;
         let reading =
@@ -34,14 +36,18 @@ pub(super) async fn run(shared: &Shared) -> Infallible {
         let ended = gap.check(&shared.consumer, reading.keys()).await;
         for (partition, position) in ended.unwrap_or_default() {
             warn!(%partition, position, "the broker has no records from the position to the end offset; the job ends there");
-            let (name, lookup) = (&partition, reading[&partition]);
-            shared.with(|state| state.scheduler.set_end(name, lookup, position, Cut::Final));
+            let lookup = reading[&partition];
+            shared.with(|state| {
+                state
+                    .scheduler
+                    .set_end(&partition, lookup, position, Cut::Final)
+            });
         }
     }
 }
 
-/// Whether each of these partitions waits for nothing but records. A probe's seek would discard the finished ranges that a
-/// partition has yet to pass.
+/// Whether each of these partitions waits for nothing but records. A partition that has yet to pass
+/// finished ranges does not count, because the seek of a [`GapCheck`] would discard those ranges.
 async fn are_starved(
     shared: &Shared,
     reading: &BTreeMap<TopicPartition, Lookup>,
@@ -49,17 +55,19 @@ async fn are_starved(
 ) -> bool {
     let buffer = &shared.consumer.ports.buffer;
     let report = buffer.send(Inspect::<BufferReport>::default()).await;
-    report.is_ok_and(|report| {
-        let mut own = report
-            .partitions
-            .iter()
-            .filter(|(state, _)| reading.contains_key(state.name()));
-        own.all(|(state, fetch)| {
-            let ahead = shared.with(|own| own.scheduler.tracker(state.name())?.read_ahead());
-            ahead.is_none()
-                && !state.is_paused()
-                && fetch.position == state.offsets().given
-                && state.is_at_end(limit) != Some(true)
+    let Ok(report) = report else {
+        return false;
+    };
+    report
+        .partitions
+        .iter()
+        .filter(|(partition, _)| reading.contains_key(partition.name()))
+        .all(|(partition, fetch)| {
+            let read_ahead =
+                shared.with(|state| state.scheduler.tracker(partition.name())?.read_ahead());
+            read_ahead.is_none()
+                && !partition.is_paused()
+                && fetch.position == partition.offsets().given
+                && partition.is_at_end(limit) != Some(true)
         })
-    })
 }

@@ -4,10 +4,11 @@ use std::collections::VecDeque;
 
 use crate::reports::GivenUp;
 
-/// The window has this many samples.
+/// The number of samples that are kept, which bounds the time over which a route is judged.
 const SAMPLES: usize = 5;
 
-/// Fewer may be bad records in light traffic.
+/// The health reports no fewer records than this, because a few may just be bad records in light
+/// traffic.
 const LEAST_RECORDS: u64 = 3;
 
 /// The health reports a route that gives up one in this many records, as when one shard of its dependency is down.
@@ -16,12 +17,13 @@ const ONE_IN: u64 = 20;
 /// One route's totals at the latest samples, oldest first.
 pub(super) struct Outcomes {
     samples: VecDeque<GivenUp>,
-    /// The index of the sample after which a record must have been given up.
+    /// The index of a sample. An excess is reported only if a record has been given up since then.
     recent: usize,
 }
 
 impl Outcomes {
-    /// The report ends at most this many `intervals` after the last record was given up, but lasts for at least a whole one.
+    /// An excess is reported for at most this many sample `intervals` after the last record was
+    /// given up, but for at least one whole interval.
     pub(super) fn new(intervals: usize) -> Self {
         Self {
             samples: [GivenUp::default(); SAMPLES].into(),
@@ -29,23 +31,25 @@ impl Outcomes {
         }
     }
 
-    pub(super) fn sample(&mut self, now: GivenUp) {
+    pub(super) fn sample(&mut self, totals: GivenUp) {
         self.samples.pop_front();
-        self.samples.push_back(now);
+        self.samples.push_back(totals);
     }
 
-    /// The shortest recent time in which too many records were given up. It is at least one whole interval.
-    pub(super) fn excess(&self, now: GivenUp) -> Option<GivenUp> {
-        if now.records <= self.samples[self.recent].records {
+    /// The counts of the shortest recent period in which too many records were given up, given the
+    /// route's current `totals`. The period is at least one whole interval.
+    pub(super) fn excess(&self, totals: GivenUp) -> Option<GivenUp> {
+        if totals.records <= self.samples[self.recent].records {
             return None;
         }
 
-        let mut windows = self.samples.iter().rev().skip(1).map(|then| GivenUp {
-            records: now.records - then.records,
-            early: now.early - then.early,
-            finished: now.finished - then.finished,
+        // The newest sample is skipped, because it is less than one interval old.
+        let mut windows = self.samples.iter().rev().skip(1).map(|earlier| GivenUp {
+            records: totals.records - earlier.records,
+            early: totals.early - earlier.early,
+            finished: totals.finished - earlier.finished,
         });
-        // A partition that needs room is an incident, however few of the records fail.
+        // A record that was given up early to make room is an incident, however few records fail.
         windows.find(|window| {
             window.early > 0 || window.records >= LEAST_RECORDS.max(window.finished / ONE_IN)
         })

@@ -14,7 +14,7 @@ use crate::reports::ProcessorMetrics;
 pub struct ProcessorHandle {
     pub(crate) started: watch::Receiver<Option<Arc<Shared>>>,
     pub(crate) early: EarlyControls,
-    /// The route to which its controls are confined.
+    /// The route to which this handle's controls are confined.
     pub(crate) route: Option<Arc<str>>,
 }
 

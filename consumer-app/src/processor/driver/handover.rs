@@ -13,14 +13,15 @@ use super::handle::ProcessorHandle;
 use super::takeover::take_over;
 use crate::group::{Callback, Callbacks};
 use crate::processor::commit;
-use crate::processor::shared::standing::standing;
+use crate::processor::shared::membership;
 use crate::processor::shared::{Shared, State, log};
 use crate::{Error, ErrorCode, GroupError, RebalanceContext, TopicPartition};
 
 /// Encoding a commit takes time in proportion to the unfinished records, so a drain does not do it after every call.
 const ENCODING_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How long cancelled handlers have to be dropped. One that blocks its thread is not waited for any longer.
+/// How long the driver waits for cancelled handlers to be dropped. It then continues without a
+/// handler that blocks its thread.
 pub(crate) const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The processor's rebalance listener. It calls the application's listener when no handler of the partitions is running.
@@ -30,18 +31,23 @@ pub(crate) struct Listener {
 }
 
 impl Callbacks for Listener {
-    /// The partitions that stay continue during a drain, and while a new partition waits for its former owner's transaction.
+    /// Drains or takes over the event's partitions before the application's listener is called. The
+    /// poll continues meanwhile, so the other partitions do not wait for a drain, or for the open
+    /// transaction of a new partition's former owner.
     fn prepare(self: Arc<Self>, event: &RebalanceEvent) -> Option<Callback> {
-        let (shared, event) = (self.processor.shared()?, event.clone());
-
-        let is_change = event != RebalanceEvent::Checkpoint;
-        is_change.then(|| -> Callback { Box::pin(async move { rebalance(&shared, &event).await }) })
+        let shared = self.processor.shared()?;
+        let event = event.clone();
+        if event == RebalanceEvent::Checkpoint {
+            return None;
+        }
+        Some(Box::pin(async move { rebalance(&shared, &event).await }))
     }
 
     fn call(self: Arc<Self>, context: RebalanceContext, event: RebalanceEvent) -> Callback {
         Box::pin(async move {
             let shared = self.processor.shared();
-            // The poll has no intake round before this call returns.
+            // The poll delivers no records until this call returns, so no partition may keep its
+            // turn.
             if let Some(shared) = &shared {
                 shared.with(|state| state.scheduler.interrupt_rounds());
             }
@@ -49,20 +55,22 @@ impl Callbacks for Listener {
             if let Some(listener) = self.application.clone() {
                 listener.call(context, event).await;
             }
-            // Not earlier, because the application's listener may seek.
-            if let Some(shared) = shared.filter(|_| is_assigned) {
+            // The assignment is settled only now, because the application's listener may seek.
+            if is_assigned && let Some(shared) = shared {
                 shared.with(|state| state.is_assignment_settled = true);
             }
         })
     }
 }
 
+/// The processor's own part of a rebalance event.
 async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
     log::rebalance(shared, event);
-    // A listener call that takes all of this interval costs the membership.
+    // The member loses its membership if an event takes all of `max.poll.interval.ms`. Each step
+    // below therefore gets only a fraction of that.
     let interval = shared.consumer.config().max_poll_interval();
     shared.with(|state| {
-        // A poll that finds another event waits for this one, and has no intake round meanwhile.
+        // A poll that finds another event waits for this one, and delivers no records meanwhile.
         state.scheduler.interrupt_rounds();
         state.is_assignment_settled = false;
     });
@@ -91,10 +99,13 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
         }
         RebalanceEvent::Lost(partitions) => {
             // A deleted topic has no records to redeliver, and the other partitions can still be committed.
-            if (standing(shared).await).is_some_and(|standing| standing.is_losing_deleted_topic) {
-                let assignments = partitions.iter().filter_map(|name| shared.assignment(name));
-                assignments.for_each(|assignment| assignment.mark_deleted());
+            let status = membership::status(shared).await;
+            if status.is_some_and(|status| status.is_losing_deleted_topic) {
+                for assignment in partitions.iter().filter_map(|name| shared.assignment(name)) {
+                    assignment.mark_deleted();
+                }
             } else if shared.stopping.initialized() && !shared.assigned().is_empty() {
+                // The shutdown can no longer commit these partitions, which its result must report.
                 let error = GroupError::CommitFailed {
                     group: shared.group().into(),
                     error: ErrorCode::NONE,
@@ -109,7 +120,8 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
         if !partitions.is_empty() {
             commit::revoke(shared).await;
         }
-        // The coordinator would remember these records, and take a later assignment's commit below them for a stale one.
+        // The consumer forgets the records that were delivered but not committed. The coordinator
+        // would otherwise take a later assignment's commit below those records for a stale one.
         for partition in partitions {
             if let Some(state) = shared.consumer.ports.shared.owned(partition) {
                 state.abandon_uncommitted();
@@ -118,7 +130,8 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
     }
 }
 
-/// Drains, then cancels. Cancelled handlers get up to half of `commit_timeout`.
+/// Drains these partitions, then cancels their remaining handlers. The wait for cancelled handlers
+/// takes at most half of `commit_timeout`.
 pub(crate) async fn end_handlers(
     shared: &Shared,
     partitions: &[TopicPartition],
@@ -139,11 +152,16 @@ pub(crate) async fn end_handlers(
 async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> bool {
     let began = actor_kit::now();
     let period = began..began + limit;
-    let (mut goals, mut laggards) = (BTreeMap::new(), Laggards::default());
+    // Each partition's latest goal and the time of that choice, since choosing encodes a commit.
+    let mut goals = BTreeMap::new();
+    // The partitions that were still active at the latest check.
+    let mut laggards = Laggards::default();
     let is_drained = |state: &mut State| {
         let now = actor_kit::now();
         let mut is_active = |partition: &TopicPartition| {
-            let is_owned = (state.assignments.get(partition))
+            let is_owned = state
+                .assignments
+                .get(partition)
                 .is_some_and(|assignment| !assignment.is_cancelled());
             let goal = match goals.get(partition) {
                 _ if !is_owned => Drain::Running,
@@ -168,6 +186,7 @@ async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) 
     shared.exit.unless_cut_short(drained).await == Some(Ok(()))
 }
 
+/// Cancels the running handlers and the writes of these partitions, and starts no further call.
 pub(crate) fn cancel(shared: &Shared, partitions: &[TopicPartition]) {
     for partition in partitions {
         let assignment = shared.with(|state| {

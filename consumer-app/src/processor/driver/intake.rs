@@ -29,7 +29,8 @@ use crate::{Consumer, Error, GroupError, Records, TopicPartition};
 const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The brokers' default `group.consumer.max.session.timeout.ms`.
+/// The brokers' default `group.consumer.max.session.timeout.ms`. A crashed static member keeps its
+/// id for at most this long.
 const LONGEST_SESSION: Duration = Duration::from_secs(60);
 
 pub(crate) struct Intake<'a> {
@@ -40,12 +41,13 @@ pub(crate) struct Intake<'a> {
     has_backlog: bool,
     /// The buffer's current wait for memory, and when it was first seen.
     shortage: Option<(u64, Instant)>,
-    /// The partitions that have been delayed, and whose log end has moved; `None` unless a route has a delay.
+    /// The delayed partitions whose log end has moved since the last review; `None` unless a route
+    /// has a delay.
     moved_ends: Option<MovedEnds>,
     /// In a redrive, the latest letter's original partition.
     last_origin: Option<TopicPartition>,
     has_reported_missing_origin: bool,
-    /// The rejections of the member that may end by themselves.
+    /// The group's repeated rejections of this member, which may end without an operator.
     rejections: Recurrence,
 }
 
@@ -79,14 +81,17 @@ impl<'a> Intake<'a> {
                     biased;
                     polled = consumer.poll_into(&mut self, POLL_TIMEOUT) => polled,
                     () = shared.intake_changed.notified() => Ok(()),
-                    // A poll that timed out instead would end its take, and the next one lists all leases for the buffer.
+                    // This timer starts the next review. A shorter poll timeout would cost more: a
+                    // poll that times out ends its take, and the next take lists all leases for the
+                    // buffer again.
                     () = async { sleep(REVIEW_INTERVAL).await }, if has_backlog => Ok(()),
                 }
             };
             match yielding(polling).await {
                 Ok(()) => {}
                 Err(error) if !self.is_final(&error) => shared.tolerate(error),
-                // The first error is the result; this one repeats until the close.
+                // The processor has its result already, and this error repeats until the consumer
+                // closes.
                 Err(_) if shared.with(|state| state.scheduler.is_halted()) => {
                     sleep(REVIEW_INTERVAL).await
                 }
@@ -95,38 +100,51 @@ impl<'a> Intake<'a> {
         }
     }
 
-    /// A poll reports at once that the member's static id is in use, although the session of a crashed predecessor expires.
+    /// Whether a poll's error stops the processor. A poll reports at once that the member's static
+    /// id is in use, but the id becomes free when the session of a crashed predecessor expires.
+    /// Such a rejection is therefore final only once it has outlasted any session.
     fn is_final(&mut self, error: &Error) -> bool {
         if let Error::Group(error) = error
             && let GroupError::Refused { error, .. } = **error
             && error.is_ambiguous()
         {
             let limit = self.shared.consumer.config().default_api_timeout();
-            return (self.rejections).has_lasted(actor_kit::now(), limit.max(LONGEST_SESSION));
+            return self
+                .rejections
+                .has_lasted(actor_kit::now(), limit.max(LONGEST_SESSION));
         }
         error.needs_operator()
     }
 
+    /// Once per [`REVIEW_INTERVAL`], passes to the scheduler what no record reveals: a shortage of
+    /// the consumer's memory, moved log ends, and which partitions have caught up.
     fn review(&mut self, consumer: &Consumer) {
         let now = actor_kit::now();
         if now < self.next_review {
             return;
         }
         self.next_review = now + REVIEW_INTERVAL;
-        let (ports, read_limit) = (&consumer.ports, read_limit(consumer.config()));
-        let wait = ports.memory.shortage();
-        self.shortage.take_if(|(earlier, _)| Some(*earlier) != wait);
-        self.shortage = self.shortage.or(wait.map(|wait| (wait, now)));
-        let shortage = (self.shortage)
+        let ports = &consumer.ports;
+        let read_limit = read_limit(consumer.config());
+        self.shortage = match (ports.memory.shortage(), self.shortage) {
+            (None, _) => None,
+            (Some(wait), Some((earlier, since))) if wait == earlier => Some((wait, since)),
+            (Some(wait), _) => Some((wait, now)),
+        };
+        let shortage = self
+            .shortage
             .map(|(_, since)| Shortage::new(now - since, ports.memory.has_evicted_much()));
         let is_caught_up = |name: &TopicPartition| {
             let partition = ports.shared.get(name);
             partition
                 .is_none_or(|state| state.is_paused() || state.is_at_end(read_limit) == Some(true))
         };
-        let moved = self.moved_ends.iter().flat_map(MovedEnds::take);
-        let moved = moved.filter_map(|name| Some((self.watch(&*ports.shared.get(&name)?), name)));
-        let moved = Vec::from_iter(moved);
+        let mut moved = Vec::new();
+        for name in self.moved_ends.iter().flat_map(MovedEnds::take) {
+            if let Some(partition) = ports.shared.get(&name) {
+                moved.push((self.watch(&partition), name));
+            }
+        }
         let settings = &self.shared.settings;
         let wall = self.moved_ends.is_some().then(|| settings.wall_time());
         self.has_backlog = self.shared.with(|State { scheduler, .. }| {
@@ -141,7 +159,8 @@ impl<'a> Intake<'a> {
         });
     }
 
-    /// A record of an open transaction exists already, so its delay begins with the high watermark.
+    /// The partition's log as the consumer knows it now. The end is the high watermark even under
+    /// `read_committed`: a record of an open transaction exists already, so its delay has begun.
     fn view(&self, partition: &PartitionState) -> LogView {
         let (topic_id, leader_epoch) = partition.log_id();
         let log = LogId::new(topic_id.map(Uuid::into_bytes), leader_epoch);
@@ -157,38 +176,53 @@ impl<'a> Intake<'a> {
         self.view(partition)
     }
 
+    /// Reads a dead letter's original location from its headers. Warns of the first letter without
+    /// one.
     fn origin(&mut self, letter: Record<'_>, partition: &TopicPartition) -> Option<Box<Origin>> {
         let origin = Origin::of(letter, &mut self.last_origin);
-        if origin.is_none() && !std::mem::replace(&mut self.has_reported_missing_origin, true) {
+        if origin.is_none() && !self.has_reported_missing_origin {
+            self.has_reported_missing_origin = true;
             warn!(%partition, offset = letter.offset(), "a record has no valid dead-letter headers; such records are delivered with their own topic, partition and offset");
         }
         origin.map(Box::new)
     }
 
+    /// The key by which the scheduler orders the record within its partition; `None` if it is
+    /// unordered.
     #[inline]
     fn order_key(&self, record: Record<'_>, order: Option<Order>) -> Option<OrderKey> {
         match order.unwrap_or_default() {
             Order::NonNullKey if record.key().is_none() => None,
-            Order::NonNullKey | Order::Key => Some(OrderKey::new(record.key().map_or(0, |key| {
-                let mut hasher = self.hasher.build_hasher();
-                hasher.write(key);
-                hasher.finish()
-            }))),
+            Order::NonNullKey | Order::Key => Some(OrderKey::new(self.hash(record.key()))),
             Order::Partition => Some(OrderKey::new(0)),
             Order::Unordered => None,
         }
+    }
+
+    /// All null keys have the same hash.
+    #[inline]
+    fn hash(&self, key: Option<&[u8]>) -> u64 {
+        let Some(key) = key else { return 0 };
+        let mut hasher = self.hasher.build_hasher();
+        hasher.write(key);
+        hasher.finish()
     }
 
     /// Gives the record its own allocation.
     fn copy(&mut self, record: Record<'_>, assignment: &Arc<Assignment>) -> Arrival<Input> {
         let settings = &self.shared.settings;
         let key = self.order_key(record, settings.policy_of(assignment.route).order);
-        let origin = (settings.is_redrive).then(|| self.origin(record, &assignment.partition));
+        let origin = if settings.is_redrive {
+            self.origin(record, &assignment.partition)
+        } else {
+            None
+        };
         let received = Arc::new(Received {
-            origin: origin.flatten(),
+            origin,
             ..Received::new(Arc::clone(assignment), record.into())
         });
-        let (offset, epoch) = (record.offset(), record.leader_epoch());
+        let offset = record.offset();
+        let epoch = record.leader_epoch();
         let bytes = received.record.size() as u64 + RECORD_OVERHEAD;
         let mut arrival = Arrival::new(Some(Arc::clone(&received)), offset, epoch, key, bytes);
         arrival.keyed = Some(received);
@@ -207,7 +241,8 @@ impl Sink for Intake<'_> {
         let name = partition.name();
         let view = || self.view(partition);
         self.shared.with_quietly(|state| {
-            // A new partition has no tracker yet, which would miss the jump.
+            // A partition has no tracker before its takeover. `follow_jump` would then take a jump
+            // of the position that no tracker receives.
             if !state.assignments.contains_key(name) {
                 return Demand::Skip;
             }
@@ -230,18 +265,23 @@ impl Sink for Intake<'_> {
         let Some(assignment) = self.shared.with_quietly(assignment) else {
             return;
         };
-        let (settings, route) = (&self.shared.settings, assignment.route);
-        // The calls of batches can hold all records at once, which would then be in memory twice.
+        let settings = &self.shared.settings;
+        let route = assignment.route;
+        // A packed record is copied for its call. Batch calls can hold all records at once, which
+        // would then be in memory twice.
         let may_pack = settings.kind_of(route).batch_size() == 1 && !settings.is_redrive;
         let order = settings.policy_of(route).order;
         let mut arrivals = Vec::with_capacity(records.len());
         for record in records.iter().map(|record| record.inner) {
-            arrivals.push(match may_pack && record.packed_size() <= LARGEST_PACKED {
-                true => Incoming::Packed(record, self.order_key(record, order)),
-                false => Incoming::Own(self.copy(record, &assignment)),
-            });
+            let incoming = if may_pack && record.packed_size() <= LARGEST_PACKED {
+                Incoming::Packed(record, self.order_key(record, order))
+            } else {
+                Incoming::Own(self.copy(record, &assignment))
+            };
+            arrivals.push(incoming);
         }
-        let (next_offsets, now) = (records.next_offsets(), actor_kit::now());
+        let next_offsets = records.next_offsets();
+        let now = actor_kit::now();
         self.shared.with(|State { scheduler, .. }| {
             let copy = |record| self.copy(record, &assignment);
             scheduler.admit_packed(partition.name(), arrivals, copy, now);
@@ -258,9 +298,11 @@ impl Sink for Intake<'_> {
         record: Record<'_>,
         bytes: u64,
     ) -> bool {
-        let (name, now) = (partition.name(), actor_kit::now());
+        let name = partition.name();
+        let now = actor_kit::now();
         let verdict = self.shared.with(|State { scheduler, .. }| {
-            let (offset, epoch) = (record.offset(), record.leader_epoch());
+            let offset = record.offset();
+            let epoch = record.leader_epoch();
             scheduler.oversized(name, offset, epoch, record.key(), bytes, now)
         });
         if verdict == Oversized::Overdraw
@@ -274,8 +316,9 @@ impl Sink for Intake<'_> {
     }
 
     fn undue(&mut self, partition: &PartitionState, record: Record<'_>) {
-        let (offset, timestamp, view) =
-            (record.offset(), record.timestamp(), self.watch(partition));
+        let offset = record.offset();
+        let timestamp = record.timestamp();
+        let view = self.watch(partition);
         self.shared.with_quietly(|State { scheduler, .. }| {
             if let Some(epoch) = record.leader_epoch() {
                 scheduler.see_epoch(partition.name(), offset, epoch, view);
@@ -295,20 +338,25 @@ impl Sink for Intake<'_> {
     }
 }
 
-/// The change applies before the next poll. It fails only for a partition that has just been revoked, but then as a whole.
+/// Pauses or resumes partitions before the next poll. The whole request fails if one of them has
+/// just been revoked, so it is then repeated for each partition.
 async fn set_paused(consumer: &Consumer, partitions: &[TopicPartition], is_paused: bool) {
     let send = |partitions| match is_paused {
         true => Either::Left(consumer.pause(partitions)),
         false => Either::Right(consumer.resume(partitions)),
     };
     if partitions.len() == 1 || send(partitions).await.is_err() {
-        partitions.chunks(1).for_each(|single| drop(send(single)));
+        for single in partitions.chunks(1) {
+            // The call has queued the request, and its result is not needed.
+            drop(send(single));
+        }
     }
 }
 
 /// Awaits `future`, and then yields unless it has waited. A needless yield costs a system call.
 async fn yielding<F: Future>(future: F) -> F::Output {
-    let (mut future, mut has_waited) = (pin!(future), false);
+    let mut future = pin!(future);
+    let mut has_waited = false;
     let output = poll_fn(|context| {
         let polled = future.as_mut().poll(context);
         has_waited |= polled.is_pending();

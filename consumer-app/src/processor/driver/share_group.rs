@@ -1,7 +1,12 @@
 //! Feeds the scheduler from a share group, and acknowledges finished records. The share actor renews the locks meanwhile.
 //!
-//! Every acquisition spends a delivery attempt. The feed therefore acquires only what can start, and a stop still runs all of that. A
-//! crash cannot, so a record that would be dropped by one runs apart from the others.
+//! Every acquisition spends one of a record's delivery attempts. The feed therefore acquires only
+//! the records that can start, and a shutdown still runs all of them. After a crash, the broker
+//! drops the records that were on their *last delivery*, so such a record runs apart from the
+//! others.
+//!
+//! A *watch* is a ShareFetch request that stays open at an idle leader after its poll has returned.
+//! The *suspects* are the partitions that may have last deliveries; see [`LastDeliveries`].
 
 mod last_deliveries;
 
@@ -34,12 +39,15 @@ const IDLE_POLL: Duration = Duration::from_millis(500);
 /// How long after its poll's timeout the response to a watch may take, before the feed continues without it.
 const WATCH_GRACE: Duration = Duration::from_millis(500);
 
-/// Shorter round trips are below the timer's precision.
+/// The shortest round trip that the feed takes into account. Shorter ones are below the timer's
+/// precision.
 const DISTANT: Duration = Duration::from_millis(5);
 
 /// How often a stopping member looks for the records of a late ShareFetch response.
 const RESPONSE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Feeds the scheduler until the shutdown. Then runs what has been acquired, and closes the
+/// consumer.
 pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> Result<()> {
     let observer = Arc::clone(shared);
     consumer.on_acknowledged(move |acknowledged| {
@@ -48,6 +56,8 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         }
     });
     let kind = shared.settings.kind_of(RouteId::ONLY);
+    // The feed begins with one record. Batch handlers forgo that, for a full first batch.
+    let single_polls = if kind.batch_size() == 1 { 1 } else { 0 };
     let mut feed = Feed {
         shared,
         consumer,
@@ -59,14 +69,13 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         latest: Vec::new(),
         full_poll_end: None,
         watches_end: None,
-        // The feed begins with one record. Batch handlers forgo that, for a full first batch.
-        last_deliveries: LastDeliveries::new(usize::from(kind.batch_size() == 1)),
+        last_deliveries: LastDeliveries::new(single_polls),
     };
     feed.take_records().await;
     feed.finish_watches().await;
     let drain_timeout = shared.settings.drain_timeout;
     let deadline = Instant::now() + drain_timeout;
-    // The last of these records need time to finish.
+    // Half of the drain remains for the handlers of the last records that are admitted here.
     feed.take_leftovers(drain_timeout / 2).await;
     shared.with(|state| state.scheduler.close_by(deadline.into_std()));
     feed.await_last_deliveries(deadline).await;
@@ -89,7 +98,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
 }
 
 /// An unfinished record, with its latest delivery.
-struct Held {
+struct HeldRecord {
     received: Arc<Received>,
     receipt: Receipt,
     delivery_count: u16,
@@ -99,13 +108,14 @@ struct Feed<'a> {
     shared: &'a Shared,
     consumer: &'a mut ShareConsumer,
     kind: HandlerKind,
-    held: BTreeMap<RecordId, Held>,
+    held: BTreeMap<RecordId, HeldRecord>,
     /// The mean memory of the latest new records.
     record_bytes: u64,
     last_deliveries: LastDeliveries,
     /// The partitions from which the consumer acquires nothing.
     excluded: BTreeSet<TopicPartition>,
-    /// The latest polls that have left out slow partitions, and returned too few records.
+    /// The number of consecutive polls that have left out slow partitions and returned too few
+    /// records.
     short_polls: usize,
     /// The records of the latest poll that may be unfinished.
     latest: Vec<RecordId>,
@@ -137,9 +147,11 @@ impl Feed<'_> {
                 continue;
             }
             let idle_leaders = self.idle_leaders(allowed);
-            let allowed = match count == 0 || self.would_miss_batch(count) {
-                true => Allowed::Nothing,
-                false => allowed,
+            let wants_none = count == 0 || self.would_miss_batch(count);
+            let allowed = if wants_none {
+                Allowed::Nothing
+            } else {
+                allowed
             };
             // A poll would return the records of a late response too, but would spend a round trip on the acknowledgements alone.
             if allowed == Allowed::All
@@ -152,6 +164,8 @@ impl Feed<'_> {
             let (count, is_selective) =
                 self.choose_partitions(count.min(allowed.records()), allowed);
             let timeout = match count {
+                // With no demand, a poll only carries the acknowledgements, at most once per
+                // `BUSY_POLL`.
                 0 if self.is_woken_by(polled_at + BUSY_POLL).await => continue,
                 0 => Duration::ZERO,
                 _ if self.last_deliveries.is_prolonged(allowed) => BUSY_POLL,
@@ -160,14 +174,18 @@ impl Feed<'_> {
                 _ => BUSY_POLL,
             };
             let fetches = self.fetches_in_turn(allowed).await;
-            let requested = self.full_poll_end.map_or(0, |_| count);
+            let has_backlog = self.full_poll_end.is_some();
+            let requested = if has_backlog { count } else { 0 };
             shared.with_quietly(|state| state.scheduler.set_requested(requested));
             if idle_leaders == IdleLeaders::Watched {
                 let end = Instant::now() + timeout + WATCH_GRACE;
                 self.watches_end = self.watches_end.max(Some(end));
             }
             let mode = self.acquire_mode(allowed);
-            let polled = (self.consumer.acquire(count, mode, idle_leaders, timeout)).await;
+            let polled = self
+                .consumer
+                .acquire(count, mode, idle_leaders, timeout)
+                .await;
             shared.with_quietly(|state| state.scheduler.set_requested(0));
             match polled {
                 Ok(records) => {
@@ -181,9 +199,13 @@ impl Feed<'_> {
                     self.admit(&records);
                     let has_records = !records.is_empty();
                     drop(records);
+                    // A poll that has sent no ShareFetch shows nothing about its partitions, so
+                    // they may get another poll before the others have their turn.
                     let is_unsent =
                         fetches.is_some() && fetches == self.fetches_in_turn(allowed).await;
-                    if !(is_unsent && self.last_deliveries.prolong_turn(actor_kit::now())) {
+                    let is_prolonged =
+                        is_unsent && self.last_deliveries.prolong_turn(actor_kit::now());
+                    if !is_prolonged {
                         self.last_deliveries.polled(allowed, has_records);
                     }
                 }
@@ -194,7 +216,9 @@ impl Feed<'_> {
         }
     }
 
-    /// A watch keeps room for its record. A batch or a stream has no such room: its first record can take all of it.
+    /// Whether the next poll leaves watches at the idle leaders. A watch needs a slot that stays
+    /// free for its record. A batch handler or a stream cannot keep one, because any record may
+    /// fill its only vacancy.
     fn idle_leaders(&self, allowed: Allowed) -> IdleLeaders {
         let has_slots =
             self.kind.batch_size() == 1 && self.shared.settings.entry_point != EntryPoint::Stream;
@@ -212,7 +236,8 @@ impl Feed<'_> {
         }
     }
 
-    /// Whole batches would defeat the single polls that keep last deliveries apart.
+    /// The configured mode applies only to unrestricted polls. If the broker acquired whole batches
+    /// for a poll of one record, last deliveries would not stay apart.
     fn acquire_mode(&self, allowed: Allowed) -> ShareAcquireMode {
         match allowed {
             Allowed::All => self.shared.consumer.config().share_acquire_mode(),
@@ -220,7 +245,7 @@ impl Feed<'_> {
         }
     }
 
-    /// `None` if the brokers are near.
+    /// The round trip to the brokers; `None` if it is unknown or below [`DISTANT`].
     fn round_trip(&self) -> Option<Duration> {
         self.consumer.round_trip().filter(|time| *time >= DISTANT)
     }
@@ -229,7 +254,7 @@ impl Feed<'_> {
     /// idle for two round trips, so short calls would use only half of the slots.
     async fn await_latest_calls(&mut self) {
         let began = Instant::now();
-        // A batch may be waiting for more records.
+        // Batch handlers are not awaited, because a batch may itself be waiting for more records.
         while let Some(round_trip) = self.round_trip()
             && self.kind.batch_size() == 1
         {
@@ -237,9 +262,8 @@ impl Feed<'_> {
             self.latest.retain(|id| self.held.contains_key(id));
             // The more slots are idle, the less the others are worth waiting for.
             let running = self.latest.len() as f64;
-            let limit = round_trip
-                .min(IDLE_POLL)
-                .mul_f64(running / (running + self.demand() as f64).max(1.0));
+            let running_share = running / (running + self.demand() as f64).max(1.0);
+            let limit = round_trip.min(IDLE_POLL).mul_f64(running_share);
             if self.latest.is_empty() || !self.is_woken_by(began + limit).await {
                 break;
             }
@@ -253,12 +277,13 @@ impl Feed<'_> {
         timeout_at(deadline, changed).await.is_ok()
     }
 
-    /// While the suspects and the others take turns, the number of ShareFetch requests so far.
+    /// The number of ShareFetch requests so far, or `None` unless polls alternate between the
+    /// suspects and the other partitions.
     async fn fetches_in_turn(&mut self, allowed: Allowed) -> Option<u64> {
-        match self.last_deliveries.is_hurried(allowed) {
-            true => self.consumer.fetch_count(&self.excluded).await,
-            false => None,
+        if !self.last_deliveries.is_hurried(allowed) {
+            return None;
         }
+        self.consumer.fetch_count(&self.excluded).await
     }
 
     /// Whether the `count` records that would complete a sink's batch would arrive after its write has started. They would begin
@@ -267,8 +292,16 @@ impl Feed<'_> {
         let HandlerKind::Sink(max_records, max_wait) = self.kind else {
             return false;
         };
-        let left = (self.full_poll_end).and_then(|end| max_wait.checked_sub(end.elapsed()));
-        count < max_records && left.is_some() && left <= self.round_trip()
+        let Some(full_poll_end) = self.full_poll_end else {
+            return false;
+        };
+        let Some(time_left) = max_wait.checked_sub(full_poll_end.elapsed()) else {
+            return false;
+        };
+        count < max_records
+            && self
+                .round_trip()
+                .is_some_and(|round_trip| time_left <= round_trip)
     }
 
     /// Admits the records that were acquired but not polled: those of a late response, and those beyond a poll's count or memory.
@@ -288,8 +321,9 @@ impl Feed<'_> {
         }
     }
 
-    /// Excludes partitions from the next poll. Returns its count, and whether it leaves out slow partitions.
-    fn choose_partitions(&mut self, count: usize, allowed: Allowed) -> (usize, bool) {
+    /// Excludes partitions from the next poll. Returns the number of records to request, and
+    /// whether the poll leaves out slow partitions.
+    fn choose_partitions(&mut self, mut count: usize, allowed: Allowed) -> (usize, bool) {
         if count == 0 {
             return (0, false);
         }
@@ -299,39 +333,47 @@ impl Feed<'_> {
         });
         let assignment = || self.shared.consumer.assignment();
         excluded.extend(self.last_deliveries.excluded(allowed, assignment));
-        let mut choice = (count, false);
-        match slow.filter(|_| allowed != Allowed::OneOfSuspects) {
-            Some(slow) if slow.room > 0 && self.short_polls == 0 => choice.0 = count.min(slow.room),
-            Some(slow) => {
-                // A poll leaves out all slow partitions. If that finds too few records, it leaves out the slower half, and then none.
-                let left_out = [slow.names.len(), slow.names.len() / 2, 0][self.short_polls];
+        let mut is_selective = false;
+        if allowed != Allowed::OneOfSuspects
+            && let Some(slow) = slow
+        {
+            if slow.room > 0 && self.short_polls == 0 {
+                count = count.min(slow.room);
+            } else {
+                // A poll leaves out all slow partitions. If that finds too few records, the next
+                // one leaves out the slower half, and the one after it none.
+                let left_out = match self.short_polls {
+                    0 => slow.names.len(),
+                    1 => slow.names.len() / 2,
+                    _ => 0,
+                };
                 excluded.extend(slow.names.into_iter().rev().take(left_out));
-                choice.1 = left_out > 0;
+                is_selective = left_out > 0;
             }
-            None => {}
         }
         if excluded != self.excluded {
             self.excluded = excluded.clone();
             self.consumer.exclude(excluded);
         }
-        choice
+        (count, is_selective)
     }
 
     /// The number of records that can start and are expected to fit into memory.
     fn demand(&self) -> usize {
         self.shared.with(|State { scheduler, .. }| {
-            let vacancies = match self.shared.settings.entry_point == EntryPoint::Stream {
-                false => scheduler.vacancies(),
-                true if self.shared.is_stream_waiting.load(Ordering::Relaxed) => {
-                    scheduler.stream_vacancies()
-                }
-                true => 0,
+            let vacancies = if self.shared.settings.entry_point != EntryPoint::Stream {
+                scheduler.vacancies()
+            } else if self.shared.is_stream_waiting.load(Ordering::Relaxed) {
+                scheduler.stream_vacancies()
+            } else {
+                0
             };
             let fitting = scheduler.free_bytes().div_ceil(self.record_bytes);
             vacancies.min(fitting.try_into().unwrap_or(usize::MAX))
         })
     }
 
+    /// Passes acquired records to the scheduler, and updates the estimate of a record's memory.
     fn admit(&mut self, records: &ShareRecords) {
         if records.is_empty() {
             return;
@@ -339,22 +381,29 @@ impl Feed<'_> {
         let now = actor_kit::now();
         let is_first = self.shared.with(|state| state.assignments.is_empty());
         if is_first && self.shared.consumer.assignment().len() > 1 {
-            (self.shared).with(|state| state.scheduler.expect_traffic(now));
+            self.shared
+                .with(|state| state.scheduler.expect_traffic(now));
         }
         let mut rest = records.iter().peekable();
-        let (mut bytes, mut count) = (0, 0);
+        let mut bytes = 0;
+        let mut count = 0;
         while let Some(partition) = rest.peek().map(|record| record.topic_partition()) {
             let assignment = self.shared.with(|state| assignment(state, partition));
-            let records =
-                std::iter::from_fn(|| rest.next_if(|record| record.topic_partition() == partition));
-            let arrivals: Vec<_> = records
-                .filter_map(|record| self.receive(record, &assignment, now))
-                .collect();
+            let mut arrivals = Vec::new();
+            while let Some(record) = rest.next_if(|record| record.topic_partition() == partition) {
+                if let Some(arrival) = self.receive(record, &assignment, now) {
+                    arrivals.push(arrival);
+                }
+            }
             bytes += arrivals.iter().map(|arrival| arrival.bytes).sum::<u64>();
             count += arrivals.len() as u64;
-            // The stream would reset this too late: after it has taken the record, when the next poll may have begun.
+            // The stream resets this flag too, but only after it has taken the record. The next
+            // poll may have begun by then, and would acquire a record for which the application is
+            // not waiting.
             if !arrivals.is_empty() {
-                (self.shared.is_stream_waiting).store(false, Ordering::Relaxed);
+                self.shared
+                    .is_stream_waiting
+                    .store(false, Ordering::Relaxed);
             }
             self.shared
                 .with(|state| state.scheduler.admit(partition, arrivals, now));
@@ -362,19 +411,23 @@ impl Feed<'_> {
         self.record_bytes = bytes.checked_div(count).unwrap_or(self.record_bytes);
     }
 
-    /// Returns `None` for the redelivery of an unfinished record, whose handler takes over the new lock.
+    /// Copies a delivered record for the scheduler. Returns `None` for the redelivery of an
+    /// unfinished record, whose handler takes over the new lock.
     fn receive(
         &mut self,
         delivered: ShareRecord<'_>,
         assignment: &Arc<Assignment>,
         now: std::time::Instant,
     ) -> Option<Arrival<Input>> {
-        let (offset, record) = (delivered.offset(), PackedRecord::from(delivered.inner));
+        let offset = delivered.offset();
+        let record = PackedRecord::from(delivered.inner);
         let id = (offset, assignment.partition.clone());
         self.latest.push(id.clone());
         let partitions = || self.shared.consumer.assignment().len();
-        (self.last_deliveries).delivered(&id, delivered.delivery_count(), now, partitions);
-        // After a truncation or in a recreated topic, the offset names another record.
+        self.last_deliveries
+            .delivered(&id, delivered.delivery_count(), now, partitions);
+        // The bytes are compared, because after a truncation or in a recreated topic the same
+        // offset names another record.
         if let Some(held) = self.held.get_mut(&id)
             && held.received.record == record
         {
@@ -387,7 +440,7 @@ impl Feed<'_> {
             delivery_count: Some(delivered.delivery_count()),
             ..Received::new(Arc::clone(assignment), record)
         });
-        let held = Held {
+        let held = HeldRecord {
             received: Arc::clone(&record),
             receipt: delivered.receipt(),
             delivery_count: delivered.delivery_count(),
@@ -396,10 +449,13 @@ impl Feed<'_> {
         Some(Arrival::new(Some(record), offset, None, None, bytes))
     }
 
+    /// Queues the acknowledgements of the finished records, for the next poll or commit.
     fn acknowledge(&mut self) {
         let take = |state: &mut State| std::mem::take(&mut state.acknowledgements);
         for (finished, kind) in self.shared.with(take) {
             let id = (finished.offset(), finished.assignment.partition.clone());
+            // Another record may have replaced this one at its offset, and must not be acknowledged
+            // unhandled.
             if let Entry::Occupied(entry) = self.held.entry(id)
                 && Arc::ptr_eq(&entry.get().received, &finished)
             {
@@ -428,12 +484,14 @@ impl Feed<'_> {
     }
 }
 
-/// Locks outlast a change of the assignment, so the scheduler keeps a partition from its first record until shutdown.
+/// The partition's assignment, which its first record creates. Locks outlast a change of the
+/// group's assignment, so the scheduler keeps the partition until the shutdown.
 fn assignment(state: &mut State, partition: &TopicPartition) -> Arc<Assignment> {
     let entry = state.assignments.entry(partition.clone());
-    Arc::clone(entry.or_insert_with(|| {
+    let assignment = entry.or_insert_with(|| {
         let added = (partition.clone(), RouteId::ONLY, Tracker::unordered());
         state.scheduler.assign([added]);
         Assignment::new(partition.clone(), RouteId::ONLY)
-    }))
+    });
+    Arc::clone(assignment)
 }

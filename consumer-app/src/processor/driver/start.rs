@@ -50,7 +50,7 @@ impl Processor {
 /// A started processor. Dropping it makes the driver commit and close in the background.
 pub(crate) struct Running {
     pub(crate) shared: Arc<Shared>,
-    /// Its sender is dropped when the driver has ended.
+    /// The driver drops this channel's sender when it has ended.
     ended: oneshot::Receiver<Infallible>,
 }
 
@@ -58,9 +58,13 @@ impl Running {
     /// Waits for the driver's end. Cancel-safe, but completes only once.
     pub(crate) async fn result(&mut self) -> Result<(), ProcessorError> {
         let _ = (&mut self.ended).await;
-        self.shared
-            .with(|state| state.error.take().or(state.interruption.take()))
-            .map_or(Ok(()), Err)
+        let error = self
+            .shared
+            .with(|state| state.error.take().or(state.interruption.take()));
+        match error {
+            Some(error) => Err(error),
+            None => Ok(()),
+        }
     }
 }
 
@@ -71,7 +75,8 @@ impl Drop for Running {
 }
 
 impl<S> Processor<S> {
-    /// Returns the shutdown signal too, for the caller to watch, and the routes' workers.
+    /// Starts the consumer and the driver. Also returns the shutdown signal, for the caller to
+    /// watch, and the routes' workers.
     pub(crate) async fn start(self) -> Result<(Running, S, Vec<Worker>), ProcessorError> {
         self.try_start().await.inspect_err(log::start_failed)
     }
@@ -96,7 +101,9 @@ impl<S> Processor<S> {
         let runtime = Handle::try_current().map_err(cannot_start)?;
         let processor = self.handle();
         self.settings.has_listener = self.builder.has_listener();
-        // The application's listener may block, which must not delay heartbeats. Outputs keep the actors' thread busy enough.
+        // The driver gets its own thread if the application has a listener, which may block and
+        // must not delay heartbeats, or if the handlers return outputs, which keep the actors'
+        // thread busy enough.
         let needs_thread =
             self.settings.has_listener || self.settings.writes() != Writes::DeadLetters;
         if self.settings.is_transactional() {
@@ -137,6 +144,8 @@ impl<S> Processor<S> {
             }
             None => {
                 if self.settings.has_delay() {
+                    // Delayed records wait in the consumer's memory, where they must leave room for
+                    // the others.
                     match self.settings.routes.len() {
                         1 => handle.ports.buffer.do_send(DivideBudget::default()),
                         _ => handle.ports.buffer.do_send(delayed_topics(&self.settings)),
@@ -148,12 +157,14 @@ impl<S> Processor<S> {
             }
         };
         let shared = Arc::new(Shared::new(self.settings, handle, runtime));
+        // The lock is held until the processor is published, so that no control is lost in between.
         {
             let mut early = lock(&self.early);
             for (route, control) in early.drain(..) {
                 const RULE: &str = "a handle was used for a route that does not exist";
-                control::apply(&shared, route.as_deref(), control)
-                    .or(Err(ProcessorError::InvalidSetting(RULE)))?;
+                if control::apply(&shared, route.as_deref(), control).is_err() {
+                    return Err(ProcessorError::InvalidSetting(RULE));
+                }
             }
             self.started.send_replace(Some(Arc::clone(&shared)));
         }
@@ -177,7 +188,7 @@ enum Host {
 }
 
 impl Host {
-    /// Drops `end` when the driver has ended.
+    /// Starts the driver, and drops `end` when it has ended.
     fn spawn(
         self,
         shared: Arc<Shared>,
@@ -209,9 +220,13 @@ fn delayed_topics(settings: &Settings) -> WaitingTopics {
     let delayed = settings
         .routes
         .iter()
-        .filter(|it| it.policy.delay().is_some());
+        .filter(|route| route.policy.delay().is_some());
     let topics = Vec::from_iter(delayed.map(|route| route.topics.clone()));
-    WaitingTopics::new(move |name| topics.iter().any(|it| it.names(name) || it.matches(name)))
+    WaitingTopics::new(move |name| {
+        topics
+            .iter()
+            .any(|topics| topics.names(name) || topics.matches(name))
+    })
 }
 
 fn cannot_start(error: impl ToString) -> ProcessorError {
@@ -222,7 +237,8 @@ fn cannot_start(error: impl ToString) -> ProcessorError {
 #[cfg(feature = "test-util")]
 #[expect(clippy::disallowed_methods, reason = "compares the two clocks")]
 fn is_clock_paused() -> bool {
-    let (before, real) = (actor_kit::now(), std::time::Instant::now());
+    let before = actor_kit::now();
+    let real = std::time::Instant::now();
     while real.elapsed().is_zero() {
         std::hint::spin_loop();
     }

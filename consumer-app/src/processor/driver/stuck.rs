@@ -22,13 +22,14 @@ use crate::reports::{
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A record is stuck after this many intervals. One line per as many intervals reports all stuck records.
+/// A record is stuck after this many intervals. The log reports all stuck records in one line, at
+/// most once in as many intervals.
 const STUCK_INTERVALS: u32 = 6;
 const STUCK: Duration = SAMPLE_INTERVAL.saturating_mul(STUCK_INTERVALS);
 
 pub(crate) struct StuckWatch {
     shared: Arc<Shared>,
-    /// It is locked before the processor's state.
+    /// This lock is taken before the lock of the processor's state.
     samples: Mutex<Samples>,
 }
 
@@ -36,7 +37,7 @@ struct Samples {
     /// For how many intervals each offset has been the lowest unfinished one of its partition.
     intervals: BTreeMap<(TopicPartition, i64), u32>,
     outage: Option<Standstill>,
-    /// For each route.
+    /// The recent counts of given-up records, for each route.
     outcomes: Vec<Outcomes>,
 }
 
@@ -44,14 +45,15 @@ struct Samples {
 #[derive(Clone, Copy)]
 struct Standstill {
     since: Instant,
-    /// The records that have succeeded before it.
+    /// The number of records that had succeeded when the standstill began.
     succeeded: u64,
 }
 
 /// The offset and the age of the record to watch in the partition of `lowest`. That is `lowest` itself, except that a share group's
 /// redelivery of a lower offset must not hide a stuck record.
 fn watched(state: &State, lowest: &UnfinishedRecord, now: Instant) -> (i64, Duration) {
-    match (state.scheduler.tracker(&lowest.partition)).and_then(Tracker::longest_held) {
+    let tracker = state.scheduler.tracker(&lowest.partition);
+    match tracker.and_then(Tracker::longest_held) {
         Some((offset, since)) => (offset, now.saturating_duration_since(since)),
         None => (lowest.offset, lowest.age),
     }
@@ -61,36 +63,58 @@ impl Samples {
     /// Returns when the current outage was first seen.
     fn follow_outage(&mut self, metrics: &ProcessorMetrics) -> Option<Instant> {
         let is_down = metrics.failing_keys > 0 && !metrics.oldest_unfinished.is_empty();
+        if !is_down {
+            self.outage = None;
+            return None;
+        }
         // A staged record has succeeded, although the total counts it only after its commit.
-        let staged = (metrics.transactions.as_ref()).map_or(0, |totals| totals.uncommitted);
-        let (since, succeeded) = (actor_kit::now(), metrics.succeeded + staged as u64);
-        let earlier = self.outage.filter(|outage| outage.succeeded == succeeded);
-        self.outage = is_down.then(|| earlier.unwrap_or(Standstill { since, succeeded }));
-        Some(self.outage?.since)
+        let staged = metrics
+            .transactions
+            .as_ref()
+            .map_or(0, |totals| totals.uncommitted);
+        let succeeded = metrics.succeeded + staged as u64;
+        let outage = match self.outage {
+            Some(outage) if outage.succeeded == succeeded => outage,
+            // The outage is new, or a record has succeeded since it began.
+            _ => Standstill {
+                since: actor_kit::now(),
+                succeeded,
+            },
+        };
+        self.outage = Some(outage);
+        Some(outage.since)
     }
 
     /// Takes a sample, and returns the stuck records.
     fn sample(&mut self, state: &State, metrics: ProcessorMetrics) -> Vec<UnfinishedRecord> {
         self.follow_outage(&metrics);
-        (self.outcomes.iter_mut().zip(&state.given_up)).for_each(|(route, now)| route.sample(*now));
-        let (earlier, mut records) = (
-            std::mem::take(&mut self.intervals),
-            metrics.oldest_unfinished,
-        );
-        records.retain_mut(|record| {
-            (record.offset, record.age) = watched(state, record, actor_kit::now());
+        for (outcomes, totals) in self.outcomes.iter_mut().zip(&state.given_up) {
+            outcomes.sample(*totals);
+        }
+        let earlier = std::mem::take(&mut self.intervals);
+        let mut stuck = Vec::new();
+        for mut record in metrics.oldest_unfinished {
+            (record.offset, record.age) = watched(state, &record, actor_kit::now());
             let id = (record.partition.clone(), record.offset);
-            let intent = state.scheduler.intent(&record.partition, actor_kit::now());
-            let intervals = match intent {
-                None => Some(earlier.get(&id).map_or(0, |count| count + 1)),
+            // An intent is a reason for which the scheduler makes the partition wait on purpose.
+            match state.scheduler.intent(&record.partition, actor_kit::now()) {
+                None => {
+                    let intervals = earlier.get(&id).map_or(0, |count| count + 1);
+                    self.intervals.insert(id, intervals);
+                    if intervals >= STUCK_INTERVALS {
+                        stuck.push(record);
+                    }
+                }
                 // A record that queues between two failures has not advanced, so it keeps its count.
-                Some(Intent::Turn) => earlier.get(&id).copied(),
-                Some(_) => None,
-            };
-            self.intervals.extend(intervals.map(|count| (id, count)));
-            intent.is_none() && intervals >= Some(STUCK_INTERVALS)
-        });
-        records
+                Some(Intent::Turn) => {
+                    if let Some(&intervals) = earlier.get(&id) {
+                        self.intervals.insert(id, intervals);
+                    }
+                }
+                Some(_) => {}
+            }
+        }
+        stuck
     }
 }
 
@@ -115,26 +139,28 @@ impl StuckWatch {
         watch
     }
 
+    /// Takes the samples, and logs stuck records and the end of an outage.
     pub(crate) async fn run(&self) -> Infallible {
         let mut quiet_intervals = STUCK_INTERVALS;
         loop {
             sleep(SAMPLE_INTERVAL).await;
             quiet_intervals = quiet_intervals.saturating_add(1);
             let stuck = {
-                let (mut samples, metrics) = (lock(&self.samples), self.shared.metrics());
+                let mut samples = lock(&self.samples);
+                let metrics = self.shared.metrics();
                 self.shared.with(|state| samples.sample(state, metrics))
             };
             if quiet_intervals >= STUCK_INTERVALS
                 && let Some(oldest) = stuck.iter().max_by_key(|record| record.age)
             {
                 quiet_intervals = 0;
-                let is_staged = (self.shared)
+                let is_staged = self
+                    .shared
                     .with(|state| state.scheduler.is_staged(&oldest.partition, oldest.offset));
-                let advice = match is_staged {
-                    true => {
-                        "it waits for a transaction to commit its outputs; check the health, or skip it"
-                    }
-                    false => "check the handler's errors, handler_timeout and the limit on retries",
+                let advice = if is_staged {
+                    "it waits for a transaction to commit its outputs; check the health, or skip it"
+                } else {
+                    "check the handler's errors, handler_timeout and the limit on retries"
                 };
                 warn!(
                     partition = %oldest.partition,
@@ -146,8 +172,10 @@ impl StuckWatch {
                 );
             }
             let ended = self.shared.with(|state| {
-                (state.scheduler.failing_keys() == 0)
-                    .then(|| state.outage_log.end(actor_kit::now()))?
+                if state.scheduler.failing_keys() > 0 {
+                    return None;
+                }
+                state.outage_log.end(actor_kit::now())
             });
             if let Some(failed_calls) = ended {
                 info!(failed_calls, "handlers no longer report an outage");
@@ -155,8 +183,11 @@ impl StuckWatch {
         }
     }
 
+    /// Which of the processor's limits the partition has reached, for the health.
     fn bounds(&self, state: &State, name: &TopicPartition) -> Bounds {
-        let order = (state.assignments.get(name))
+        let order = state
+            .assignments
+            .get(name)
             .and_then(|own| self.shared.settings.policy_of(own.route).order);
         Bounds {
             is_commit_incomplete: state.commits.incomplete.contains(name),
@@ -166,10 +197,15 @@ impl StuckWatch {
         }
     }
 
+    /// The partitions whose route still has a working slot. Returns `None` unless all slots of some
+    /// route have been hanging since `since`.
     fn with_slots(&self, state: &State, since: Instant) -> Option<BTreeSet<TopicPartition>> {
         let hangs = |route| state.scheduler.do_all_slots_hang(route, since);
+        if !self.shared.routes().any(hangs) {
+            return None;
+        }
         let others = state.assignments.values().filter(|own| !hangs(own.route));
-        (self.shared.routes().any(hangs)).then(|| others.map(|own| own.partition.clone()).collect())
+        Some(others.map(|own| own.partition.clone()).collect())
     }
 }
 
@@ -180,21 +216,28 @@ impl Handlers for StuckWatch {
     }
 
     fn report(&self) -> HandlerReport {
-        let (shared, mut samples) = (&self.shared, lock(&self.samples));
-        let (metrics, now, retried_error) =
-            (shared.metrics(), actor_kit::now(), shared.retried_error());
-        let (outage_since, recently) = (samples.follow_outage(&metrics), now.checked_sub(STUCK));
+        let shared = &self.shared;
+        let mut samples = lock(&self.samples);
+        let metrics = shared.metrics();
+        let now = actor_kit::now();
+        let retried_error = shared.retried_error();
+        let outage_since = samples.follow_outage(&metrics);
+        let recently = now.checked_sub(STUCK);
         shared.with(|state| {
             let scheduler = &state.scheduler;
             let unfinished = metrics.oldest_unfinished.iter().map(|record| {
-                let (name, intent) = (&record.partition, scheduler.intent(&record.partition, now));
-                // The record became the lowest one up to an interval before its first sample, and the latest can be from before a recovery.
+                let name = &record.partition;
+                let intent = scheduler.intent(&record.partition, now);
                 let (offset, age) = watched(state, record, now);
                 let intervals = samples.intervals.get(&(name.clone(), offset));
+                // One interval fewer suffices, because the record became the lowest one up to an
+                // interval before its first sample. Its age is checked too, because the latest
+                // sample can precede a recovery.
                 let is_stuck = age >= STUCK && intervals >= Some(&(STUCK_INTERVALS - 1));
-                let (offset, age) = match is_stuck {
-                    true => (offset, age),
-                    false => (record.offset, record.age),
+                let (offset, age) = if is_stuck {
+                    (offset, age)
+                } else {
+                    (record.offset, record.age)
                 };
                 let unfinished = Unfinished {
                     offset,
@@ -209,6 +252,14 @@ impl Handlers for StuckWatch {
                 (name.clone(), unfinished)
             });
             let delayed = scheduler.delayed(now);
+            // Each route is judged alone, so that a busy one does not hide another's outage.
+            let given_up = shared
+                .routes()
+                .zip(&state.given_up)
+                .find_map(|(route, totals)| {
+                    let recent = samples.outcomes[route.index()].excess(*totals)?;
+                    Some((shared.settings.name_of(route), recent))
+                });
             HandlerReport {
                 unfinished: unfinished.collect(),
                 delayed: delayed.map(|(name, rest)| (name.clone(), rest)).collect(),
@@ -216,14 +267,7 @@ impl Handlers for StuckWatch {
                 is_saturated: scheduler.is_saturated(),
                 is_stopping: shared.stopping.initialized(),
                 outage_since,
-                // Each route is judged alone, so that a busy one does not hide another's outage.
-                given_up: shared
-                    .routes()
-                    .zip(&state.given_up)
-                    .find_map(|(route, now)| {
-                        let recent = samples.outcomes[route.index()].excess(*now)?;
-                        Some((shared.settings.name_of(route), recent))
-                    }),
+                given_up,
                 metrics: Some(metrics),
                 transaction_wait: shared.transactions.wait(),
                 retried_error,

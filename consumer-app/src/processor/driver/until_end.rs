@@ -1,9 +1,11 @@
 //! Looks up each assigned partition's end offset, and stops the processor when those partitions and the group's
 //! [backlog](crate::backlog) are finished.
 //!
-//! Members wait for each other's commits, so each must read at least as far as another one waits. A member's own ends are therefore
-//! final only if it has looked them up after all ends of its backlog. Of any members that wait, the one whose backlog is the oldest
-//! is then satisfied, and its partitions pass to the others.
+//! The backlog is all that the group must commit, including the partitions of other members.
+//! Members wait for each other's commits, so each must read at least as far as any other member
+//! waits for. A member's own end offsets are therefore final only if it has looked them up after
+//! all the ends of its backlog. This prevents a deadlock: among members that wait, the one with the
+//! oldest backlog is satisfied and leaves, and its partitions pass to the others.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -39,6 +41,7 @@ struct Job<'a> {
     is_waiting: Cell<bool>,
 }
 
+/// Runs a job's lookups, and stops the processor at its end. Does nothing without `until_end`.
 pub(crate) async fn run(shared: &Shared) -> Infallible {
     if shared.settings.is_bounded {
         let job = Job {
@@ -80,20 +83,26 @@ impl Job<'_> {
         }
     }
 
+    /// Looks up the end offsets that the scheduler lacks, and then waits for one interval.
     async fn look_up_once(&self) {
         let shared = self.shared;
         let is_at_log_end = |name: &_| is_at_log_end(shared, name) == Some(true);
         let mut wanted = shared.with(|state| state.scheduler.ends_to_look_up(is_at_log_end));
         while !wanted.is_empty() {
-            let cut = match self.backlog.lock().has_all_ends() {
-                true => Cut::Final,
-                false => Cut::Provisional,
+            let has_all_ends = self.backlog.lock().has_all_ends();
+            let cut = if has_all_ends {
+                Cut::Final
+            } else {
+                Cut::Provisional
             };
             let names = Vec::from_iter(wanted.iter().map(|(name, _)| name.clone()));
-            let ends = shared.consumer.available_offsets(&names, END_SPEC).await;
-            let ends = ends.map_err(|error| shared.report(error));
-            let Some(ends) = ends.ok().filter(|ends| !ends.is_empty()) else {
-                break;
+            let ends = match shared.consumer.available_offsets(&names, END_SPEC).await {
+                Ok(ends) if ends.is_empty() => break,
+                Ok(ends) => ends,
+                Err(error) => {
+                    shared.report(error);
+                    break;
+                }
             };
             shared.with(|state| {
                 for (name, lookup) in wanted.extract_if(.., |(name, _)| ends.contains_key(name)) {
@@ -105,32 +114,46 @@ impl Job<'_> {
         sleep(LOOKUP_INTERVAL).await;
     }
 
+    /// Completes when the assigned partitions and the group's backlog are finished and committed.
     async fn until_finished(&self) -> Result<(), Error> {
-        let (shared, group) = (self.shared, self.shared.group());
-        let (mut empty_since, mut next_commit) = (None, Instant::now());
+        let shared = self.shared;
+        let group = self.shared.group();
+        // Since when the member has had a settled assignment without partitions.
+        let mut empty_since = None;
+        let mut next_commit = Instant::now();
         // The number of takeovers at which the finished partitions were committed.
         let mut committed_after = None;
         let mut reading = Laggards::default();
         loop {
             sleep(CHECK_INTERVAL).await;
-            if reading.remain(|name| {
+            // While a partition is known to be reading, a large assignment is not checked in full.
+            let is_reading = |name: &TopicPartition| {
                 shared.assignment(name).is_some() && progress(shared, name) == Progress::Reading
-            }) {
+            };
+            if reading.remain(is_reading) {
                 continue;
             }
-            let (assigned, now) = (shared.assigned(), Instant::now());
+            let assigned = shared.assigned();
+            let now = Instant::now();
             let is_settled = shared.with(|state| state.is_assignment_settled);
+            // The progress of the partition that is furthest behind; `None` without partitions.
             let mut least = None::<Progress>;
             reading.check_all(&assigned, |name| {
                 let own = progress(shared, name);
                 least = Some(least.map_or(own, |least| least.min(own)));
                 own == Progress::Reading
             });
-            let has_all_records = is_settled && least > Some(Progress::Reading);
+            let has_all_records =
+                is_settled && least.is_some_and(|least| least > Progress::Reading);
+            // Once no more records will arrive, a sink must not wait for its batch to fill.
             shared.with(|state| state.scheduler.set_flushing(has_all_records));
             let is_finished = is_settled && least.is_none_or(|least| least == Progress::Finished);
             self.is_waiting.set(is_finished);
-            empty_since = (is_settled && least.is_none()).then(|| empty_since.unwrap_or(now));
+            if is_settled && least.is_none() {
+                empty_since.get_or_insert(now);
+            } else {
+                empty_since = None;
+            }
             let obstacle = if is_finished {
                 let mut backlog = self.backlog.lock();
                 backlog.follow(shared.consumer.ports.status.inputs());
@@ -139,7 +162,7 @@ impl Job<'_> {
                 self.open_transaction(&assigned)
             };
             let is_complete = is_finished && obstacle.is_none();
-            let stalled = shared.consumer.ports.registry.set_job_wait(obstacle);
+            let stalled_for = shared.consumer.ports.registry.set_job_wait(obstacle);
             if is_complete {
                 if !commit::finished_job(shared, &assigned).await? {
                     sleep(LOOKUP_INTERVAL).await;
@@ -155,24 +178,29 @@ impl Job<'_> {
                 }
                 return Ok(());
             }
-            if is_finished && stalled >= HANDOVER_WAIT && self.backlog.lock().has_all_ends() {
+            if is_finished && stalled_for >= HANDOVER_WAIT && self.backlog.lock().has_all_ends() {
                 // Another member may be waiting for a later end of these partitions.
                 shared.with(|state| state.scheduler.reset_provisional_ends());
             }
             self.check_topics(&assigned)?;
             let takeovers = shared.with(|state| state.takeovers);
-            committed_after.take_if(|after| !is_finished || *after != takeovers);
+            if !is_finished || committed_after != Some(takeovers) {
+                committed_after = None;
+            }
             if has_all_records && committed_after.is_none() && now >= next_commit {
                 next_commit = now + LOOKUP_INTERVAL;
                 // Neither this member nor those that wait for its commits should wait for a long commit interval.
-                let is_committed = commit::hasten(shared, &assigned, is_finished).await;
+                let is_committed = commit::early(shared, &assigned, is_finished).await;
                 committed_after = is_committed.then_some(takeovers);
             }
         }
     }
 
+    /// Describes an open transaction that keeps an assigned partition from reaching its end, if
+    /// any.
     fn open_transaction(&self, assigned: &[TopicPartition]) -> Option<String> {
-        let (shared, limit) = (self.shared, read_limit(self.shared.consumer.config()));
+        let shared = self.shared;
+        let limit = read_limit(self.shared.consumer.config());
         assigned.iter().find_map(|name| {
             let state = shared.consumer.ports.shared.get(name)?;
             let reason = open_transaction(&state, limit)?;
@@ -182,9 +210,13 @@ impl Job<'_> {
 
     /// Fails if a named topic has been missing for `default.api.timeout.ms`, once the other topics' assigned partitions are finished.
     fn check_topics(&self, assigned: &[TopicPartition]) -> Result<(), Error> {
-        let (shared, now) = (self.shared, actor_kit::now());
+        let shared = self.shared;
+        let now = actor_kit::now();
         let limit = shared.consumer.config().default_api_timeout();
-        let missing: Vec<_> = (self.backlog.lock().missing())
+        let missing: Vec<_> = self
+            .backlog
+            .lock()
+            .missing()
             .filter(|(_, since)| now.saturating_duration_since(*since) >= limit)
             .map(|(topic, _)| Arc::clone(topic))
             .collect();
@@ -203,24 +235,28 @@ impl Job<'_> {
     }
 }
 
-/// `None` until a Fetch response has confirmed the position.
+/// Whether the consumer has read the partition to its log end; `None` until a Fetch response has
+/// confirmed the position.
 fn is_at_log_end(shared: &Shared, name: &TopicPartition) -> Option<bool> {
     let state = shared.consumer.ports.shared.get(name)?;
     state.is_at_end(END)
 }
 
+/// How far the job has come in one partition.
 fn progress(shared: &Shared, name: &TopicPartition) -> Progress {
     if !synchronise(shared, name) {
         return Progress::Reading;
     }
     match shared.with(|state| state.scheduler.progress(name)) {
-        // Only a Fetch response shows whether the position is valid, or will be reset.
+        // The position is beyond the job's end. Only a Fetch response shows whether that position
+        // is valid or will be reset, and a paused partition is not fetched.
         Progress::Beyond => {
-            let is_paused =
-                (shared.consumer.ports.shared.get(name)).is_some_and(|state| state.is_paused());
-            match is_paused || is_at_log_end(shared, name).is_some() {
-                true => Progress::Finished,
-                false => Progress::Reading,
+            let partition = shared.consumer.ports.shared.get(name);
+            let is_paused = partition.is_some_and(|partition| partition.is_paused());
+            if is_paused || is_at_log_end(shared, name).is_some() {
+                Progress::Finished
+            } else {
+                Progress::Reading
             }
         }
         progress => progress,

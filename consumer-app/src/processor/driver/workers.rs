@@ -18,13 +18,14 @@ use crate::processor::model::{BoxError, Delivery, HandlerKind, Permanent, Proces
 use crate::processor::shared::Shared;
 use crate::processor::shared::time_slice::TimeSlice;
 
-type Task = BoxFuture<'static, Infallible>;
+type WorkerTask = BoxFuture<'static, Infallible>;
 
-/// Makes the tasks of one handler. It hides the handler's type per task, so that a call allocates nothing.
+/// Creates the tasks of one handler. The handler's type is erased once per task and not per call,
+/// so that a call allocates nothing.
 pub(crate) struct Worker {
     pub(crate) kind: HandlerKind,
     placement: Placement,
-    task: Box<dyn Fn(Arc<Shared>, RouteId) -> Task + Send + Sync>,
+    task: Box<dyn Fn(Arc<Shared>, RouteId) -> WorkerTask + Send + Sync>,
 }
 
 /// Where a worker's tasks run.
@@ -58,7 +59,7 @@ impl Worker {
         }
     }
 
-    /// Its tasks need a `LocalSet`.
+    /// A worker that sends each record to `actor`. Its tasks need a `LocalSet`.
     pub(crate) fn for_actor(actor: Recipient<Delivery>) -> Self {
         Self {
             kind: HandlerKind::Record,
@@ -123,16 +124,20 @@ impl Worker {
 impl<S: Future> Processor<S> {
     /// Runs the processor's own handler, or else those of its routes.
     pub(crate) async fn run_workers(mut self, own: Option<Worker>) -> Result<(), ProcessorError> {
-        if let (Some(own), Some(route)) = (&own, self.settings.routes.first_mut()) {
+        if let Some(own) = &own
+            && let Some(route) = self.settings.routes.first_mut()
+        {
             route.kind = own.kind;
         }
         let mut tasks = JoinSet::new();
         let (mut running, shutdown, routed) = self.start().await?;
         let shared = Arc::clone(&running.shared);
+        // Each route's worker, with the number of tasks that it has spawned.
         let mut workers = Vec::from_iter(own.into_iter().chain(routed).map(|worker| (worker, 0)));
         let supervise = async {
             loop {
-                // After a reduction, the surplus tasks find no slot and stay idle.
+                // After the concurrency has been lowered, the surplus tasks find no slot and stay
+                // idle.
                 for (index, (worker, spawned)) in workers.iter_mut().enumerate() {
                     let route = RouteId::new(index);
                     let wanted = shared.with(|state| state.scheduler.workers(route));
@@ -161,7 +166,7 @@ impl<S: Future> Processor<S> {
             () = Arc::clone(&shared.signal).watch(shutdown) => shared.request_shutdown(),
             () = &mut supervised => {}
         }
-        // A drain may still start more calls than ever ran at once.
+        // The supervision continues, because a drain may start more calls than ever ran at once.
         tokio::select! {
             biased;
             result = running.result() => result,

@@ -38,7 +38,8 @@ impl<S: Future + 'static> Processor<S> {
     /// # Panics
     /// Outside an arbiter or a `LocalSet`, like [`Actor::start`].
     pub fn start_actor(self, actor: Recipient<Delivery>) -> Addr<ProcessorActor> {
-        let (processor, outcome) = (self.handle(), Arc::new(SetOnce::new()));
+        let processor = self.handle();
+        let outcome = Arc::new(SetOnce::new());
         if !self.settings.is_local {
             let outcome = Arc::clone(&outcome);
             exit_guard::spawn(self.handle(), async move {

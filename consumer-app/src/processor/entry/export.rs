@@ -59,14 +59,17 @@ struct Exporter<'a> {
 impl Exporter<'_> {
     fn record(&mut self, metrics: &ProcessorMetrics) {
         for series in processor::series(metrics) {
-            let route = series.route.map(|it| Label::new("route", it.to_owned()));
+            let route = series
+                .route
+                .map(|name| Label::new("route", name.to_owned()));
             let key = self.key(series.name, route);
             match series.kind {
                 MetricKind::Gauge => gauge(key, series.meaning).set(series.value),
                 MetricKind::Counter => self.count(key, series.meaning, series.value as u64),
             }
         }
-        // The crate's histograms take single samples, so the buckets are counters. Its counters are integers, so the sum is a gauge.
+        // The histograms of the `metrics` crate take single samples, so the buckets are counters.
+        // Its counters are integers, so the sum is a gauge.
         let name = |suffix| format!("{HANDLER_TIME}-{suffix}");
         for (bound, calls) in processor::buckets(metrics) {
             let key = self.key(&name("bucket"), Some(Label::new("le", bound)));

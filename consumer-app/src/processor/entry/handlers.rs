@@ -222,8 +222,11 @@ impl<S: Future> Processor<S> {
     pub(crate) fn reject_handler_timeout(&self) -> Result<(), ProcessorError> {
         const RULE: &str =
             "handler_timeout cannot cancel the work of a stream or an actor; apply a timeout there";
-        (self.settings.policy.handler_timeout)
-            .map_or(Ok(()), |_| Err(ProcessorError::InvalidSetting(RULE)))
-            .inspect_err(log::start_failed)
+        if self.settings.policy.handler_timeout.is_none() {
+            return Ok(());
+        }
+        let error = ProcessorError::InvalidSetting(RULE);
+        log::start_failed(&error);
+        Err(error)
     }
 }

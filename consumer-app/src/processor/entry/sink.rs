@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::processor::driver::start::Processor;
 use crate::processor::driver::workers::Worker;
-use crate::processor::model::{BoxError, Delivery, HandlerKind, Named, ProcessorError};
+use crate::processor::model::{BadRecordList, BoxError, Delivery, HandlerKind, ProcessorError};
 
 impl<S> Processor<S> {
     /// Limits each batch of [`run_sink`](Self::run_sink) to this many bytes of keys, values and headers. A larger record is written
@@ -105,7 +105,7 @@ impl<S: Future> Processor<S> {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 #[non_exhaustive]
-pub struct BadRecords(#[source] Named);
+pub struct BadRecords(#[source] BadRecordList);
 
 impl BadRecords {
     /// The write had no effect, as after a rollback. The records that are not named are written again.
@@ -122,7 +122,7 @@ impl BadRecords {
     }
 
     const fn new(are_others_written: bool) -> Self {
-        Self(Named {
+        Self(BadRecordList {
             errors: Vec::new(),
             are_others_written,
         })

@@ -51,7 +51,8 @@ impl<S: Future + Send + 'static> Processor<S> {
         self.settings.entry_point = EntryPoint::Stream;
         let (running, shutdown, _) = self.start().await?;
         let shared = Arc::clone(&running.shared);
-        // A task, because the stream is not polled while the application is busy.
+        // A task watches the shutdown signal, because the stream is not polled while the
+        // application is busy.
         tokio::spawn(async move {
             tokio::select! {
                 biased;
@@ -70,12 +71,21 @@ impl<S: Future + Send + 'static> Processor<S> {
             tokio::select! {
                 biased;
                 mut attempt = Attempt::next(&shared, RouteId::ONLY, &mut slice) => {
+                    // Dropping the meter reports the start of the call to the rate limits.
                     attempt.meter = None;
                     shared.is_stream_waiting.store(false, Ordering::Relaxed);
-                    let pending = PendingDelivery { record: attempt.first.clone(), span: attempt.span.clone(), attempt: Some(attempt) };
+                    let pending = PendingDelivery {
+                        record: attempt.first.clone(),
+                        span: attempt.span.clone(),
+                        attempt: Some(attempt),
+                    };
                     Some((Ok(pending), Some((running, slice))))
                 }
-                result = running.result() => Some((Err(result.err()?), None)),
+                result = running.result() => match result {
+                    Ok(()) => None,
+                    // The error is the stream's last item.
+                    Err(error) => Some((Err(error), None)),
+                },
             }
         });
         Ok(deliveries.fuse().boxed())

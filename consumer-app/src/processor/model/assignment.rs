@@ -13,11 +13,13 @@ use crate::TopicPartition;
 pub(crate) struct Assignment {
     pub(crate) partition: TopicPartition,
     pub(crate) route: RouteId,
-    /// Its handlers must stop.
+    /// The partition's handlers must stop.
     is_cancelled: AtomicBool,
-    /// It was cancelled only because its topic was deleted, so no other member will repeat its records.
+    /// The partition was cancelled only because its topic was deleted, so no other member will
+    /// repeat its records.
     is_deleted: AtomicBool,
-    /// It waits for its last transaction, which can still commit a record that an operator gives up.
+    /// The partition waits for its last transaction, which can still commit a record that an
+    /// operator gives up.
     is_committing: AtomicBool,
     /// The offsets whose calls an operator wants to end.
     interrupted: Mutex<Vec<i64>>,
@@ -27,8 +29,9 @@ pub(crate) struct Assignment {
 /// What is being done with a record, which decides how long it may continue during a revocation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Task {
+    /// A handler is called for the record.
     Handling,
-    /// An operator gives it up.
+    /// An operator gives the record up, with `skip` or `dead_letter`.
     Dismissal,
 }
 
@@ -55,7 +58,8 @@ impl Assignment {
         self.is_cancelled.load(Ordering::Acquire)
     }
 
-    /// Call it before [`cancel`](Self::cancel).
+    /// Marks the topic as deleted. This must precede [`cancel`](Self::cancel), which wakes the
+    /// calls that read the mark.
     pub(crate) fn mark_deleted(&self) {
         self.is_deleted.store(true, Ordering::Release);
     }
@@ -64,22 +68,26 @@ impl Assignment {
         self.is_deleted.load(Ordering::Acquire)
     }
 
-    /// Allows dismissals again, until the next [`cancel`](Self::cancel).
+    /// Allows an operator's `skip` and `dead_letter` again, until the next
+    /// [`cancel`](Self::cancel).
     pub(crate) fn begin_last_transaction(&self) {
         self.is_committing.store(true, Ordering::Release);
     }
 
     /// Whether no commit would include the task's result.
     pub(crate) fn is_too_late_for(&self, task: Task) -> bool {
-        self.is_cancelled()
-            && (task == Task::Handling || !self.is_committing.load(Ordering::Acquire))
+        match task {
+            Task::Handling => self.is_cancelled(),
+            Task::Dismissal => self.is_cancelled() && !self.is_committing.load(Ordering::Acquire),
+        }
     }
 
     pub(crate) async fn cancelled(&self) {
         self.until(|| self.is_cancelled()).await;
     }
 
-    /// Completes when a task must end: it is too late, or an offset for which `is_in_call` holds is interrupted.
+    /// Completes when a task must end: no commit would include its result, or an operator has
+    /// interrupted an offset for which `is_in_call` holds.
     pub(crate) async fn interruption(&self, task: Task, is_in_call: impl Fn(i64) -> bool) {
         let is_interrupted = || {
             lock(&self.interrupted)
@@ -94,7 +102,10 @@ impl Assignment {
     pub(crate) fn interrupt(&self, offset: i64) -> Interrupt<'_> {
         lock(&self.interrupted).push(offset);
         self.changed.notify_waiters();
-        Interrupt(self, offset)
+        Interrupt {
+            assignment: self,
+            offset,
+        }
     }
 
     async fn until(&self, condition: impl Fn() -> bool) {
@@ -108,12 +119,16 @@ impl Assignment {
     }
 }
 
-pub(crate) struct Interrupt<'a>(&'a Assignment, i64);
+/// The guard of [`Assignment::interrupt`].
+pub(crate) struct Interrupt<'a> {
+    assignment: &'a Assignment,
+    offset: i64,
+}
 
 impl Drop for Interrupt<'_> {
     fn drop(&mut self) {
-        let mut offsets = lock(&self.0.interrupted);
-        if let Some(index) = offsets.iter().position(|offset| *offset == self.1) {
+        let mut offsets = lock(&self.assignment.interrupted);
+        if let Some(index) = offsets.iter().position(|offset| *offset == self.offset) {
             offsets.swap_remove(index);
         }
     }

@@ -55,10 +55,10 @@ impl DeadLetter {
         .map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), value));
         let mut headers = Vec::new();
         for header in self.record.headers() {
-            if added
+            let is_replaced = added
                 .iter()
-                .all(|(name, _)| name.as_bytes() != header.key())
-            {
+                .any(|(name, _)| name.as_bytes() == header.key());
+            if !is_replaced {
                 let value = header.value().map(Bytes::copy_from_slice);
                 headers.push((Bytes::copy_from_slice(header.key()), value));
             }
@@ -68,16 +68,18 @@ impl DeadLetter {
     }
 
     fn message(&self) -> String {
-        match self.is_early {
-            true => capped(format!("{GIVEN_UP_EARLY}; last error: {}", self.failure)),
-            false => summary(&self.failure),
+        if self.is_early {
+            capped(format!("{GIVEN_UP_EARLY}; last error: {}", self.failure))
+        } else {
+            summary(&self.failure)
         }
     }
 
     pub(crate) fn to_message(&self, topic: &Arc<str>) -> Message {
         let record = &self.record;
         let key = record.key().map(Bytes::copy_from_slice);
-        let (value, headers) = (record.value_bytes(), self.headers());
+        let value = record.value_bytes();
+        let headers = self.headers();
         Message::new(Arc::clone(topic), record.partition(), key, value, headers)
     }
 }
@@ -87,16 +89,23 @@ impl DeadLetter {
 pub(crate) struct Origin {
     pub(crate) partition: TopicPartition,
     pub(crate) offset: i64,
-    /// The letters that brokers write for share groups have none.
+    /// The original timestamp. The letters that brokers write for share groups have none.
     pub(crate) timestamp: Option<i64>,
 }
 
 impl Origin {
-    /// `None` if a header is missing or malformed. `known` is a previous letter's partition, whose name is shared if it is the same.
+    /// Reads a dead letter's headers, or returns `None` if one is missing or malformed. `known`
+    /// caches the previous letter's partition, so that the letters of one partition share the
+    /// topic's name.
     pub(crate) fn of(letter: Record<'_>, known: &mut Option<TopicPartition>) -> Option<Self> {
         let topic = header(letter, "topic").filter(|topic| is_topic_name(topic))?;
         let index = number(letter, "partition").filter(|index: &i32| *index >= 0)?;
-        known.take_if(|known| (known.topic(), known.partition()) != (topic, index));
+        if known
+            .as_ref()
+            .is_some_and(|known| known.topic() != topic || known.partition() != index)
+        {
+            *known = None;
+        }
         let partition = known.get_or_insert_with(|| TopicPartition::new(topic, index));
         Some(Self {
             partition: partition.clone(),
@@ -106,6 +115,7 @@ impl Origin {
     }
 }
 
+/// The text of the last header that is called `name` after the [prefix](HEADER_PREFIX).
 fn header<'a>(letter: Record<'a>, name: &str) -> Option<&'a str> {
     let headers = letter.headers().into_iter();
     let named = headers.filter(|header| {
@@ -165,11 +175,14 @@ impl LastResort {
 
 impl Settings {
     pub(crate) fn dead_letter_topics(&self) -> BTreeSet<&Arc<str>> {
-        let routes = self.routes.iter();
-        (routes.filter_map(|route| route.policy.dead_letter_topic())).collect()
+        self.routes
+            .iter()
+            .filter_map(|route| route.policy.dead_letter_topic())
+            .collect()
     }
 
-    /// A dead letter has no further last resort, so its topic is awaited even if outputs fail their inputs.
+    /// What the producer does about a missing or denied topic. A dead letter cannot be given up in
+    /// turn, so the producer waits for its topic even if an output would fail its input.
     pub(crate) fn topic_policy(&self) -> TopicPolicy {
         use producer_actor::UnwritableTopic::{Fail, Reject, Wait};
         let (unwritable, awaited) = match self.unwritable_topic {

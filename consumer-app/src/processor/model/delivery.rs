@@ -18,11 +18,11 @@ use crate::{Field, Headers, NotDecodable, OwnedRecord, TimestampType, TopicParti
 pub(crate) struct Received {
     pub(crate) assignment: Arc<Assignment>,
     pub(crate) record: PackedRecord,
-    /// The number of schema lookups that are running for it.
+    /// The number of schema lookups that are running for this record.
     pub(crate) lookups: AtomicU32,
-    /// The handler has called [`Delivery::exclude_from_breaker`] for it.
+    /// The handler has called [`Delivery::exclude_from_breaker`] for this record.
     pub(crate) is_excluded: AtomicBool,
-    /// In a share group.
+    /// In a share group, how often the broker has delivered the record.
     pub(crate) delivery_count: Option<u16>,
     /// Where a dead letter came from, in a redrive.
     pub(crate) origin: Option<Box<Origin>>,
@@ -70,6 +70,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    /// The delivery for the attempt that follows `failures` failed ones.
     #[inline]
     pub(crate) const fn after(failures: u32, received: Arc<Received>) -> Self {
         let attempt = failures.saturating_add(1);
@@ -107,14 +108,18 @@ impl Delivery {
 
     /// Topic and partition.
     pub fn topic_partition(&self) -> &TopicPartition {
-        (self.origin()).map_or(&self.received.assignment.partition, |origin| {
-            &origin.partition
-        })
+        match self.origin() {
+            Some(origin) => &origin.partition,
+            None => &self.received.assignment.partition,
+        }
     }
 
     /// The offset in the partition.
     pub fn offset(&self) -> i64 {
-        (self.origin()).map_or_else(|| self.received.offset(), |origin| origin.offset)
+        match self.origin() {
+            Some(origin) => origin.offset,
+            None => self.received.offset(),
+        }
     }
 
     /// Unix time in milliseconds, or -1 if absent.
@@ -130,8 +135,11 @@ impl Delivery {
 
     /// The epoch of the leader that appended it, if its format has one.
     pub fn leader_epoch(&self) -> Option<i32> {
-        let epoch = self.received.record.as_record().leader_epoch();
-        epoch.filter(|_| self.origin().is_none())
+        // In a redrive, the epoch is the dead letter's and does not match the original offset.
+        if self.origin().is_some() {
+            return None;
+        }
+        self.received.record.as_record().leader_epoch()
     }
 
     /// The key; `None` is null.
@@ -167,7 +175,8 @@ impl Delivery {
         field: Field,
         decoder: impl FnOnce(&'a [u8]) -> Result<T, E>,
     ) -> Result<Option<T>, NotDecodable> {
-        let (partition, record) = (&self.received.assignment.partition, &self.received.record);
+        let partition = &self.received.assignment.partition;
+        let record = &self.received.record;
         decode_field(partition, record.as_record(), field, decoder)
     }
 

@@ -157,8 +157,11 @@ impl Failure {
     /// The delay that the handler has chosen.
     pub(crate) fn delay(&self) -> Option<Duration> {
         let of_outage = self.find::<Marked>().and_then(|marked| marked.delay);
-        let delay = of_outage.or_else(|| Some(self.find::<Delayed>()?.1));
-        delay.map(|delay| delay.clamp(SHORTEST_DELAY, FOREVER))
+        let delay = match of_outage {
+            Some(delay) => delay,
+            None => self.find::<Delayed>()?.delay,
+        };
+        Some(delay.clamp(SHORTEST_DELAY, FOREVER))
     }
 
     /// The outermost error of this type.
@@ -296,11 +299,15 @@ pub struct RetryAfter(#[source] Delayed);
 impl RetryAfter {
     /// Wraps an error or a message.
     pub fn new(error: impl Into<BoxError>, delay: Duration) -> Self {
-        Self(Delayed(error.into(), delay))
+        Self(Delayed {
+            error: error.into(),
+            delay,
+        })
     }
 }
 
-/// A boxed `anyhow::Error` hides the type of its outermost error but not of the sources, so the mark is one level down.
+/// The content of [`Permanent`], [`Outage`] and [`Overloaded`]. It is their source, because a boxed
+/// `anyhow::Error` hides the type of its outermost error but not the types of the sources.
 #[derive(Debug, thiserror::Error)]
 #[error("{error}")]
 struct Marked {
@@ -322,9 +329,14 @@ impl Marked {
     }
 }
 
+/// The content of [`RetryAfter`], which is its source for the same reason as [`Marked`].
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct Delayed(#[source] BoxError, Duration);
+#[error("{error}")]
+struct Delayed {
+    #[source]
+    error: BoxError,
+    delay: Duration,
+}
 
 /// The error of an adapter whose actor or service can take no more records.
 #[derive(Debug, thiserror::Error)]
@@ -336,19 +348,19 @@ pub(crate) struct Unavailable(pub(crate) BoxError);
 #[error("the actor dropped its reply")]
 pub(crate) struct ReplyDropped;
 
-/// The content of `BadRecords`, one level down for the same reason as a mark.
+/// The content of `BadRecords`, which is its source for the same reason as [`Marked`].
 #[derive(Debug, thiserror::Error)]
-#[error("the sink rejected {} of the records{}", .errors.len(), first(.errors))]
-pub(crate) struct Named {
+#[error("the sink rejected {} of the records{}", .errors.len(), describe_first(.errors))]
+pub(crate) struct BadRecordList {
     pub(crate) errors: Vec<(usize, RecordError)>,
     pub(crate) are_others_written: bool,
 }
 
 pub(crate) type RecordError = Arc<dyn StdError + Send + Sync>;
 
-fn first(errors: &[(usize, RecordError)]) -> String {
-    let first = errors.first();
-    first.map_or_else(String::new, |(index, error)| {
-        format!(", first at index {index}: {error}")
-    })
+fn describe_first(errors: &[(usize, RecordError)]) -> String {
+    match errors.first() {
+        Some((index, error)) => format!(", first at index {index}: {error}"),
+        None => String::new(),
+    }
 }

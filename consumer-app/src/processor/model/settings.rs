@@ -34,6 +34,11 @@ pub(crate) const NAMES_SHOWN: usize = 10;
 /// The limit for the final commit after a full drain, and again for leaving the group.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
+const DEFAULT_CONCURRENCY: usize = 16;
+
+/// The attempts of a record, unless `max_attempts` or `retry_for` is set.
+const DEFAULT_ATTEMPTS: u32 = 5;
+
 /// Which records are handled one after another, in offset order. Different partitions are always independent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -70,9 +75,9 @@ pub(crate) enum EntryPoint {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandlerKind {
     Record,
-    /// With the most records of a call.
+    /// Takes up to this many records of one partition.
     Batch(usize),
-    /// With the most records of a write, and the longest wait for them.
+    /// Takes up to this many records of any partitions, and waits at most this long for them.
     Sink(usize, Duration),
     Transform,
 }
@@ -129,7 +134,8 @@ impl Policy {
     /// Fills in what is not set. The attempts and the deadline are inherited together, since either one limits the other.
     pub(crate) fn inherit(&mut self, processor: &Self) {
         if self.max_attempts.is_none() && self.retry_for.is_none() {
-            (self.max_attempts, self.retry_for) = (processor.max_attempts, processor.retry_for);
+            self.max_attempts = processor.max_attempts;
+            self.retry_for = processor.retry_for;
         }
         self.order = self.order.or(processor.order);
         self.concurrency = self.concurrency.or(processor.concurrency);
@@ -144,21 +150,25 @@ impl Policy {
     }
 
     pub(crate) fn concurrency(&self) -> usize {
-        self.concurrency.unwrap_or(16)
+        self.concurrency.unwrap_or(DEFAULT_CONCURRENCY)
     }
 
     pub(crate) fn has_breaker(&self) -> bool {
         self.breaker == Some(true)
     }
 
-    /// A route overrides the processor's delay with zero.
+    /// The delay, if there is one. Zero means none, so that a route can override the processor's
+    /// delay.
     pub(crate) fn delay(&self) -> Option<Duration> {
         self.delay.filter(|delay| !delay.is_zero())
     }
 
     pub(crate) fn max_attempts(&self) -> u32 {
-        let default = self.retry_for.map_or(5, |_| u32::MAX);
-        self.max_attempts.unwrap_or(default)
+        match (self.max_attempts, self.retry_for) {
+            (Some(attempts), _) => attempts,
+            (None, Some(_)) => u32::MAX,
+            (None, None) => DEFAULT_ATTEMPTS,
+        }
     }
 
     pub(crate) fn backoff(&self) -> Backoff {
@@ -172,7 +182,8 @@ impl Policy {
         self.last_resort.as_ref().unwrap_or(&LastResort::Stop)
     }
 
-    /// Stopping the processor makes no room, and a record with one attempt never waits.
+    /// Whether `give_up_when_full` can make room in this route. Stopping the processor makes none,
+    /// and a record with one attempt never waits for a retry.
     fn can_give_up_early(&self) -> bool {
         !matches!(self.last_resort(), LastResort::Stop) && self.max_attempts() > 1
     }
@@ -211,7 +222,7 @@ pub(crate) struct RouteSettings {
     pub(crate) topics: Topics,
     pub(crate) kind: HandlerKind,
     pub(crate) policy: Policy,
-    /// In addition to the processor's limit.
+    /// The route's rate limit, which applies in addition to the processor's.
     pub(crate) rate: Option<Rate>,
 }
 
@@ -261,7 +272,11 @@ impl RouteSettings {
         }
         limits.batch_size = Some(self.kind.batch_size());
         if let HandlerKind::Sink(_, wait) = self.kind {
-            let overhead = RECORD_OVERHEAD + LOCK_OVERHEAD * u64::from(processor.is_share_group());
+            let overhead = if processor.is_share_group() {
+                RECORD_OVERHEAD + LOCK_OVERHEAD
+            } else {
+                RECORD_OVERHEAD
+            };
             let bytes = processor.batch_bytes.unwrap_or(u64::MAX);
             limits.writes = Some(WriteLimits::new(wait.min(FOREVER), bytes, overhead));
         }
@@ -295,6 +310,7 @@ pub(crate) struct Settings {
     pub(crate) when_full: WhenFull,
     pub(crate) drain_timeout: Duration,
     pub(crate) unwritable_topic: UnwritableTopic,
+    /// The processor is a job, which stops at the end of its topics (`until_end`).
     pub(crate) is_bounded: bool,
     pub(crate) stopper: Stopper,
     pub(crate) is_redrive: bool,
@@ -343,11 +359,16 @@ impl Settings {
 
     /// The concurrency of all routes together, at the start.
     pub(crate) fn slots(&self) -> usize {
-        self.routes.iter().map(|it| it.policy.concurrency()).sum()
+        self.routes
+            .iter()
+            .map(|route| route.policy.concurrency())
+            .sum()
     }
 
     pub(crate) fn has_delay(&self) -> bool {
-        (self.routes.iter()).any(|route| route.policy.delay().is_some())
+        self.routes
+            .iter()
+            .any(|route| route.policy.delay().is_some())
     }
 
     pub(crate) fn policy_of(&self, route: RouteId) -> &Policy {
@@ -355,7 +376,10 @@ impl Settings {
     }
 
     pub(crate) fn wall_time(&self) -> WallTime {
-        (self.wall_clock).map_or_else(wall_clock::now, |now| WallTime::of(now()))
+        match self.wall_clock {
+            Some(now) => WallTime::of(now()),
+            None => wall_clock::now(),
+        }
     }
 
     pub(crate) fn kind_of(&self, route: RouteId) -> HandlerKind {
@@ -401,12 +425,14 @@ impl Settings {
         index.map(RouteId::new)
     }
 
-    /// Whether a record that every handler rejects would pass from this route's letters through the routes without end.
+    /// Whether this route's dead letters lead into a cycle of routes that read each other's
+    /// letters. A record that every handler rejects would then circulate indefinitely.
     fn has_letter_cycle(&self, route: &RouteSettings) -> bool {
         let next = |route: &&RouteSettings| {
             let reader = self.route_for(route.policy.dead_letter_topic()?)?;
             self.routes.get(reader.index())
         };
+        // A path with more steps than there are routes has visited one of them twice.
         std::iter::successors(Some(route), next)
             .nth(self.routes.len())
             .is_some()
@@ -418,6 +444,8 @@ impl Settings {
         let names = BTreeSet::from_iter(routes().map(|route| route.topics.to_string()));
         let has_routes = self.entry_point == EntryPoint::Routes;
         let expected = if has_routes { self.routes.len() } else { 0 };
+        let invalid_route =
+            || routes().find_map(|route| route.violation().map(|rule| (route, rule)));
         if routed != expected {
             Some("routes begin with router() and end with run_routes()")
         } else if self.routes.is_empty() || routes().any(|route| route.topics.is_empty()) {
@@ -438,8 +466,8 @@ impl Settings {
             Some("commit_interval must not be zero")
         } else if self.max_metadata > LONGEST_METADATA {
             Some("max_commit_metadata must not exceed 32767 bytes")
-        } else if let Some((route, rule)) = routes().find_map(|it| Some((it, it.violation()?))) {
-            // The error has no room for the name.
+        } else if let Some((route, rule)) = invalid_route() {
+            // The error holds only a static text, so the log names the route.
             if has_routes {
                 error!(route = ?route.topics.to_string(), rule, "a route has an invalid setting");
             }
@@ -453,7 +481,10 @@ impl Settings {
     fn conflict(&self) -> Option<&'static str> {
         let has_batches =
             self.has_kind(|kind| matches!(kind, HandlerKind::Batch(..) | HandlerKind::Sink(..)));
-
+        let can_give_up_early = self
+            .routes
+            .iter()
+            .any(|route| route.policy.can_give_up_early());
         if self.is_transactional() && (has_batches || self.writes() != Writes::Transactions) {
             Some("exactly_once covers only the outputs of run_transform")
         } else if self.batch_bytes.is_some() && !self.has_kind(HandlerKind::is_sink) {
@@ -462,18 +493,20 @@ impl Settings {
             Some(
                 "a share group acquires only the records that it can handle, so no partition fills; give_up_when_full needs a consumer group",
             )
-        } else if self.gives_up_when_full()
-            && !self
-                .routes
-                .iter()
-                .any(|route| route.policy.can_give_up_early())
-        {
+        } else if self.gives_up_when_full() && !can_give_up_early {
             Some(
                 "give_up_when_full needs more than one attempt, and dead_letter_topic, dead_letter_sink or skip_failed",
             )
-        } else if !self.is_share_group() {
+        } else if self.is_share_group() {
+            self.share_group_conflict()
+        } else {
             None
-        } else if self.is_transactional() {
+        }
+    }
+
+    /// Why a setting needs a consumer group, although the processor has a share group.
+    fn share_group_conflict(&self) -> Option<&'static str> {
+        if self.is_transactional() {
             Some(
                 "a share group cannot acknowledge records in a transaction; exactly_once needs a consumer group",
             )
@@ -495,8 +528,8 @@ impl Settings {
             Some(
                 "a share group's record would spend its lock and its delivery attempts while it waits; delay needs a consumer group",
             )
-        } else if (self.max_metadata, self.on_full_metadata)
-            != (MAX_METADATA_LENGTH, FullMetadata::Continue)
+        } else if self.max_metadata != MAX_METADATA_LENGTH
+            || self.on_full_metadata != FullMetadata::Continue
         {
             Some("a share group has no commit metadata; its settings need a consumer group")
         } else {

@@ -12,7 +12,7 @@ use crate::{ConsumerHandle, Result};
 #[derive(Debug, Clone)]
 pub(crate) enum Topics {
     Names(Vec<String>),
-    /// With its compiled form, unless it is invalid.
+    /// The application's pattern, and its compiled form unless it is invalid.
     Pattern(String, Option<Regex>),
 }
 
@@ -49,7 +49,8 @@ impl Topics {
         matches!(self, Self::Pattern(_, Some(regex)) if regex.is_match(topic))
     }
 
-    /// Checked apart from the subscription, so that the error quotes the application's own pattern.
+    /// Rejects an invalid pattern. The subscription would do so too, but its error would quote the
+    /// combined pattern of all routes instead of the application's own.
     pub(crate) fn check(&self) -> Result<()> {
         if let Self::Pattern(pattern, None) = self {
             Subscription::Pattern(pattern.as_str().into()).check()?;
@@ -67,7 +68,8 @@ impl fmt::Display for Topics {
     }
 }
 
-/// A member subscribes either to names or to one pattern, so names join the pattern if there is any.
+/// Subscribes to the topics of all routes. A member subscribes either to names or to one pattern,
+/// so if any route has a pattern, the names become alternatives in a combined one.
 pub(crate) async fn subscribe(consumer: &ConsumerHandle, routes: &[RouteSettings]) -> Result<()> {
     let names = routes.iter().flat_map(|route| route.topics.listed());
     let patterns = routes.iter().filter_map(|route| match &route.topics {

@@ -12,7 +12,7 @@ use crate::{OffsetAndMetadata, TopicPartition};
 /// A lowered metadata limit doubles after this time, since the broker's limit may have been raised.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The prefix and the checksum take half of metadata of this length.
+/// The length in bytes at which the metadata's prefix and checksum take half of it.
 const SHORT_METADATA: usize = 30;
 
 #[derive(Default)]
@@ -21,7 +21,8 @@ pub(crate) struct CommitState {
     pub(super) max_metadata: usize,
     /// The last commit of each partition, unless it failed.
     pub(crate) sent: BoundOffsets,
-    /// For partitions whose metadata the broker rejected: the lowered limit, and its time.
+    /// For partitions whose metadata the broker has rejected: the lowered limit, and when it was
+    /// lowered.
     limits: BTreeMap<TopicPartition, (usize, Instant)>,
     /// Under transactions, what the group has stored for each partition. An offset that a takeover has found has no topic id at first.
     pub(crate) stored: BoundOffsets,
@@ -46,8 +47,10 @@ impl CommitState {
         self.renewal.forget(partition);
     }
 
-    /// What the group has stored for the partition of the topic `topic_id`. Kafka deletes the offsets of a former topic, also those of a
-    /// transaction whose outcome arrives after the position has jumped.
+    /// What the group has stored for the partition, unless that belongs to a topic other than
+    /// `topic_id`. Kafka deletes the offsets of a deleted topic, including those of a transaction
+    /// whose outcome arrives after the position has jumped. An offset without a topic id adopts
+    /// `topic_id`.
     pub(crate) fn stored_for(
         &mut self,
         partition: &TopicPartition,
@@ -63,21 +66,25 @@ impl CommitState {
         self.limits.keys()
     }
 
+    /// The longest metadata that the partition's next commit may have.
     pub(crate) fn metadata_limit(&self, partition: &TopicPartition) -> usize {
-        self.limits
-            .get(partition)
-            .map_or(self.max_metadata, |(limit, since)| {
-                let doublings = since.elapsed().as_secs() / RECOVERY_INTERVAL.as_secs();
-                (limit << doublings.min(u16::BITS.into())).min(self.max_metadata)
-            })
+        let Some((limit, lowered_at)) = self.limits.get(partition) else {
+            return self.max_metadata;
+        };
+        let intervals = lowered_at.elapsed().as_secs() / RECOVERY_INTERVAL.as_secs();
+        // After 16 doublings any limit exceeds the longest metadata, and more could overflow.
+        let doublings = intervals.min(u16::BITS.into());
+        (limit << doublings).min(self.max_metadata)
     }
 
+    /// Halves the partition's limit, after the broker has rejected metadata of this length.
     pub(crate) fn shorten(&mut self, partition: &TopicPartition, rejected_length: usize) {
         self.lower_limit(partition, rejected_length / 2);
     }
 
-    /// Like [`shorten`](Self::shorten), but drops one range at a time from short metadata, half of which would hold no range. A
-    /// transaction would write its outputs again for each of those steps.
+    /// Like [`shorten`](Self::shorten), but drops one range at a time from short metadata, half of
+    /// which would hold no range. Only plain commits do this, because a transaction would write its
+    /// outputs again for each step.
     pub(crate) fn shorten_gradually(&mut self, partition: &TopicPartition, rejected_length: usize) {
         let gradual = rejected_length.saturating_sub(1).min(SHORT_METADATA);
         self.lower_limit(partition, gradual.max(rejected_length / 2));
@@ -85,7 +92,7 @@ impl CommitState {
 
     fn lower_limit(&mut self, partition: &TopicPartition, limit: usize) {
         let limit = self.metadata_limit(partition).min(limit);
-        // No metadata fits into one byte either, but doubling can raise that limit again.
+        // A limit of 1 allows no metadata, like a limit of 0, but doubling can raise it again.
         self.limits
             .insert(partition.clone(), (limit.max(1), Instant::now()));
     }

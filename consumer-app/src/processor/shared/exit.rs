@@ -8,20 +8,21 @@ use tokio::time::sleep;
 
 use crate::processor::model::lock;
 
-/// The part of the wait in which dead letters can still be acknowledged. One that is stuck, or whose task the runtime has yet to
-/// drop, must leave time for the commit.
+/// How long a drain may continue once the exit has begun, so that dead letters can still be
+/// acknowledged. A letter that is stuck, or whose task the runtime has yet to drop, must leave time
+/// for the commit.
 const LONGEST_DRAIN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct Exit {
-    /// No other lock is taken under it.
+    /// No other lock is taken under this one.
     has_driver_ended: Mutex<bool>,
     changed: Condvar,
     began: SetOnce<Instant>,
 }
 
 impl Exit {
-    /// Only the first call counts.
+    /// Notes that the exit has begun. Only the first call counts.
     #[expect(clippy::disallowed_methods, reason = "a thread blocks in real time")]
     pub(crate) fn begin(&self) {
         let _ = self.began.set(Instant::now());
@@ -44,7 +45,8 @@ impl Exit {
         *has_ended
     }
 
-    /// Once the exit has lasted [`LONGEST_DRAIN`], each drain ends as if its timeout had expired.
+    /// Runs `drain`, but returns `None` once the exit has lasted [`LONGEST_DRAIN`]. The caller then
+    /// continues as if the drain's timeout had expired.
     pub(crate) async fn unless_cut_short<T>(&self, drain: impl Future<Output = T>) -> Option<T> {
         let cut_short = async {
             let elapsed = self.began.wait().await.elapsed();

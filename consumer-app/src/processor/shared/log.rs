@@ -12,14 +12,16 @@ use crate::processor::model::{NAMES_SHOWN, ProcessorError};
 use crate::share::ShareError;
 use crate::{Error, GroupError};
 
-/// The application may have spawned the processor, and never read its result.
+/// Logs a failed start, because the application may have spawned the processor and never read its
+/// result.
 pub(crate) fn start_failed(error: &ProcessorError) {
     error!(error = error.to_string(), "processor cannot start");
 }
 
 /// Logs the start, and later the beginning of the shutdown.
 pub(crate) async fn lifecycle(shared: &Shared) -> Infallible {
-    let (group, settings) = (shared.group(), &shared.settings);
+    let group = shared.group();
+    let settings = &shared.settings;
     let topics: Vec<_> = settings.routes.iter().map(|route| &route.topics).collect();
     info!(
         group,
@@ -60,18 +62,17 @@ pub(crate) fn rebalance(shared: &Shared, event: &RebalanceEvent) {
 /// Logs an error that does not stop the processor. While brokers are down, polls and commits repeat the connection failure once per
 /// `default.api.timeout.ms`; those repeats are no new warnings.
 pub(super) fn tolerated(shared: &Shared, error: &Error) {
-    let (now, gap) = (
-        actor_kit::now(),
-        shared.consumer.config().default_api_timeout() * 2,
-    );
+    let now = actor_kit::now();
+    let gap = shared.consumer.config().default_api_timeout() * 2;
     let is_repeat = || {
         let last = shared.with_quietly(|state| state.last_connection_failure.replace(now));
         // The metadata actor has logged why it reaches no broker.
         matches!(error, Error::Unreachable { .. }) || last.is_some_and(|last| now - last <= gap)
     };
-    match is_connection_failure(error) && is_repeat() {
-        true => debug!(group = shared.group(), %error, "the outage continues"),
-        false => warn!(group = shared.group(), %error, "consumer error; the processor continues"),
+    if is_connection_failure(error) && is_repeat() {
+        debug!(group = shared.group(), %error, "the outage continues");
+    } else {
+        warn!(group = shared.group(), %error, "consumer error; the processor continues");
     }
 }
 

@@ -8,8 +8,9 @@ const SUMMARY_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Line {
+    /// The line for this one call.
     Call,
-    /// With the failed calls since the outage began.
+    /// A summary, with the number of failed calls since the outage began.
     Summary(u64),
 }
 
@@ -28,15 +29,26 @@ impl OutageLog {
         if self.failed_calls <= LOGGED_CALLS {
             return Some(Line::Call);
         }
-        let is_due = |at| now >= at + SUMMARY_INTERVAL;
-        self.last_summary.is_none_or(is_due).then_some(())?;
+        if self
+            .last_summary
+            .is_some_and(|last| now < last + SUMMARY_INTERVAL)
+        {
+            return None;
+        }
         self.last_summary = Some(now);
         Some(Line::Summary(self.failed_calls))
     }
 
-    /// No key is failing. Returns the failed calls of an outage that ends with this. One that flickers counts as a single outage.
+    /// Ends the outage and returns its number of failed calls, unless a call has failed recently.
+    /// An outage that flickers thus counts as one. The caller must have checked that no key is
+    /// failing.
     pub(crate) fn end(&mut self, now: Instant) -> Option<u64> {
-        let is_quiet = now >= self.last_failure? + SUMMARY_INTERVAL;
-        is_quiet.then(|| std::mem::take(self).failed_calls)
+        let last_failure = self.last_failure?;
+        if now < last_failure + SUMMARY_INTERVAL {
+            return None;
+        }
+        let failed_calls = self.failed_calls;
+        *self = Self::default();
+        Some(failed_calls)
     }
 }

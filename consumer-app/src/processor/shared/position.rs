@@ -25,6 +25,8 @@ pub(crate) fn follow_jump(state: &mut State, partition: &PartitionState) -> bool
     true
 }
 
+/// Compares a new partition's restored ranges with its log end, once that is known. Ranges beyond
+/// the end describe another log, and would make the processor skip records.
 #[cold]
 fn check_log_end(state: &mut State, partition: &PartitionState) {
     let name = partition.name();
@@ -49,8 +51,10 @@ pub(crate) fn take_uncommitted(shared: &Shared) -> Vec<TopicPartition> {
     let jumps = shared.consumer.ports.shared.jumps();
     let mut partitions = shared.with(|state| {
         let mut changed = state.scheduler.take_uncommitted();
-        // A partition without records reveals its jump only to `synchronise`.
-        if std::mem::replace(&mut state.commits.jumps, jumps) != jumps {
+        // Some partition's position has jumped. One without records reveals that only to
+        // `synchronise`, so all partitions are examined.
+        if state.commits.jumps != jumps {
+            state.commits.jumps = jumps;
             return state.assignments.keys().cloned().collect();
         }
         changed.extend(state.commits.limited().cloned());

@@ -12,8 +12,12 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Completes when a renewal is due, which is independent of `commit_interval`. Cancel-safe.
 pub(crate) async fn until_due(shared: &Shared) {
-    let is_due =
-        |state: &mut State| (state.commits.renewal).is_round_due(state.takeovers, Instant::now());
+    let is_due = |state: &mut State| {
+        state
+            .commits
+            .renewal
+            .is_round_due(state.takeovers, Instant::now())
+    };
     while !shared.with_quietly(is_due) {
         sleep(CHECK_INTERVAL).await;
     }
@@ -23,6 +27,9 @@ pub(crate) async fn until_due(shared: &Shared) {
 pub(crate) fn take_due(shared: &Shared, kind: RenewalKind) -> Vec<TopicPartition> {
     let now = Instant::now();
     shared.with_quietly(|state| {
-        (state.commits.renewal).take_due(kind, state.takeovers, state.assignments.keys(), now)
+        state
+            .commits
+            .renewal
+            .take_due(kind, state.takeovers, state.assignments.keys(), now)
     })
 }

@@ -18,7 +18,7 @@ const LENGTH: Duration = Duration::from_millis(5);
 /// A worker does not wait for the signal's task without limit, because the application may have stopped polling it.
 const MAX_YIELDS: usize = 1000;
 
-/// The time for which a task has run without waiting.
+/// The time for which a worker may run before it yields.
 #[derive(Debug)]
 pub(crate) struct TimeSlice {
     ends: Instant,
@@ -38,7 +38,8 @@ impl TimeSlice {
         now >= self.ends || signal.is_woken.load(Ordering::Relaxed)
     }
 
-    /// Returns the time afterwards. Cancel-safe.
+    /// Yields if the slice is over, and until the shutdown signal's task has run. Returns the time
+    /// at which the worker continues. Cancel-safe.
     pub(crate) async fn yield_if_over(&mut self, signal: &Signal) -> Instant {
         coop::consume_budget().await;
         let mut now = actor_kit::now();
@@ -55,7 +56,8 @@ impl TimeSlice {
     }
 }
 
-/// Stands between the application's shutdown future and the task that polls it.
+/// The waker of the application's shutdown future. It passes each wake-up on to the task that polls
+/// the future, and shows the workers that this task is waiting to run.
 #[derive(Debug, Default)]
 pub(crate) struct Signal {
     /// The future has been woken, and not polled since.

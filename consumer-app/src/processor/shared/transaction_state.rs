@@ -7,8 +7,9 @@ use crate::reports::TransactionWait;
 
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// Held during the producer's start and during each round.
-    pub(crate) turn: Mutex<()>,
+    /// Held during the producer's start and during each round, so that one transaction runs at a
+    /// time.
+    pub(crate) round_lock: Mutex<()>,
     /// The next round should begin at once.
     pub(crate) wanted: Notify,
     pub(crate) rounds: watch::Sender<Rounds>,
@@ -20,9 +21,11 @@ impl Transactions {
         *self.wait.borrow()
     }
 
-    /// Must precede the withdrawal of a record. The partition's last transaction waits until the result is dropped.
+    /// Announces an operator's `skip` or `dead_letter`, before its record is withdrawn. The
+    /// partition's last transaction waits until the result is dropped.
     pub(crate) fn begin_dismissal(&self, partition: &TopicPartition) -> Dismissal {
-        (self.rounds).send_modify(|rounds| rounds.dismissing.push(partition.clone()));
+        self.rounds
+            .send_modify(|rounds| rounds.dismissing.push(partition.clone()));
         Dismissal {
             rounds: self.rounds.clone(),
             partition: partition.clone(),
@@ -42,12 +45,14 @@ impl Transactions {
     }
 }
 
+/// The progress of the loop of transactions. A round is one pass of that loop, numbered from 1.
 #[derive(Debug, Default)]
 pub(crate) struct Rounds {
+    /// The latest round that has begun.
     pub(crate) begun: u64,
     /// The latest round that left nothing to commit of what was staged when it began, except in `held`.
     pub(crate) complete: u64,
-    /// The partitions whose records that round has left for a retry.
+    /// The partitions whose records the round `complete` has left for a retry.
     pub(crate) held: Vec<TopicPartition>,
     /// The partition of each record that an operator is giving up.
     pub(crate) dismissing: Vec<TopicPartition>,
@@ -56,7 +61,7 @@ pub(crate) struct Rounds {
     pub(crate) has_failed: bool,
 }
 
-/// An operator's request, until its record is staged or the request has failed.
+/// An operator's `skip` or `dead_letter`, until its record is staged or the request has failed.
 pub(crate) struct Dismissal {
     rounds: watch::Sender<Rounds>,
     partition: TopicPartition,

@@ -10,30 +10,44 @@ use super::renewals;
 use crate::processor::commit::{Restored, Stored, read_stored};
 use crate::processor::model::ProcessorError;
 use crate::processor::shared::transaction_state::Rounds;
-use crate::processor::shared::{Shared, State, standing};
+use crate::processor::shared::{Shared, State, membership};
 use crate::reports::TransactionWait;
 use crate::{ErrorCode, GroupError, TopicPartition};
 
 /// Reads the commits once the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
 pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> Restored {
-    drop(shared.transactions.turn.lock().await);
+    // The loop holds this lock during the producer's start and during each round.
+    drop(shared.transactions.round_lock.lock().await);
     let stored = read_stored(shared, || partitions.to_vec()).await;
-    let unreadable = stored.iter().find_map(|(partition, next)| {
-        let (offset, text) = next.as_ref().map(|next| (next.offset, &next.metadata))?;
-        (Finished::is_ours(text) && Finished::decode(text, partition, offset).is_err())
-            .then_some(())?;
-        let partition = partition.clone();
-        Some(ProcessorError::UnreadableCommit { partition, offset })
-    });
-    unreadable.map_or(Ok(stored), Err)
+    for (partition, next) in &stored {
+        let Some(next) = next else { continue };
+        // The metadata lists the records whose outputs are committed. Continuing without it would
+        // write those outputs again.
+        if Finished::is_ours(&next.metadata)
+            && Finished::decode(&next.metadata, partition, next.offset).is_err()
+        {
+            return Err(ProcessorError::UnreadableCommit {
+                partition: partition.clone(),
+                offset: next.offset,
+            });
+        }
+    }
+    Ok(stored)
 }
 
-/// The scheduler has taken those partitions over.
+/// Notes the commits from which newly assigned partitions continue, so that a transaction does not
+/// repeat them. The scheduler must already have the partitions.
 pub(crate) fn restored(shared: &Shared, state: &mut State, stored: Stored) {
+    if !shared.settings.is_transactional() {
+        return;
+    }
     for (partition, next) in stored {
-        if let Some(next) = next.filter(|_| shared.settings.is_transactional()) {
+        if let Some(next) = next {
             state.scheduler.resume_commits(&partition);
-            (state.commits.stored).insert(partition, BoundOffset::new(None, next));
+            state
+                .commits
+                .stored
+                .insert(partition, BoundOffset::new(None, next));
         }
     }
 }
@@ -48,36 +62,47 @@ pub(crate) async fn revoke(shared: &Shared) {
     }
 }
 
-/// Commits all that has been staged and can be listed. What remains is handled again by the partition's next owner. At a shutdown, a
-/// timeout with a known cause becomes the processor's result instead of this function's.
+/// Waits until the loop has committed all staged records of these partitions that the commit
+/// metadata can list. Each partition's next owner handles the remaining records again.
+///
+/// At a shutdown, a timeout with a known cause becomes the processor's result, and this returns
+/// `Ok`.
 pub(crate) async fn commit_finally(
     shared: &Shared,
     partitions: &[TopicPartition],
     deadline: Instant,
 ) -> crate::Result<()> {
     let mut rounds = shared.transactions.rounds.subscribe();
-    let next = rounds.borrow().begun + 1;
-    let assignments = Vec::from_iter(partitions.iter().filter_map(|it| shared.assignment(it)));
-    // The close revokes partitions that have been released, after the loop has ended.
+    let next_round = rounds.borrow().begun + 1;
+    let assignments = Vec::from_iter(partitions.iter().filter_map(|name| shared.assignment(name)));
+    // The consumer's close revokes partitions that the driver has already released. The loop has
+    // ended by then, so no round would follow.
     if assignments.is_empty() {
         return Ok(());
     }
-    (assignments.iter()).for_each(|it| it.begin_last_transaction());
-    // A failure of the loop has already become the processor's result.
+    for assignment in &assignments {
+        assignment.begin_last_transaction();
+    }
     let released = BTreeSet::from_iter(partitions);
     let is_over = |rounds: &Rounds| {
-        let needed = next.max(rounds.after_dismissals);
+        let needed = next_round.max(rounds.after_dismissals);
         if rounds.begun < needed {
             shared.transactions.wanted.notify_one();
         }
+        // A failure of the loop has already become the processor's result.
+        if rounds.has_failed {
+            return true;
+        }
         let mut unfinished = rounds.held.iter().chain(&rounds.dismissing);
-        (rounds.complete >= needed && !unfinished.any(|it| released.contains(it)))
-            || rounds.has_failed
+        rounds.complete >= needed && !unfinished.any(|name| released.contains(name))
     };
     let committed = async {
-        // No dismissal can begin while the rounds are borrowed, so each is either committed or rejected.
+        // An operator's `skip` or `dead_letter` cannot begin while the rounds are borrowed. Each is
+        // thus either in a committed transaction, or finds its assignment cancelled.
         let _rounds = rounds.wait_for(is_over).await;
-        assignments.iter().for_each(|it| it.cancel());
+        for assignment in &assignments {
+            assignment.cancel();
+        }
     };
     let group = shared.group().into();
     let error = tokio::select! {
@@ -86,8 +111,8 @@ pub(crate) async fn commit_finally(
             renewals::renew_finally(shared, partitions, deadline).await;
             return Ok(());
         }
-        // The member cannot rejoin, and no transaction can commit, until this returns.
-        () = standing::removal(shared) => GroupError::CommitFailed { group, error: ErrorCode::UNKNOWN_MEMBER_ID },
+        // A removed member cannot rejoin, and so cannot commit, until this function returns.
+        () = membership::removal(shared) => GroupError::CommitFailed { group, error: ErrorCode::UNKNOWN_MEMBER_ID },
         () = sleep_until(deadline) => GroupError::TimedOut { group, last: None },
     };
     let is_shutdown = shared.stopping.initialized() && !shared.consumer.ports.status.is_closed();
@@ -99,18 +124,16 @@ pub(crate) async fn commit_finally(
             "the final transaction timed out, and uncommitted records will be redelivered; last error: {cause}"
         );
         // The error names the oldest record of a partition that waits for a retry.
-        let (held, oldest) = (
-            rounds.borrow().held.clone(),
-            shared.metrics().oldest_unfinished,
-        );
-        shared.fail(
-            match oldest.iter().find(|it| held.contains(&it.partition)) {
-                Some(record) => {
-                    ProcessorError::cannot_write(&record.partition, record.offset, error)
-                }
-                None => ProcessorError::CannotWrite(error.into()),
-            },
-        );
+        let held = rounds.borrow().held.clone();
+        let oldest = shared.metrics().oldest_unfinished;
+        let held_record = oldest
+            .iter()
+            .find(|record| held.contains(&record.partition));
+        let error = match held_record {
+            Some(record) => ProcessorError::cannot_write(&record.partition, record.offset, error),
+            None => ProcessorError::CannotWrite(error.into()),
+        };
+        shared.fail(error);
         return Ok(());
     }
     Err(error.in_final_commit(partitions.to_vec()).into())
@@ -118,10 +141,12 @@ pub(crate) async fn commit_finally(
 
 /// Why no transaction has committed lately.
 fn last_failure(shared: &Shared) -> Option<String> {
-    let retried = shared.retried_error();
-    retried.map(|error| error.to_string()).or_else(|| {
-        let totals = shared.with(|state| state.totals.transactions.clone())?;
-        let last_abort = totals.last_abort.filter(|_| totals.consecutive_aborts > 0);
-        last_abort.or(totals.unavailable_output)
-    })
+    if let Some(error) = shared.retried_error() {
+        return Some(error.to_string());
+    }
+    let totals = shared.with(|state| state.totals.transactions.clone())?;
+    if totals.consecutive_aborts > 0 && totals.last_abort.is_some() {
+        return totals.last_abort;
+    }
+    totals.unavailable_output
 }

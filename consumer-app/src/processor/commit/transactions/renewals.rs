@@ -13,14 +13,16 @@ use super::{cannot_write, count, denied_input, identity, is_same, transact};
 use crate::TopicPartition;
 use crate::config::GroupProtocol;
 use crate::processor::model::ProcessorError;
-use crate::processor::shared::{Shared, State, renewal, standing};
+use crate::processor::shared::{Shared, State, membership, renewal};
 
-/// The longest time for which a renewal delays a release, and its lookup the next transaction.
+/// The longest time for which a renewal delays the release of partitions. It also limits the lookup
+/// of the offsets, which delays the next transaction.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// `are_records_failing` says that the latest transaction with records was aborted.
+/// Commits again the offsets whose renewal is due, so that they do not expire. The caller holds the
+/// round lock. `are_records_failing` means that the latest transaction with records was aborted.
 pub(super) async fn renew_if_due(
     shared: &Shared,
     producer: &Producer,
@@ -45,8 +47,15 @@ pub(super) async fn renew_if_due(
             break;
         }
 
-        let (result, _) =
-            transact(shared, producer, Default::default(), member, offsets.iter()).await;
+        let (result, _) = transact(
+            shared,
+            producer,
+            Vec::new(),
+            Vec::new(),
+            member,
+            offsets.iter(),
+        )
+        .await;
         // The success of a renewal must not hide from the health that the records' transactions keep aborting.
         shared.with(|state| match &mut state.totals.transactions {
             Some(totals) if are_records_failing && result.is_ok() => totals.commits += 1,
@@ -68,6 +77,7 @@ pub(super) async fn renew_if_due(
             offsets.retain(|partition, _| !rejected.contains_key(partition));
         }
         offsets.retain(|partition, _| Some(partition.topic()) != denied);
+        // Only a smaller set of offsets is retried at once. The same set waits for the schedule.
         if offsets.len() == sent {
             shared.with(|state| state.commits.renewal.failed(Instant::now()));
             return Ok(());
@@ -75,17 +85,23 @@ pub(super) async fn renew_if_due(
     }
     let now = Instant::now();
     shared.with(|state| {
-        let owned = (partitions.iter()).filter(|name| state.assignments.contains_key(*name));
-        owned.for_each(|partition| state.commits.renewal.committed(partition, now));
+        for partition in &partitions {
+            if state.assignments.contains_key(partition) {
+                state.commits.renewal.committed(partition, now);
+            }
+        }
     });
     Ok(())
 }
 
-/// The offsets that the group has, which no other transaction can change while the loop has its turn. The processor's own copy would
-/// not do: before version 6, TxnOffsetCommit could give the offset of a deleted topic to its successor. Each topic id is read before
-/// the lookup, so that it is never newer than its offset.
+/// Fetches the offsets that the group has stored, or returns `None` if that fails. No transaction
+/// can change them while the caller holds the round lock.
+///
+/// The processor's own copy would not do: before version 6, TxnOffsetCommit could give the offset
+/// of a deleted topic to its successor. Each topic id is read before the lookup, so that it is
+/// never newer than its offset.
 async fn look_up(shared: &Shared, partitions: &[TopicPartition]) -> Option<BoundOffsets> {
-    // A first assignment has nothing to renew.
+    // A partition for which the group has stored no offset has nothing to renew.
     let mut stored = BoundOffsets::from_iter(partitions.iter().filter_map(|partition| {
         let topic_id = shared.consumer.ports.shared.owned(partition)?.topic_id();
         let own = shared.with(|state| state.commits.stored.get(partition).cloned())?;
@@ -101,12 +117,19 @@ async fn look_up(shared: &Shared, partitions: &[TopicPartition]) -> Option<Bound
         // The final transaction waits for this lookup, and has little time.
         () = async { shared.stopping.wait().await; sleep(TIMEOUT / 5).await } => return None,
     };
-    let mut found = found.map_err(|error| shared.tolerate(error)).ok()?;
+    let mut found = match found {
+        Ok(found) => found,
+        Err(error) => {
+            shared.tolerate(error);
+            return None;
+        }
+    };
     stored.retain(|partition, own| {
         let Some(found) = found.remove(partition).flatten() else {
             return false;
         };
-        // The own copy has the leader epoch, which brokers do not always return.
+        // The processor's copy is kept if it matches, because brokers do not always return the
+        // leader epoch.
         if !is_same(&own.next, &found) {
             own.next = found;
         }
@@ -115,10 +138,10 @@ async fn look_up(shared: &Shared, partitions: &[TopicPartition]) -> Option<Bound
     Some(stored)
 }
 
-/// One more attempt before the loop ends with a fatal error.
+/// Tries once to renew the offsets, before the loop ends with a fatal error.
 pub(super) async fn renew_before_failing(shared: &Shared, producer: &Producer) {
     shared.with(|state| state.commits.renewal.request(Instant::now()));
-    // The first error is the processor's result.
+    // The renewal's own error is dropped, because the fatal error is the processor's result.
     drop(timeout(TIMEOUT, renew_if_due(shared, producer, true)).await);
 }
 
@@ -131,7 +154,9 @@ pub(super) async fn renew_finally(
 ) {
     let began = Instant::now();
     let is_renewed = |State { commits, .. }: &mut State| {
-        let mut stored = (partitions.iter()).filter(|name| commits.stored.contains_key(*name));
+        let mut stored = partitions
+            .iter()
+            .filter(|name| commits.stored.contains_key(*name));
         stored.all(|partition| commits.renewal.is_recent(partition, began))
     };
     let is_over = || shared.transactions.rounds.borrow().has_failed || shared.with(is_renewed);
@@ -153,6 +178,6 @@ pub(super) async fn renew_finally(
                 "cannot renew the offsets before releasing the partitions; their retention counts from the previous renewal"
             );
         },
-        () = standing::removal(shared) => {}
+        () = membership::removal(shared) => {}
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 use uuid::Uuid;
 
-use super::{Part, cannot_write, denied_input};
+use super::{TransactionPart, cannot_write, denied_input};
 use crate::TopicPartition;
 use crate::processor::attempt::Attempt;
 use crate::processor::commit::{is_metadata_too_large, read_stored};
@@ -23,7 +23,7 @@ use crate::producer::unknown_outcome::{OffsetChange, Resolution};
 pub(super) fn settle(
     shared: &Arc<Shared>,
     planner: &TransactionPlanner,
-    parts: Vec<Part>,
+    parts: Vec<TransactionPart>,
     error: Option<&TransactionError>,
     writes: &WriteReport,
     rejections: Vec<Rejection>,
@@ -35,17 +35,24 @@ pub(super) fn settle(
         let totals = state.totals.transactions.get_or_insert_default();
         totals.unavailable_output = unavailable;
         totals.throttle_time_ms += writes.throttle_time.as_millis() as u64;
-        let owned = rejections.into_iter().filter_map(|rejection| {
+        // A rejection counts only if this member still owns the record's partition. That is checked
+        // before `end` consumes the selections.
+        let mut owned = Vec::new();
+        for rejection in rejections {
             let part = &parts[rejection.selection];
-            (state.scheduler.is_owned(&part.selection)).then(|| (part.partition.clone(), rejection))
-        });
-        let owned = Vec::from_iter(owned);
+            if state.scheduler.is_owned(&part.selection) {
+                owned.push((part.partition.clone(), rejection));
+            }
+        }
         end(shared, state, parts, error, &mut outputs);
-        Vec::from_iter(owned.into_iter().filter_map(|(partition, rejection)| {
-            let (receipt, now) = (rejection.receipt, actor_kit::now());
-            let (work, how) = state.scheduler.reject(&partition, receipt, now)?;
-            Some((Attempt::new(shared, state, work), how, rejection.cause))
-        }))
+        let mut rejected = Vec::new();
+        for (partition, rejection) in owned {
+            let now = actor_kit::now();
+            if let Some((work, how)) = state.scheduler.reject(&partition, rejection.receipt, now) {
+                rejected.push((Attempt::new(shared, state, work), how, rejection.cause));
+            }
+        }
+        rejected
     });
     drop(outputs);
     for (attempt, how, cause) in rejected {
@@ -61,7 +68,8 @@ pub(super) fn settle(
     }
 }
 
-/// Logs an abort, and returns an error after which nothing can commit. `is_retry` says that records have already waited for an unavailable partition.
+/// Logs an abort, or returns the error if nothing can commit after it. `is_retry` means that
+/// records have already waited for an unavailable partition.
 pub(super) fn report(
     shared: &Shared,
     error: Option<TransactionError>,
@@ -87,16 +95,25 @@ pub(super) fn report(
     Ok(())
 }
 
-/// Decides a transaction whose outcome is unknown. A commit can go unnoticed if its partitions have since moved on under another
-/// owner. The retry then has a stale generation, and is rejected.
-pub(super) async fn resolve(shared: &Shared, parts: &[Part], verdict: Verdict) -> Resolution {
-    let is_owned = |part: &&Part| {
+/// Determines an unknown outcome from the offsets that the group has stored.
+///
+/// A commit can go unnoticed if another owner has since advanced its partitions. The retry then has
+/// a stale generation, and the broker rejects it.
+pub(super) async fn resolve(
+    shared: &Shared,
+    parts: &[TransactionPart],
+    verdict: Verdict,
+) -> Resolution {
+    let is_owned = |part: &&TransactionPart| {
         !part.selection.taken.is_empty()
             && shared.with(|state| state.scheduler.is_owned(&part.selection))
     };
-    let owned = || Vec::from_iter(parts.iter().filter(is_owned).map(|it| it.partition.clone()));
-    let stored = read_stored(shared, owned).await;
-    let proves_commit = |state: &mut State, part: &Part| {
+    let owned_partitions = || {
+        let owned = parts.iter().filter(is_owned);
+        Vec::from_iter(owned.map(|part| part.partition.clone()))
+    };
+    let stored = read_stored(shared, owned_partitions).await;
+    let proves_commit = |state: &mut State, part: &TransactionPart| {
         let change = OffsetChange {
             before: state
                 .commits
@@ -111,7 +128,7 @@ pub(super) async fn resolve(shared: &Shared, parts: &[Part], verdict: Verdict) -
 }
 
 /// The processor's result, if the brokers have committed the offsets of these parts and aborted their transaction.
-pub(super) fn partly_committed(parts: &[Part]) -> ProcessorError {
+pub(super) fn partly_committed(parts: &[TransactionPart]) -> ProcessorError {
     let inputs = parts.iter().filter_map(|part| {
         let taken = &part.selection.taken;
         let offsets = taken.first()?.receipt.offset..=taken.last()?.receipt.offset;
@@ -120,17 +137,23 @@ pub(super) fn partly_committed(parts: &[Part]) -> ProcessorError {
     cannot_write(TransactionError::partly_committed(inputs))
 }
 
-/// Applies a transaction's outcome.
+/// Finishes the records of a committed transaction, or stages them again after `error`. Adds the
+/// committed outputs to `finished`, so that the caller can free them outside the lock.
 fn end(
     shared: &Shared,
     state: &mut State,
-    parts: Vec<Part>,
+    parts: Vec<TransactionPart>,
     error: Option<&TransactionError>,
     finished: &mut Vec<PackedMessages>,
 ) {
-    let (now, has_run) = (Instant::now(), !parts.is_empty());
+    let now = Instant::now();
+    let has_run = !parts.is_empty();
     for part in parts {
-        let (partition, offset, selection) = (part.partition, part.offset, part.selection);
+        let TransactionPart {
+            partition,
+            offset,
+            selection,
+        } = part;
         let is_owned = state.scheduler.is_owned(&selection);
         if let Some(error) = error {
             if is_owned
@@ -145,12 +168,15 @@ fn end(
             state.scheduler.aborted(selection);
             continue;
         }
-        let route = (state.assignments.get(&partition)).map_or(RouteId::ONLY, |own| own.route);
+        let assignment = state.assignments.get(&partition);
+        let route = assignment.map_or(RouteId::ONLY, |assignment| assignment.route);
         for record in &selection.taken {
             state.count(route, record.outputs.how);
             finished.push(record.outputs.messages.clone());
-            // The caller may have stopped waiting.
-            (state.staged_letters.remove(&record.receipt)).map(|caller| caller.send(()));
+            if let Some(caller) = state.staged_letters.remove(&record.receipt) {
+                // The caller of `dead_letter` may have stopped waiting.
+                let _ = caller.send(());
+            }
         }
         state.scheduler.committed(selection);
         if is_owned {
@@ -165,8 +191,9 @@ fn end(
     }
 }
 
-/// The consumer does not see a transaction's commit. It would count its lag from an older offset, and take an offset that a deleted
-/// topic had too for that topic's.
+/// Reports a committed offset to the consumer, which does not see a transaction's commit. The
+/// consumer would otherwise count its lag from an older offset. If the topic has been recreated
+/// meanwhile, the offset belongs to the deleted topic and is marked as stale.
 fn acknowledge(shared: &Shared, partition: &TopicPartition, topic_id: Option<Uuid>, offset: i64) {
     let consumer = &shared.consumer.ports.shared;
     let Some(owned) = consumer.owned(partition) else {
@@ -180,31 +207,43 @@ fn acknowledge(shared: &Shared, partition: &TopicPartition, topic_id: Option<Uui
     }
 }
 
+/// Adds a transaction's outcome to the metrics.
 pub(super) fn count(state: &mut State, error: Option<&TransactionError>) {
     let totals = state.totals.transactions.get_or_insert_default();
     match error {
-        None => (totals.commits, totals.consecutive_aborts) = (totals.commits + 1, 0),
+        None => {
+            totals.commits += 1;
+            totals.consecutive_aborts = 0;
+        }
         Some(error) => {
             totals.aborts += 1;
             totals.consecutive_aborts += 1;
-            let is_fenced = matches!(error, TransactionError::Aborted(AbortCause::Membership(_)));
-            totals.fenced += u64::from(is_fenced);
+            if matches!(error, TransactionError::Aborted(AbortCause::Membership(_))) {
+                totals.fenced += 1;
+            }
             totals.last_abort = Some(error.to_string());
         }
     }
 }
 
 /// The processor's result, if a missing or denied topic has failed the transaction of these parts.
-pub(super) fn unwritable(parts: &[Part], error: &TransactionError) -> Option<ProcessorError> {
+pub(super) fn unwritable(
+    parts: &[TransactionPart],
+    error: &TransactionError,
+) -> Option<ProcessorError> {
     let TransactionError::Fatal(FatalError::Produce(cause)) = error else {
         return None;
     };
     let topic = &**cause.unwritable_topic()?;
     parts.iter().find_map(|part| {
-        let has_topic = |outputs: Vec<Message>| outputs.iter().any(|it| it.topic() == topic);
+        let has_topic =
+            |outputs: Vec<Message>| outputs.iter().any(|output| output.topic() == topic);
         let mut records = part.selection.taken.iter();
         let first = records.find(|record| has_topic(record.outputs.messages.to_messages()))?;
-        let (partition, offset, cause) = (&part.partition, first.receipt.offset, error.clone());
-        Some(ProcessorError::cannot_write(partition, offset, cause))
+        Some(ProcessorError::cannot_write(
+            &part.partition,
+            first.receipt.offset,
+            error.clone(),
+        ))
     })
 }

@@ -13,12 +13,14 @@ pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Completes when the member learns that it was removed from the group.
 pub(crate) async fn removal(shared: &Shared) {
     sleep(CHECK_INTERVAL).await;
-    while !standing(shared).await.is_some_and(|it| it.is_removed) {
+    while !status(shared).await.is_some_and(|status| status.is_removed) {
         sleep(CHECK_INTERVAL).await;
     }
 }
 
-pub(crate) async fn standing(shared: &Shared) -> Option<Standing> {
+/// Asks the coordinator actor for the state of the group session. Returns `None` if there is no
+/// such actor, or it has stopped.
+pub(crate) async fn status(shared: &Shared) -> Option<Standing> {
     let coordinator = shared.consumer.ports.coordinator.as_ref()?;
     coordinator.send(Inspect::<Standing>::default()).await.ok()
 }

@@ -1,0 +1,142 @@
+//! Acts on an error that names the bad records of a batch or of a sink's write.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use processor_machine::{Finish, Mark, RecordResult};
+
+use super::Attempt;
+use super::failure::UNTIL_OUTAGE_ENDS;
+use crate::processor::model::{BadRecordList, Failure, LastResort};
+
+/// A record of a failed write that needs no further write.
+struct ChainLink {
+    attempt: Attempt,
+    /// Why the record is given up; `None` if the sink has written it.
+    failure: Option<Failure>,
+}
+
+impl ChainLink {
+    fn finish(self) {
+        match self.failure {
+            Some(failure) => self.attempt.give_up(failure),
+            None => self.attempt.finish(Finish::Succeeded),
+        }
+    }
+}
+
+impl Attempt {
+    /// Settles each record of the call separately: it is finished, retried or given up. `errors`
+    /// has the bad records by their index in the call, and `error` is the text for the log.
+    pub(super) fn fail_bad_records(
+        mut self,
+        mut errors: BTreeMap<usize, Failure>,
+        are_others_written: bool,
+        error: &str,
+    ) {
+        let is_outage = |error: &Failure| error.mark() == Some(Mark::Outage);
+        if errors.values().any(is_outage) {
+            self.log_outage(error, UNTIL_OUTAGE_ENDS);
+        } else {
+            self.log(error, "retrying or giving up the records that it names");
+        }
+        self.note_contact(true, |index| !errors.contains_key(&index));
+        let Some(work) = self.work.take() else {
+            return;
+        };
+        let shared = &self.shared;
+        let now = actor_kit::now();
+        // If giving a record up would stop the processor, later records of its key must not finish
+        // before it. Such a record is therefore retried alone first, even after a permanent error.
+        let last_resort = shared.settings.policy_of(work.route()).last_resort();
+        let may_give_up = !matches!(last_resort, LastResort::Stop);
+        let marks = |error: &Failure| (error.mark(), error.delay());
+        let mut results = Vec::with_capacity(work.len());
+        for index in 0..work.len() {
+            let result = match errors.get(&index).map(marks) {
+                None if are_others_written => RecordResult::Written,
+                None => RecordResult::Unwritten,
+                Some((Some(Mark::Outage), delay)) => RecordResult::Unavailable(delay),
+                Some((Some(Mark::Permanent), _)) if may_give_up => RecordResult::Hopeless,
+                Some((_, delay)) => RecordResult::Faulty(delay),
+            };
+            results.push(result);
+        }
+        let chains = shared.with(|state| {
+            state.totals.retries += 1;
+            state.scheduler.note_error(&work, error);
+            let remains = state.scheduler.settle_each(work, results, now);
+            for single in remains.finished {
+                shared.finish(state, single, Finish::Succeeded, &[], now);
+            }
+            // A chain has the records of one key in offset order, and begins with one that is given
+            // up.
+            let mut chains = Vec::with_capacity(remains.chains.len());
+            for records in remains.chains {
+                let mut chain = Vec::with_capacity(records.len());
+                for (index, work) in records {
+                    let attempt = Self::new(shared, state, work);
+                    let failure = errors.remove(&index);
+                    chain.push(ChainLink { attempt, failure });
+                }
+                chains.push(chain);
+            }
+            chains
+        });
+        for mut chain in chains {
+            // The last record holds the key, so it ends last.
+            let Some(last) = chain.pop() else { continue };
+            if chain.is_empty() {
+                last.finish();
+            } else {
+                shared.runtime.spawn(finish_chain(chain, last));
+            }
+        }
+    }
+}
+
+/// Gives up the earlier records that have an error, and only then finishes the others. If a dead letter is not written, the records
+/// that remain are dropped, which returns them to the queue.
+async fn finish_chain(earlier: Vec<ChainLink>, last: ChainLink) {
+    let mut letters = Vec::new();
+    let mut written = Vec::new();
+    for ChainLink { attempt, failure } in earlier {
+        match failure {
+            Some(failure) => {
+                if let Some(letter) = attempt.begin_to_give_up(failure) {
+                    letters.push(letter.write());
+                }
+            }
+            None => written.push(attempt),
+        }
+    }
+    let are_written = join_all(letters).await;
+    if are_written.contains(&false) {
+        drop((written, last));
+        return;
+    }
+    for attempt in written {
+        attempt.finish(Finish::Succeeded);
+    }
+    last.finish();
+}
+
+/// The errors of a call with `records` records, by index. Returns `None` if the list is empty or
+/// has an index outside the call; the caller then treats the whole call as failed.
+pub(super) fn errors_by_index(
+    named: &BadRecordList,
+    records: usize,
+) -> Option<BTreeMap<usize, Failure>> {
+    let mut errors = BTreeMap::new();
+    for (index, error) in &named.errors {
+        if *index >= records {
+            return None;
+        }
+        errors.insert(*index, Failure::Error(Box::new(Arc::clone(error))));
+    }
+    if errors.is_empty() {
+        return None;
+    }
+    Some(errors)
+}
