@@ -26,7 +26,8 @@ const NAMES_SHOWN: usize = 3;
 
 /// Describes the open transaction that keeps a consumer with this limit from the partition's end, if there is one.
 pub(crate) fn open_transaction(state: &PartitionState, limit: ReadLimit) -> Option<String> {
-    let (stable, name) = (state.known_end(limit)?, state.name());
+    let stable = state.known_end(limit)?;
+    let name = state.name();
     let is_blocked = state.is_at_end(limit)? && stable < state.known_end(END)?;
     is_blocked.then(|| format!("{name} has an open transaction at offset {stable}"))
 }
@@ -68,8 +69,14 @@ impl Partition {
     }
 
     fn is_finished(&self) -> bool {
-        let committed = self.committed.filter(|_| !self.is_commit_in_doubt());
-        self.end.is_some_and(|end| committed.unwrap_or(0) >= end)
+        let Some(end) = self.end else {
+            return false;
+        };
+        let committed = match self.committed {
+            Some(offset) if !self.is_commit_in_doubt() => offset,
+            _ => 0,
+        };
+        committed >= end
     }
 }
 
@@ -116,7 +123,10 @@ impl Backlog {
 
     /// Since when the backlog [has all its ends](Self::has_all_ends).
     pub(crate) fn last_end_found(&self) -> Option<Instant> {
-        self.end_found_at.filter(|_| self.has_all_ends())
+        if !self.has_all_ends() {
+            return None;
+        }
+        self.end_found_at
     }
 
     /// Why the backlog is not finished even if the partitions for which `is_own` holds are.
@@ -170,17 +180,23 @@ impl Backlog {
     }
 
     fn is_named(&self, topic: &str) -> bool {
-        (self.inputs.as_ref()).is_some_and(|inputs| inputs.named.contains(topic))
+        self.inputs
+            .as_ref()
+            .is_some_and(|inputs| inputs.named.contains(topic))
     }
 
     fn has_all_partitions(&self) -> bool {
-        (self.topics.as_ref()).is_some_and(|topics| topics.values().all(|topic| topic.id.is_some()))
+        self.topics
+            .as_ref()
+            .is_some_and(|topics| topics.values().all(|topic| topic.id.is_some()))
     }
 
     /// Whether only a request for all topics can supply the missing partitions.
     pub(crate) fn needs_listing(&self) -> bool {
         self.topics.as_ref().is_none_or(|topics| {
-            (topics.iter()).any(|(name, topic)| topic.id.is_none() && !self.is_named(name))
+            topics
+                .iter()
+                .any(|(name, topic)| topic.id.is_none() && !self.is_named(name))
         })
     }
 
@@ -195,21 +211,27 @@ impl Backlog {
             match outlines.get(name) {
                 None => {}
                 Some(Err(code)) => {
-                    topic.error.take_if(|(earlier, _)| earlier != code);
-                    topic.error.get_or_insert((*code, now));
+                    // An error that repeats keeps the time at which it was first seen.
+                    let is_repeat = topic.error.is_some_and(|(earlier, _)| earlier == *code);
+                    if !is_repeat {
+                        topic.error = Some((*code, now));
+                    }
                 }
                 Some(Ok(outline)) => {
                     topic.error = None;
                     match topic.id {
                         None => {
                             topic.id = Some(outline.id);
-                            let indices = (0..).take(outline.partitions);
-                            let names = indices.map(|at| TopicPartition::new(Arc::clone(name), at));
-                            (self.remaining).extend(names.map(|name| (name, Partition::default())));
+                            for index in (0..).take(outline.partitions) {
+                                let partition = TopicPartition::new(Arc::clone(name), index);
+                                self.remaining.insert(partition, Partition::default());
+                            }
                         }
-                        // The records of the start were deleted with the previous topic. An old broker reports no id.
+                        // The topic was recreated, so the records that it held at the start are
+                        // gone. An old broker reports no id.
                         Some(id) if id != outline.id && !id.is_nil() && !outline.id.is_nil() => {
-                            self.remaining.retain(|of, _| *of.topic() != **name);
+                            self.remaining
+                                .retain(|partition, _| *partition.topic() != **name);
                         }
                         Some(_) => {}
                     }
@@ -225,12 +247,13 @@ impl Backlog {
             return;
         };
         topics.retain(|name, topic| {
-            let is_unknown = || unknown.iter().any(|of| *of.topic() == **name);
+            let is_unknown = || unknown.iter().any(|partition| *partition.topic() == **name);
             listed.contains_key(name)
                 || inputs.named.contains(name)
                 || (topic.id.is_some() && !is_unknown())
         });
-        (self.remaining).retain(|name, _| topics.contains_key(name.topic()));
+        self.remaining
+            .retain(|name, _| topics.contains_key(name.topic()));
     }
 
     pub(crate) fn select(
@@ -244,9 +267,11 @@ impl Backlog {
         selected.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Applies a lookup of the end. After a truncation, the commit might never reach the first one.
+    /// Applies a lookup of the partition's end offset. The lowest result counts, because after a
+    /// truncation the commit might never reach an earlier, higher one.
     pub(crate) fn found_end(&mut self, name: &TopicPartition, end: i64, now: Instant) {
-        if (self.remaining.get(name)).is_some_and(|state| state.end.is_none()) {
+        let partition = self.remaining.get(name);
+        if partition.is_some_and(|state| state.end.is_none()) {
             self.end_found_at = Some(now);
         }
         self.update(name, |state| {

@@ -131,15 +131,13 @@ pub(crate) fn prepare<R>(mut plan: Plan, route: R) -> (Wiring<R>, Contexts) {
     };
     let ends = || EndWatch::new(read_limit(config));
     let is_share = plan.membership.share.is_some();
+    let has_consumer_group = config.group_id().is_some() && !is_share;
     let ports = Ports {
         facade: contexts.facade.address(),
         buffer: contexts.buffer.address(),
         fetch: contexts.fetch.address(),
         metadata: contexts.metadata.address(),
-        coordinator: config
-            .group_id()
-            .filter(|_| !is_share)
-            .map(|_| contexts.coordinator.address()),
+        coordinator: has_consumer_group.then(|| contexts.coordinator.address()),
         share: is_share.then(|| contexts.share.address()),
         shared: SharedState::default(),
         status: Status::default(),
@@ -170,7 +168,8 @@ pub(crate) fn start(
 ) -> Result<Started, AssignError> {
     let group = group_config(&plan);
     let (wiring, contexts) = prepare(plan, Direct);
-    let (ports, wiring) = (wiring.ports.clone(), Rc::new(wiring));
+    let ports = wiring.ports.clone();
+    let wiring = Rc::new(wiring);
     // Only the coordinator can fail to start. It goes first, so that a failure leaves nothing running.
     let group = group.map(|group| wiring.start_coordinator(contexts.coordinator, group));
     let group = group.transpose()?;
@@ -181,7 +180,8 @@ pub(crate) fn start(
     let sessions = Rc::clone(&wiring);
     let open = move |node, lane, address, reports| {
         let session = sessions.start_session(node, lane, address, reports);
-        let (start, close) = (session.clone().recipient(), session.recipient());
+        let start = session.clone().recipient();
+        let close = session.recipient();
         LaneHandle { start, close }
     };
     wiring.start_fetch(contexts.fetch, Box::new(open));

@@ -103,7 +103,8 @@ impl ConsumerHandle {
 
     /// Waits for a close that has begun, and warns if the actors did not live to complete it.
     pub(crate) fn finish_close(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
-        let (ended, status) = (self.ended(), self.ports.status.clone());
+        let ended = self.ended();
+        let status = self.ports.status.clone();
         async move {
             ended.await;
             if !status.is_close_completed() {

@@ -156,7 +156,8 @@ impl Output {
     /// The name and the value of each header, in the order in which they were appended.
     pub fn headers(&self) -> impl ExactSizeIterator<Item = (&str, Option<&Bytes>)> {
         // Every name was a `String`.
-        (self.headers.iter())
+        self.headers
+            .iter()
             .map(|(name, value)| (str::from_utf8(name).unwrap_or_default(), value.as_ref()))
     }
 

@@ -20,7 +20,9 @@ pub(crate) enum Writes {
     Transactions,
 }
 
-/// Dead letters alone use only a valid request size, so that a value meant for another producer cannot stop such a processor.
+/// Applies the producer's keys to `producer`. A processor that writes only dead letters takes just
+/// the request size, and only if it is valid, so that a value meant for another producer cannot
+/// stop it.
 ///
 /// # Errors
 /// The rule that a value breaks.
@@ -32,7 +34,8 @@ pub(crate) fn apply(
     producer.idempotence = true;
     let request_size = keys::request_size(config);
     if let Ok(Some(size)) = request_size {
-        (producer.max_request_size, producer.batch_size) = (size, producer.batch_size.min(size));
+        producer.max_request_size = size;
+        producer.batch_size = producer.batch_size.min(size);
     }
     if writes == Writes::DeadLetters {
         return Ok(());

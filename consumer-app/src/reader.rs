@@ -7,14 +7,14 @@
 
 mod batches;
 mod busy;
+mod deferred;
+mod early_commit;
 mod eof;
 mod error_backoff;
 mod gather;
-mod held;
-mod kept;
+mod held_memory;
 mod limited;
 mod options;
-mod parked;
 mod part;
 mod single;
 mod split;
@@ -38,15 +38,15 @@ use tokio::sync::oneshot;
 use self::batches::Failures;
 pub use self::batches::{Batches, DecodeFailed, PartitionBatches};
 use self::busy::Busy;
+use self::deferred::DeferredLeases;
+use self::early_commit::EarlyCommitWarning;
 pub(crate) use self::eof::Polled;
 pub(crate) use self::error_backoff::ErrorBackoff;
-use self::held::HeldWatch;
-use self::kept::KeptWatch;
+use self::held_memory::HeldMemoryWarning;
 pub(crate) use self::limited::{Demand, Sink};
 pub(crate) use self::options::ReaderOptions;
-use self::parked::Parked;
 use self::part::Part;
-use self::single::Turn;
+use self::single::RecvTurn;
 pub(crate) use self::split::Outlets;
 use crate::config::ConsumerConfig;
 use crate::counters::application::{ApplicationStats, InPoll};
@@ -79,22 +79,22 @@ pub(crate) struct Reader {
     received: u64,
     /// The leased records and errors that are not delivered yet. The least recently served partition is first.
     parts: VecDeque<Leased>,
-    parked: Parked,
+    deferred: DeferredLeases,
     has_unshared_parts: bool,
     /// A finished part, whose allocation the next one reuses.
     spare_part: Option<Box<Part>>,
     /// The parts at the front of `parts` that await their turn in a suspended round.
     turns_left: usize,
     /// The turn that the next `recv` may continue.
-    turn: Option<Turn>,
+    turn: Option<RecvTurn>,
     pub(crate) busy: Busy,
     /// The value of the shared change counter when the reader last applied changes.
     seen_changes: u64,
     /// Batches from `poll_batches` that failed to decode, on any thread.
     failures: Failures,
     /// Watches how much memory the application holds in delivered records.
-    kept: KeptWatch,
-    held: HeldWatch,
+    held_memory: HeldMemoryWarning,
+    early_commit: EarlyCommitWarning,
     /// The partitions from which the last poll delivered records.
     delivered: Vec<Arc<PartitionState>>,
     /// The group's rebalance events; `None` without a group.
@@ -156,7 +156,7 @@ impl Reader {
             pending: VecDeque::new(),
             received: 0,
             parts: VecDeque::new(),
-            parked: Parked::default(),
+            deferred: DeferredLeases::default(),
             has_unshared_parts: false,
             spare_part: None,
             turns_left: 0,
@@ -164,8 +164,8 @@ impl Reader {
             busy: Busy::default(),
             seen_changes: 0,
             failures: Failures::default(),
-            kept: KeptWatch::default(),
-            held: HeldWatch::default(),
+            held_memory: HeldMemoryWarning::default(),
+            early_commit: EarlyCommitWarning::default(),
             delivered: Vec::new(),
             rebalances: None,
             ends: ports.ends.clone(),
@@ -184,7 +184,7 @@ impl Reader {
 
     /// Enables the warning that automatic commits pass records which the application still holds.
     pub(crate) fn watch_held_records(&mut self) {
-        self.held = HeldWatch::active();
+        self.early_commit = EarlyCommitWarning::active();
     }
 
     /// Whether a fatal error has ended the membership.
@@ -291,9 +291,12 @@ impl Reader {
             if let Some(error) = self.shared.take_notice() {
                 return Err(error.into());
             }
-            self.kept.warn_if_due(now, &self.memory, &self.shared);
-            let is_unconfirmed =
-                (self.rebalances.as_mut()).is_some_and(|it| it.is_unconfirmed(now));
+            self.held_memory
+                .warn_if_due(now, &self.memory, &self.shared);
+            let is_unconfirmed = self
+                .rebalances
+                .as_mut()
+                .is_some_and(|group| group.is_unconfirmed(now));
             let mut gathered = if is_unconfirmed {
                 None
             } else {
@@ -302,10 +305,13 @@ impl Reader {
             self.share_leases();
             self.add_eofs(&mut gathered, polled);
             if let Some(result) = gathered {
-                self.kept.reset_error_timer();
+                self.held_memory.reset_error_timer();
                 return result;
             }
-            if let Some(error) = self.kept.memory_held_error(now, &self.memory, &self.shared) {
+            if let Some(error) = self
+                .held_memory
+                .memory_held_error(now, &self.memory, &self.shared)
+            {
                 return Err(error);
             }
             // Even a poll with a zero timeout sends one take, to which the buffer responds at once.
@@ -313,9 +319,13 @@ impl Reader {
                 return Ok(());
             }
             active.begin_wait();
-            let report = self.next_report(now).filter(|_| !is_unconfirmed);
-            self.wait(report.map_or(deadline, |at| at.min(deadline)))
-                .await?;
+            let mut wake_at = deadline;
+            // An unconfirmed member gathers nothing, so an error that is already due would make the
+            // poll spin.
+            if !is_unconfirmed && let Some(report_at) = self.next_report(now) {
+                wake_at = wake_at.min(report_at);
+            }
+            self.wait(wake_at).await?;
             has_sent_take = true;
             now = actor_kit::now();
             active.end_wait(now);
@@ -324,7 +334,7 @@ impl Reader {
 
     /// Marks the delivered records as processed.
     pub(crate) fn mark_processed(&mut self) {
-        self.held.check(&self.delivered);
+        self.early_commit.check(&self.delivered);
         for state in self.delivered.drain(..) {
             state.process();
         }
@@ -344,7 +354,7 @@ impl Reader {
     pub(crate) async fn drop_lease(&mut self) {
         self.parts.clear();
         self.turns_left = 0;
-        self.parked = Parked::default();
+        self.deferred = DeferredLeases::default();
         self.mark_processed();
         if let Some(group) = &mut self.rebalances
             && group.receive_events(&self.shared)
@@ -378,7 +388,7 @@ impl Reader {
                 other => Some(other),
             })
             .collect();
-        self.parked.apply_changes(&mut returned);
+        self.deferred.apply_changes(&mut returned);
         self.seen_changes = changes;
         self.send_take(returned, None);
         self.receive_all().await
@@ -390,7 +400,7 @@ impl Reader {
             Leased::Part(part) => part.next_report_at(),
             Leased::Error(_) => None,
         });
-        reports.chain(self.kept.next_check(now)).min()
+        reports.chain(self.held_memory.next_check(now)).min()
     }
 
     /// Waits for a lease.
@@ -413,7 +423,7 @@ impl Reader {
                 Leased::Part(part) => Some(part.partition()),
                 Leased::Error(_) => None,
             })
-            .chain(self.parked.ids())
+            .chain(self.deferred.ids())
             .collect();
         let take = Take {
             request: TakeRequest {

@@ -8,7 +8,8 @@ const MAX_NAME_BYTES: usize = 249;
 pub(crate) fn is_topic_name(name: &str) -> bool {
     // A producer checks the name of each record, and a table needs no branch.
     static LEGAL: [bool; 256] = {
-        let (mut table, mut byte) = ([false; 256], 0_u8);
+        let mut table = [false; 256];
+        let mut byte = 0_u8;
         while byte.is_ascii() {
             table[byte as usize] =
                 byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');

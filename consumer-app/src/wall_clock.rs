@@ -15,7 +15,8 @@ const SECOND: i128 = 1_000_000_000;
 )]
 pub(crate) fn now() -> WallTime {
     static ORIGIN: OnceLock<(Instant, i128)> = OnceLock::new();
-    let (unpaused, system) = (Instant::now(), SystemTime::now());
+    let unpaused = Instant::now();
+    let system = SystemTime::now();
     let system = signed(system.duration_since(UNIX_EPOCH).unwrap_or_default());
     let (origin, origin_nanos) = *ORIGIN.get_or_init(|| (unpaused, system));
     let nanos_at = |at: Instant| {

@@ -116,7 +116,8 @@ impl Prober {
     }
 
     async fn connect(&self, peer: &Peer) -> Result<Reached, WireError> {
-        let (connector, config) = (TracedStack(&*self.connector), &self.config);
+        let connector = TracedStack(&*self.connector);
+        let config = &self.config;
         let limit = config.request_timeout();
         let client = ControlClient::connect(
             &connector,

@@ -103,7 +103,9 @@ fn request(version: i16, topics: BTreeSet<&String>) -> MetadataRequest {
 }
 
 fn assess(topic: &MetadataResponseTopic, access: Access) -> (Status, String) {
-    let (acl, api, grant) = (access.acl(), access.api(), access.grant());
+    let acl = access.acl();
+    let api = access.api();
+    let grant = access.grant();
     let code = ErrorCode(topic.error_code);
     if code != ErrorCode::NONE {
         let remedy = match code {

@@ -18,7 +18,8 @@ use crate::producer_keys::{self, Writes};
 const FENCING_SINCE: i16 = 3;
 
 pub(super) async fn check(prober: &Prober, client: &ControlClient) -> Vec<Finding> {
-    let (config, subject) = (&prober.config, Subject::Transactions);
+    let config = &prober.config;
+    let subject = Subject::Transactions;
     let missing_group = config
         .group_id()
         .is_none()

@@ -70,7 +70,8 @@ impl NetworkMetrics {
 
 /// Combines two samples. Their windows began at different times, so the period is chosen such that their rates add up.
 fn merge(one: Sampled, other: Sampled) -> Sampled {
-    let (sum, rate) = (one.sum + other.sum, one.rate() + other.rate());
+    let sum = one.sum + other.sum;
+    let rate = one.rate() + other.rate();
     Sampled {
         count: one.count + other.count,
         sum,
@@ -134,11 +135,14 @@ pub(crate) struct NetworkStats(Mutex<BTreeMap<Option<i32>, Arc<Mutex<Node>>>>);
 impl NetworkStats {
     /// The metrics of all connections, and those of each node.
     pub(crate) fn read(&self, now: Instant) -> (NetworkMetrics, BTreeMap<i32, NetworkMetrics>) {
-        let (mut total, mut nodes) = (NetworkMetrics::default(), BTreeMap::new());
+        let mut total = NetworkMetrics::default();
+        let mut nodes = BTreeMap::new();
         for (id, node) in &*lock(&self.0) {
             let metrics = lock(node).read(now);
             total = total.plus(&metrics);
-            nodes.extend(id.map(|id| (id, metrics)));
+            if let Some(id) = id {
+                nodes.insert(*id, metrics);
+            }
         }
         (total, nodes)
     }
@@ -214,7 +218,8 @@ impl Meter for ConnectionMeter {
     }
 
     fn response(&self, bytes: usize) {
-        let (now, sent) = (actor_kit::now(), lock(&self.in_flight).pop_front());
+        let now = actor_kit::now();
+        let sent = lock(&self.in_flight).pop_front();
         let mut node = lock(&self.node);
         node.responses.record(now, bytes);
         if let Some(sent) = sent {

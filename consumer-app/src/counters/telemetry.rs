@@ -38,7 +38,9 @@ impl Receivers {
     /// other connections may last.
     pub(crate) fn unreachable(&self, peer: &Peer) {
         self.0.send_if_modified(|receivers| {
-            if let Some(node) = peer.node.filter(|_| receivers.len() > 1) {
+            if receivers.len() > 1
+                && let Some(node) = peer.node
+            {
                 receivers.remove(&node);
             }
             false

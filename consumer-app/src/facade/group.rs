@@ -45,12 +45,13 @@ impl GroupPort {
 
 /// The coordinator's configuration; `None` without a consumer group.
 pub(crate) fn group_config(plan: &Plan) -> Option<GroupConfig> {
-    let (config, membership) = (&plan.config, &plan.membership);
+    let config = &plan.config;
+    let membership = &plan.membership;
+    if membership.share.is_some() {
+        return None;
+    }
     Some(GroupConfig {
-        group_id: config
-            .group_id()
-            .filter(|_| membership.share.is_none())?
-            .into(),
+        group_id: config.group_id()?.into(),
         instance_id: config.group_instance_id().map(Into::into),
         protocol: protocol(config, membership),
         max_poll_interval: config.max_poll_interval(),

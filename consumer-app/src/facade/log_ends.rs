@@ -20,8 +20,10 @@ type Partitions = BTreeMap<TopicPartition, Arc<PartitionState>>;
 
 impl FacadeActor {
     pub(super) fn watch_log_ends(&self, ctx: &mut Context<Self>) {
-        let interval = self.wiring.plan.config.lag_refresh_interval();
-        let Some(interval) = interval.filter(|_| self.ports.share.is_none()) else {
+        if self.ports.share.is_some() {
+            return;
+        }
+        let Some(interval) = self.wiring.plan.config.lag_refresh_interval() else {
             return;
         };
         ctx.run_interval(interval, |actor, ctx| {

@@ -13,7 +13,8 @@ use crate::error::Result;
 
 impl Wiring<Direct> {
     pub(super) fn start_share(&self, context: Context<ShareActor>, events: UnboundedSender<Event>) {
-        let (config, ports) = (&self.plan.config, self.ports.clone());
+        let config = &self.plan.config;
+        let ports = self.ports.clone();
         let member_id = BASE64_URL_SAFE_NO_PAD.encode(fastrand::u128(..).to_be_bytes());
         let mut share = ShareConfig::new(
             config.group_id().unwrap_or_default().into(),

@@ -130,7 +130,8 @@ impl Handler<Close> for FacadeActor {
             });
             (coordinator, left)
         });
-        let (fetch, share) = (self.ports.fetch.clone(), self.ports.share.clone());
+        let fetch = self.ports.fetch.clone();
+        let share = self.ports.share.clone();
         let last_push = self.telemetry.as_mut().map(TelemetryTask::close);
         let closing = async move {
             // The metrics must be collected before an actor stops.

@@ -27,7 +27,8 @@ impl Handler<GetTopicStatus> for FacadeActor {
     type Result = ResponseFuture<Option<ErrorCode>>;
 
     fn handle(&mut self, query: GetTopicStatus, _: &mut Context<Self>) -> Self::Result {
-        let (wiring, snapshot) = (Rc::clone(&self.wiring), self.snapshot.clone());
+        let wiring = Rc::clone(&self.wiring);
+        let snapshot = self.snapshot.clone();
         Box::pin(async move {
             let brokers = &snapshot?.brokers;
             let index = (query.attempt as usize).checked_rem(brokers.len())?;

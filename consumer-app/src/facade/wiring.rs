@@ -50,7 +50,9 @@ impl<R: Route> Wiring<R> {
         context: Context<CoordinatorActor>,
         group: GroupConfig,
     ) -> Result<GroupPort, AssignError> {
-        let (config, ports, route) = (&self.plan.config, &self.ports, &self.route);
+        let config = &self.plan.config;
+        let ports = &self.ports;
+        let route = &self.route;
         let (events, port) = GroupPort::new();
         let link = self.link_options();
         let neighbours = coordinator_actor::Neighbours {
@@ -65,8 +67,10 @@ impl<R: Route> Wiring<R> {
         };
         // The member generates its own id (KIP-1082).
         let id = uuid::Builder::from_random_bytes(fastrand::u128(..).to_be_bytes());
-        let (id, seed) = (id.into_uuid().to_string().into(), fastrand::u64(..));
-        let (shared, clock) = (ports.shared.clone(), port.poll_clock.clone());
+        let id = id.into_uuid().to_string().into();
+        let seed = fastrand::u64(..);
+        let shared = ports.shared.clone();
+        let clock = port.poll_clock.clone();
         let mut actor = CoordinatorActor::new(group, link, neighbours, shared, clock, id, seed)?
             .with_max_idle(config.connections_max_idle())
             .awaiting_metadata()
@@ -88,7 +92,9 @@ impl<R: Route> Wiring<R> {
     }
 
     pub(crate) fn start_buffer(&self, context: Context<BufferActor>) -> Addr<BufferActor> {
-        let (config, ports, route) = (&self.plan.config, &self.ports, &self.route);
+        let config = &self.plan.config;
+        let ports = &self.ports;
+        let route = &self.route;
         let neighbours = buffer_actor::Neighbours {
             granted: route.to(&ports.fetch),
             read_from: route.to(&ports.fetch),
@@ -98,7 +104,8 @@ impl<R: Route> Wiring<R> {
             metadata_stale: route.to(&ports.metadata),
         };
         let config = settings::buffer(config, self.plan.policy);
-        let (memory, shared) = (ports.memory.clone(), ports.shared.clone());
+        let memory = ports.memory.clone();
+        let shared = ports.shared.clone();
         let mut actor = BufferActor::new(config, fastrand::u64(..), memory, shared, neighbours);
         if self.plan.config.auto_offset_reset_safe() {
             actor.reset_safely();
@@ -116,7 +123,8 @@ impl<R: Route> Wiring<R> {
     }
 
     pub(crate) fn start_fetch(&self, context: Context<FetchActor>, open: OpenLane) {
-        let (ports, route) = (&self.ports, &self.route);
+        let ports = &self.ports;
+        let route = &self.route;
         let neighbours = fetch_actor::Neighbours {
             reserve: route.to(&ports.buffer),
             withdraw: route.to(&ports.buffer),
@@ -137,7 +145,9 @@ impl<R: Route> Wiring<R> {
         address: Address,
         reports: LaneReports,
     ) -> Addr<SessionActor> {
-        let (config, ports, route) = (&self.plan.config, &self.ports, &self.route);
+        let config = &self.plan.config;
+        let ports = &self.ports;
+        let route = &self.route;
         let options = LaneOptions {
             config: settings::session(config),
             client_id: config.client_id().into(),
@@ -160,23 +170,27 @@ impl<R: Route> Wiring<R> {
             reached: route.to(&ports.metadata),
         };
         let interval = metadata_actor::report_interval(config.default_api_timeout());
-        let [retry, reconnect] = [settings::retry(config), settings::reconnect(config)]
-            .map(|backoff| backoff.base.max(backoff.max));
-        let (node, status) = (Some(id.0), ports.status.clone());
+        let backoffs = [settings::retry(config), settings::reconnect(config)];
+        let [retry, reconnect] = backoffs.map(|backoff| backoff.base.max(backoff.max));
+        let node = Some(id.0);
+        let status = ports.status.clone();
         let session = SessionActor::new(id, lane, Peer { node, address }, options, neighbours)
             .reporting_stalls(route.to(&ports.metadata), interval, retry.max(reconnect))
             .closing_promptly(move || status.is_closed())
             .reporting_throttles(route.to(&ports.buffer));
-        let session = match R::CONNECTS_EARLY {
-            true => session.start_connecting(),
-            false => session.start(),
+        let session = if R::CONNECTS_EARLY {
+            session.start_connecting()
+        } else {
+            session.start()
         };
         ports.registry.add_lane(&session);
         session
     }
 
     pub(crate) fn start_metadata(&self, context: Context<MetadataActor>) -> Addr<MetadataActor> {
-        let (config, ports, route) = (&self.plan.config, &self.ports, &self.route);
+        let config = &self.plan.config;
+        let ports = &self.ports;
+        let route = &self.route;
         let options = metadata_actor::Options {
             client_id: config.client_id().into(),
             isolation_level: config.isolation_level(),
@@ -200,10 +214,10 @@ impl<R: Route> Wiring<R> {
             epochs_end: route.to(&ports.buffer),
             recreated: route.to(&ports.buffer),
             report: route.to(&ports.buffer),
-            wake_reader: ports
-                .share
-                .as_ref()
-                .map_or_else(|| route.to(&ports.buffer), |share| route.to(share)),
+            wake_reader: match &ports.share {
+                Some(share) => route.to(share),
+                None => route.to(&ports.buffer),
+            },
         };
         let status = Box::new(ports.status.clone());
         let actor = MetadataActor::new(settings::metadata(config), options, neighbours, status)
@@ -213,7 +227,8 @@ impl<R: Route> Wiring<R> {
 
     pub(super) fn start_producer(&self, writes: Writes, topics: TopicPolicy) -> Producer {
         let mut config = settings::producer(&self.plan.config, writes);
-        (config.unwritable_topic, config.awaited_topics) = (topics.unwritable, topics.awaited);
+        config.unwritable_topic = topics.unwritable;
+        config.awaited_topics = topics.awaited;
         let actor = ProducerActor::new(config, self.link_options(), fastrand::u64(..));
         Producer::start(actor.watched(self.vital("producer")))
     }

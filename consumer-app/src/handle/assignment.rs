@@ -167,10 +167,14 @@ impl ConsumerHandle {
         };
         let mut stalled = self.ports.streams.stalled();
         for partition in &pause.partitions {
-            // The application takes the partition over unpaused, because its own command may fail as a whole.
+            // The streams' driver has paused this partition, which now passes to the application.
+            // It is resumed first, because the application's own command may fail as a whole.
             if let Some(partition) = stalled.take(partition) {
-                let (partitions, paused) = (vec![partition], false);
-                drop(self.command(&self.ports.buffer, Pause { partitions, paused }));
+                let resume = Pause {
+                    partitions: vec![partition],
+                    paused: false,
+                };
+                drop(self.command(&self.ports.buffer, resume));
             }
         }
         let done = self.command(&self.ports.buffer, pause);

@@ -118,7 +118,9 @@ impl ConsumerHandle {
         let subscribe = SubscribeNamed::new(inputs.subscription.clone(), inputs.named.clone());
         let inputs = Arc::new(inputs);
         let response = self.ports.status.subscribe(Arc::clone(&inputs), || {
-            (self.ports.metadata).do_send(NameTopics::new(subscribe.named.clone()));
+            self.ports
+                .metadata
+                .do_send(NameTopics::new(subscribe.named.clone()));
             if !self.starts_safely() {
                 return Either::Left(self.command(coordinator, subscribe));
             }

@@ -43,8 +43,11 @@ impl ConsumerHandle {
         let is_blank = wanted
             .keys()
             .any(|partition| partition.topic().trim().is_empty());
-        let request = (!is_blank && !wanted.is_empty())
-            .then(|| (self.ports.lookups).send(&self.ports.metadata, ListOffsets(wanted)));
+        let request = (!is_blank && !wanted.is_empty()).then(|| {
+            self.ports
+                .lookups
+                .send(&self.ports.metadata, ListOffsets(wanted))
+        });
         let status = self.ports.status.clone();
         async move {
             match request {
@@ -76,7 +79,7 @@ impl ConsumerHandle {
         &self,
         wanted: BTreeMap<TopicPartition, OffsetSpec>,
     ) -> Result<BTreeMap<TopicPartition, Option<ListedOffset>>> {
-        let request = (self.ports.metadata).send(ListAvailableOffsets::new(wanted));
+        let request = self.ports.metadata.send(ListAvailableOffsets::new(wanted));
         Ok(request.await.map_err(|_| self.ports.status.gone())??)
     }
 

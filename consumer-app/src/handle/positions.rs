@@ -67,7 +67,8 @@ impl ConsumerHandle {
     /// # Ok(()) }
     /// ```
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<u64> {
-        let (end, position) = (self.known_end(partition)?, self.position(partition)?);
+        let end = self.known_end(partition)?;
+        let position = self.position(partition)?;
         // The position can exceed the known end, for example the last stable offset, so the lag is clamped to 0.
         Some(u64::try_from(end.saturating_sub(position)).unwrap_or(0))
     }

@@ -34,7 +34,8 @@ impl Handler<SurveyBacklog> for FacadeActor {
 
     fn handle(&mut self, SurveyBacklog(consumer): SurveyBacklog, ctx: &mut Context<Self>) {
         ctx.spawn(wrap_future(async move {
-            let (history, status) = (&consumer.history, &consumer.ports.status);
+            let history = &consumer.history;
+            let status = &consumer.ports.status;
             let Some(backlog) = history.backlog.get() else {
                 return;
             };

@@ -54,7 +54,8 @@ impl HeldStarts {
     /// those that it has taken out. This ends when a later [`new`](Self::new) replaces it.
     pub(crate) async fn run(mut self, commit: impl AsyncFn(&mut Vec<HeldStart>) -> Vec<HeldStart>) {
         while let Some(first) = self.reported.recv().await {
-            let (mut held, mut attempts) = (vec![first], 0_u32);
+            let mut held = vec![first];
+            let mut attempts = 0_u32;
             while self.update(&mut held) {
                 self.release(commit(&mut held).await);
                 if self.update(&mut held) {

@@ -120,15 +120,17 @@ impl ConsumerHandle {
             .shared
             .owned(partition)
             .filter(|state| record.assignment.is_some_and(|own| ptr::eq(own, &**state)));
-        let next = CommittedOffset {
+        let mut next = CommittedOffset {
             offset: record.offset.saturating_add(1),
             leader_epoch: record.leader_epoch,
         };
-        let next = state
-            .as_ref()
-            .filter(|_| !self.config.commits_like_librdkafka())
-            .map_or(next, |state| state.after_markers(next));
-        self.store(partition, state, next).map(|()| next)
+        if !self.config.commits_like_librdkafka()
+            && let Some(state) = &state
+        {
+            next = state.after_markers(next);
+        }
+        self.store(partition, state, next)?;
+        Ok(next)
     }
 
     fn store(

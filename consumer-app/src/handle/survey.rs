@@ -87,7 +87,10 @@ impl<'a> Survey<'a> {
             self.look_up(others(), END_SPEC).await?;
             self.look_up(others(), OffsetSpec::Earliest).await?;
         } else {
-            let in_doubt = (self.backlog.lock()).select(|_, state| state.is_commit_in_doubt());
+            let in_doubt = self
+                .backlog
+                .lock()
+                .select(|_, state| state.is_commit_in_doubt());
             self.look_up(in_doubt, END_SPEC).await?;
         }
         committed.map(drop)
@@ -120,7 +123,8 @@ impl<'a> Survey<'a> {
         let mut outlines = listed.clone().unwrap_or_default();
         for name in &inputs.named {
             if let Some(known) = cluster.topics.get(name) {
-                let (id, partitions) = (known.topic.id, known.partitions.len());
+                let id = known.topic.id;
+                let partitions = known.partitions.len();
                 outlines.insert(Arc::clone(name), Ok(Outline { id, partitions }));
             } else if let Some(error) = cluster.missing.get(name) {
                 outlines.insert(Arc::clone(name), Err(*error));
@@ -130,7 +134,9 @@ impl<'a> Survey<'a> {
         // A reader may have followed a newer subscription meanwhile.
         if backlog.follows(inputs) {
             backlog.described(&outlines, actor_kit::now());
-            if let Some((listed, unknown)) = listed.zip(unknown) {
+            if let Some(listed) = listed
+                && let Some(unknown) = unknown
+            {
                 backlog.forget_deleted(&listed, unknown);
             }
         }
@@ -164,7 +170,8 @@ impl<'a> Survey<'a> {
                 break;
             }
             wanted.retain(|name| !found.contains_key(name));
-            let (mut backlog, now) = (self.backlog.lock(), actor_kit::now());
+            let mut backlog = self.backlog.lock();
+            let now = actor_kit::now();
             for (name, offset) in found {
                 match spec {
                     OffsetSpec::Earliest => backlog.found_log_start(&name, offset),

@@ -84,7 +84,7 @@ fn group(reports: &Reports) -> Vec<Problem> {
         return Vec::new();
     };
     let is_subscribed = reports.mode == Mode::Subscribed;
-    if let Some(error) = group.fatal.as_ref().filter(|_| is_subscribed) {
+    if is_subscribed && let Some(error) = &group.fatal {
         return vec![Problem::new(ProblemKind::GroupFailed, Down, error)];
     }
     let id = &group.member.group_id;
@@ -124,11 +124,13 @@ fn group(reports: &Reports) -> Vec<Problem> {
     problems
 }
 
-/// The member stays ready, because a rolling deployment would otherwise take the whole group out of service.
+/// Reports a rebalance that has stalled. The member stays ready, because a rolling deployment would
+/// otherwise take the whole group out of service.
 fn rebalance(reports: &Reports, group: &GroupReport) -> Option<Problem> {
-    let (wait, lasted) = group
-        .rebalance_wait
-        .filter(|(_, lasted)| *lasted >= STALL)?;
+    let (wait, lasted) = group.rebalance_wait?;
+    if lasted < STALL {
+        return None;
+    }
     let cause = match wait {
         RebalanceWait::Handover => "this member is still handing over its revoked partitions",
         RebalanceWait::Assignment => {
@@ -140,7 +142,8 @@ fn rebalance(reports: &Reports, group: &GroupReport) -> Option<Problem> {
         // An application's listener may take its time to load the state of new partitions.
         _ => return None,
     };
-    let (id, seconds) = (&group.member.group_id, lasted.as_secs());
+    let id = &group.member.group_id;
+    let seconds = lasted.as_secs();
     let message = format!("group {id} has been rebalancing for {seconds} s: {cause}");
     Some(Problem::new(ProblemKind::Rebalancing, Degraded, message))
 }

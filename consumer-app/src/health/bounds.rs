@@ -9,12 +9,17 @@ use crate::reports::{GivenUp, HandlerReport, STALL, Unfinished};
 const PARTITIONS_SHOWN: usize = 3;
 
 pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem> {
-    let given_up = (handlers.given_up.as_ref()).map(|(route, recent)| given_up(route, *recent));
+    let given_up = handlers
+        .given_up
+        .as_ref()
+        .map(|(route, recent)| given_up(route, *recent));
     let metadata = with_full_metadata(handlers).map(|names| {
-        let effect = match is_transactional(handlers) {
-            true => "the outputs of later records wait",
-            false if partitions(handlers, |oldest| oldest.bounds.is_commit_incomplete).is_none() => "later records wait",
-            false => "a restart or a rebalance would repeat finished records",
+        let effect = if is_transactional(handlers) {
+            "the outputs of later records wait"
+        } else if partitions(handlers, |oldest| oldest.bounds.is_commit_incomplete).is_none() {
+            "later records wait"
+        } else {
+            "a restart or a rebalance would repeat finished records"
         };
         let message = format!("the commit metadata of {names} is full, so {effect}; let the oldest unfinished records succeed, or give them up with dead_letter");
         Problem::new(ProblemKind::CommitMetadataFull, Degraded, message)
@@ -75,7 +80,10 @@ fn with_full_metadata(handlers: &HandlerReport) -> Option<String> {
 }
 
 fn is_transactional(handlers: &HandlerReport) -> bool {
-    (handlers.metrics.as_ref()).is_some_and(|metrics| metrics.transactions.is_some())
+    handlers
+        .metrics
+        .as_ref()
+        .is_some_and(|metrics| metrics.transactions.is_some())
 }
 
 fn partitions(handlers: &HandlerReport, is_affected: fn(&Unfinished) -> bool) -> Option<String> {

@@ -47,7 +47,11 @@ impl Progress {
         let progress = states.map(|(state, _)| Self {
             partition: state.name().clone(),
             // A processor forgets the unfinished records of a revoked partition.
-            processed: state.processed_end().filter(|_| !state.is_revoked()),
+            processed: if state.is_revoked() {
+                None
+            } else {
+                state.processed_end()
+            },
             end: state.known_end(END),
             open_transaction: open_transaction(state, limit),
         });
@@ -78,7 +82,9 @@ impl CatchUp {
             self.stage = Stage::Waiting;
         }
         let previous = std::mem::take(&mut self.targets);
-        let (mut behind, mut offsets, mut blocked) = (0, 0_i64, None);
+        let mut behind = 0;
+        let mut offsets = 0_i64;
+        let mut blocked = None;
         for Progress {
             partition,
             processed,
@@ -88,11 +94,16 @@ impl CatchUp {
         {
             // A truncation can put the end below the target.
             let target = end.map(|end| previous.get(partition).map_or(end, |old| end.min(*old)));
-            self.targets
-                .extend(target.map(|target| (partition.clone(), target)));
+            if let Some(target) = target {
+                self.targets.insert(partition.clone(), target);
+            }
             let unfinished = reports.handlers.unfinished.get(partition);
-            let handled = processed.map(|next| unfinished.map_or(next, |old| next.min(old.offset)));
-            let missing = target.zip(handled).map(|(target, next)| target - next);
+            let handled =
+                processed.map(|next| unfinished.map_or(next, |oldest| next.min(oldest.offset)));
+            let missing = match (target, handled) {
+                (Some(target), Some(handled)) => Some(target - handled),
+                _ => None,
+            };
             if missing.is_none_or(|missing| missing > 0) {
                 behind += 1;
                 blocked = blocked.or(open_transaction.as_ref());

@@ -198,8 +198,10 @@ impl Serialize for PartitionStatus {
 impl PartitionSnapshot {
     pub(super) fn new(reports: &Reports, state: &PartitionState, fetch: &FetchReport) -> Self {
         let name = state.name();
-        // In ascending order, so that concurrent progress cannot make a lower offset overtake a higher one.
-        let (committed, backlog_start) = (state.last_committed(), state.backlog_start());
+        // The offsets are read in ascending order, so that concurrent progress cannot make a lower
+        // one overtake a higher one.
+        let committed = state.last_committed();
+        let backlog_start = state.backlog_start();
         let position = state.offsets().given;
         let known = |offset: i64| (offset >= 0).then_some(offset);
         let log_start_offset = known(state.log_start_offset());
@@ -215,6 +217,15 @@ impl PartitionSnapshot {
             unfinished,
         }
         .diagnose();
+        let committed_lag = if reports.group.is_some() {
+            lag_of(backlog_start)
+        } else {
+            None
+        };
+        let buffered_records = match (fetch.position, position) {
+            (Some(fetched), Some(next)) if fetched > next => fetched.abs_diff(next),
+            _ => 0,
+        };
         Self {
             topic: name.topic().to_owned(),
             partition: name.partition(),
@@ -229,13 +240,10 @@ impl PartitionSnapshot {
             last_stable_offset,
             high_watermark,
             lag: lag_of(position),
-            committed_lag: lag_of(backlog_start.filter(|_| reports.group.is_some())),
+            committed_lag,
             lag_seconds: reports.ages.seconds(state),
             buffered_bytes: fetch.buffered_bytes,
-            buffered_records: fetch
-                .position
-                .zip(position)
-                .map_or(0, |(fetched, next)| fetched.max(next).abs_diff(next)),
+            buffered_records,
         }
     }
 }
@@ -248,7 +256,8 @@ impl Unfinished {
         if self.intent == Some(Intent::Pause) {
             return Some(PartitionStatus::Paused.because("its handler is paused"));
         }
-        let (offset, seconds) = (self.offset, self.age.as_secs());
+        let offset = self.offset;
+        let seconds = self.age.as_secs();
         self.is_stuck.then(|| {
             PartitionStatus::HandlerStuck.because(format_args!(
                 "offset {offset} is unfinished after {seconds} s"
@@ -282,7 +291,8 @@ impl Evidence<'_> {
         let stuck = self.reports.stuck_streams.get(self.state.name());
         // The stream may have advanced since the driver's latest review.
         let stuck = stuck.filter(|stuck| self.state.next_unprocessed() <= Some(stuck.offset))?;
-        (self.fault()).or_else(|| Some(PartitionStatus::HandlerStuck.because(stuck)))
+        self.fault()
+            .or_else(|| Some(PartitionStatus::HandlerStuck.because(stuck)))
     }
 
     fn held_back(&self) -> Option<Diagnosis> {
@@ -303,7 +313,8 @@ impl Evidence<'_> {
     }
 
     fn fault(&self) -> Option<Diagnosis> {
-        let (metadata, name) = (&self.reports.metadata, self.state.name());
+        let metadata = &self.reports.metadata;
+        let name = self.state.name();
         if self.fetch.reason == Reason::Blocked {
             return Some(
                 PartitionStatus::Failing.because("a batch cannot be decoded; seek past it"),
@@ -332,10 +343,10 @@ impl Evidence<'_> {
                 PartitionStatus::of_code(code).because(format_args!("Fetch returned {code}")),
             );
         }
-        let error = metadata
-            .lookup_errors
-            .get(name)
-            .filter(|_| self.awaits_lookup())?;
+        if !self.awaits_lookup() {
+            return None;
+        }
+        let error = metadata.lookup_errors.get(name)?;
         Some(match error {
             WireError::Rejected { code, .. } => PartitionStatus::of_code(*code).because(error),
             _ => PartitionStatus::BrokerUnavailable.because(error),
@@ -365,7 +376,10 @@ impl Evidence<'_> {
     }
 
     fn retried_fetch_error(&self) -> Option<ErrorCode> {
-        let node = self.fetch.node.filter(|_| self.fetch.keeps_failing)?;
+        if !self.fetch.keeps_failing {
+            return None;
+        }
+        let node = self.fetch.node?;
         let errors = self
             .reports
             .lanes_of(node)
@@ -391,13 +405,14 @@ impl Evidence<'_> {
                 reports.poll_idle.as_secs()
             ));
         }
-        let is_queued = (self.unfinished)
+        let is_queued = self
+            .unfinished
             .is_some_and(|record| record.intent == Some(Intent::Turn) && record.age >= STALL);
-        // The records that are due matter more than the next one.
-        if let Some(delayed) = self.delayed().filter(|_| !is_queued) {
+        // Records that are due and wait for a slot matter more than the delay of the next record.
+        if !is_queued && let Some(delayed) = self.delayed() {
             return delayed;
         }
-        if is_queued || may_have_records && reports.handlers.is_saturated {
+        if is_queued || (may_have_records && reports.handlers.is_saturated) {
             return (PartitionStatus::HandlersBusy, None);
         }
         if is_buffered {

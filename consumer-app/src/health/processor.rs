@@ -113,10 +113,20 @@ impl ProcessorSnapshot {
         let blocking = metrics.oldest_unfinished.iter().map(|record| {
             let unfinished = handlers.unfinished.get(&record.partition);
             let stuck = unfinished.filter(|record| record.is_stuck);
-            let (offset, age) = stuck.map_or((record.offset, record.age), |it| (it.offset, it.age));
-            let error = match offset == record.offset {
-                true => record.last_error.as_ref(),
-                false => None,
+            let (offset, age) = match stuck {
+                Some(stuck) => (stuck.offset, stuck.age),
+                None => (record.offset, record.age),
+            };
+            // Only the error of the lowest unfinished record is known.
+            let error = if offset == record.offset {
+                record.last_error.as_ref()
+            } else {
+                None
+            };
+            let last_error = if errors == ErrorText::Shown {
+                error.cloned()
+            } else {
+                None
             };
             BlockingRecord {
                 topic: record.partition.topic().to_owned(),
@@ -125,7 +135,7 @@ impl ProcessorSnapshot {
                 age,
                 is_stuck: stuck.is_some(),
                 has_failed: error.is_some(),
-                last_error: error.filter(|_| errors == ErrorText::Shown).cloned(),
+                last_error,
             }
         });
         let mut blocking: Vec<_> = blocking
@@ -160,9 +170,11 @@ impl ProcessorSnapshot {
     }
 }
 
-/// A restart would end a pause and reset a breaker, so neither may fail liveness.
+/// The problems of a processor. A restart would end a pause and reset a breaker, so neither may
+/// fail liveness.
 pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
     let handlers = &reports.handlers;
+    // Names the routes that `is_affected` accepts; `None` if there are none.
     let subject = |is_affected: &dyn Fn(&RouteMetrics) -> bool| {
         let routes = handlers.metrics.as_ref()?.routes.iter();
         let affected = routes.filter(|route| is_affected(route));
@@ -195,29 +207,23 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
         Problem::new(ProblemKind::FailingCalls, Degraded, message)
     });
     let strain = |route: &RouteMetrics| {
-        Some(
-            route
-                .floor
-                .filter(|floor| reports.now >= floor.since + GRACE)?
-                .cause,
-        )
+        let floor = route.floor?;
+        (reports.now >= floor.since + GRACE).then_some(floor.cause)
     };
     let mut routes = handlers.metrics.iter().flat_map(|metrics| &metrics.routes);
     let floor = routes.find_map(strain).and_then(|cause| {
-        Some(at_floor(
-            &subject(&|route| strain(route) == Some(cause))?,
-            cause,
-        ))
+        let subject = subject(&|route| strain(route) == Some(cause))?;
+        Some(at_floor(&subject, cause))
     });
-    let transactions =
-        (handlers.metrics.as_ref()).and_then(|metrics| metrics.transactions.as_ref());
+    let transactions = handlers
+        .metrics
+        .as_ref()
+        .and_then(|metrics| metrics.transactions.as_ref());
     let aborts = transactions
         .filter(|found| found.consecutive_aborts >= LASTING_ABORTS)
         .map(|found| {
-            let (count, cause) = (
-                found.consecutive_aborts,
-                found.last_abort.as_deref().unwrap_or_default(),
-            );
+            let count = found.consecutive_aborts;
+            let cause = found.last_abort.as_deref().unwrap_or_default();
             let message = format!("the last {count} transactions did not commit: {cause}");
             Problem::new(ProblemKind::TransactionsAborting, Degraded, message)
         });
@@ -227,11 +233,17 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
             let message = format!("finished records wait for a transaction, because {cause}");
             Problem::new(ProblemKind::TransactionsStalled, Degraded, message)
         });
-    let stall =
-        (handlers.transaction_wait).and_then(|wait| stall(wait, handlers.retried_error.as_ref()));
+    let stall = handlers
+        .transaction_wait
+        .and_then(|wait| stall(wait, handlers.retried_error.as_ref()));
     let stall = match aborts {
         Some(_) => stall,
         None => stall.or_else(|| no_commit(reports, transactions?)),
+    };
+    let writes = if transactions.is_none() {
+        failing_writes(handlers)
+    } else {
+        None
     };
     breaker
         .or_else(|| outage(reports))
@@ -242,19 +254,22 @@ pub(super) fn problems(reports: &Reports) -> impl Iterator<Item = Problem> {
         .chain(aborts)
         .chain(stall)
         .chain(unavailable)
-        .chain(failing_writes(handlers).filter(|_| transactions.is_none()))
+        .chain(writes)
 }
 
-/// A share group acquires nothing during an outage, so its partitions can stall without a stuck record.
+/// Reports a lasting outage of the handler's dependency. A share group acquires nothing during an
+/// outage, so its partitions can stall without a stuck record.
 fn outage(reports: &Reports) -> Option<Problem> {
-    let time = (reports.now).saturating_duration_since(reports.handlers.outage_since?);
-    (time >= STALL && !super::bounds::holds_outputs(&reports.handlers)).then(|| {
-        let message = format!(
-            "the handler has reported an outage for {} s, and no record has succeeded; check its dependency",
-            time.as_secs()
-        );
-        Problem::new(ProblemKind::HandlerOutage, Degraded, message)
-    })
+    let since = reports.handlers.outage_since?;
+    let time = reports.now.saturating_duration_since(since);
+    if time < STALL || super::bounds::holds_outputs(&reports.handlers) {
+        return None;
+    }
+    let message = format!(
+        "the handler has reported an outage for {} s, and no record has succeeded; check its dependency",
+        time.as_secs()
+    );
+    Some(Problem::new(ProblemKind::HandlerOutage, Degraded, message))
 }
 
 fn at_floor(subject: &str, cause: OverloadSignal) -> Problem {
@@ -286,28 +301,25 @@ fn no_commit(reports: &Reports, transactions: &TransactionMetrics) -> Option<Pro
     let mut still = reports.standing_still.iter();
     let is_stalled = still.any(|name| reports.handlers.unfinished.contains_key(name));
     let since = reports.transactions.uncommitted_since?;
-    let (time, confirmation) = (
-        reports.now.saturating_duration_since(since),
-        reports.transactions.confirmation,
-    );
+    let time = reports.now.saturating_duration_since(since);
+    let confirmation = reports.transactions.confirmation;
     if time + confirmation < STALL && !(is_stalled && time >= GRACE) {
         return None;
     }
-    let (seconds, late) = (
-        time.as_secs(),
-        (confirmation >= GRACE).then_some(confirmation.as_secs()),
-    );
-    let last_abort =
-        (transactions.last_abort.as_ref()).filter(|_| transactions.consecutive_aborts > 0);
-    let retried = reports.handlers.retried_error.as_ref();
-    let causes = [
-        late.map(|seconds| {
-            format!("; the coordinators took {seconds} s to confirm the last commit")
-        }),
-        last_abort.map(|cause| format!("; last abort: {cause}")),
-        retried.map(|error| format!("; last error: {error}")),
-    ];
-    let causes: String = causes.into_iter().flatten().collect();
+    let seconds = time.as_secs();
+    let mut causes = String::new();
+    if confirmation >= GRACE {
+        let seconds = confirmation.as_secs();
+        causes += &format!("; the coordinators took {seconds} s to confirm the last commit");
+    }
+    if transactions.consecutive_aborts > 0
+        && let Some(cause) = &transactions.last_abort
+    {
+        causes += &format!("; last abort: {cause}");
+    }
+    if let Some(error) = &reports.handlers.retried_error {
+        causes += &format!("; last error: {error}");
+    }
     let message = format!("no transaction has committed for {seconds} s{causes}");
     Some(Problem::new(
         ProblemKind::TransactionsStalled,

@@ -28,8 +28,9 @@ pub(super) fn obstacle(
         || (config.enable_auto_commit()
             && config.enable_auto_offset_store()
             && !config.commits_like_librdkafka());
-    let is_overdue =
-        (backlog.last_end_found()).is_some_and(|at| reports.now >= at + MANUAL_COMMIT_WAIT);
+    let is_overdue = backlog
+        .last_end_found()
+        .is_some_and(|at| reports.now >= at + MANUAL_COMMIT_WAIT);
     if is_overdue && !commits_all {
         return None;
     }

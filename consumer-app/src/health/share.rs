@@ -49,8 +49,10 @@ pub(super) fn problems(reports: &Reports) -> Vec<Problem> {
     });
     let unstable = share.sessions.iter().filter_map(|(node, session)| {
         // A failure that lasts is reported with the partitions that it stalls.
-        let recurring = session.recurring_failure.as_ref();
-        let (error, lasted) = recurring.filter(|_| lasting(&session.failure).is_none())?;
+        if lasting(&session.failure).is_some() {
+            return None;
+        }
+        let (error, lasted) = session.recurring_failure.as_ref()?;
         let message = format!(
             "the share session with broker {} has failed repeatedly for {} s, which spends delivery attempts and delays \
              other records; last error: {error}",

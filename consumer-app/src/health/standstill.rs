@@ -47,10 +47,14 @@ impl Standstills {
     }
 
     fn follow(&mut self, reports: &Reports) {
-        let (previous, now) = (std::mem::take(&mut self.0), reports.now);
+        let previous = std::mem::take(&mut self.0);
+        let now = reports.now;
         let earliest = now + patience(reports);
         let mut add = |name: &TopicPartition, offset, intent, earlier: Option<&Standstill>| {
-            let (since, due) = earlier.map_or((now, None), |earlier| (earlier.since, earlier.due));
+            let (since, due) = match earlier {
+                Some(earlier) => (earlier.since, earlier.due),
+                None => (now, None),
+            };
             let due = match intent {
                 None => due.or(Some(earliest.max(since + STALL))),
                 // A wait behind a call that hangs looks like queueing at first, so its time must not be forgotten.
@@ -69,15 +73,12 @@ impl Standstills {
                 }
                 None => (state.processed_end(), None),
             };
-            if offset.and_then(|offset| state.lag_from(offset, reports.read_limit)) != Some(0) {
-                add(
-                    name,
-                    offset,
-                    intent,
-                    previous
-                        .get(name)
-                        .filter(|earlier| earlier.offset == offset),
-                );
+            let lag = offset.and_then(|offset| state.lag_from(offset, reports.read_limit));
+            if lag != Some(0) {
+                let earlier = previous
+                    .get(name)
+                    .filter(|earlier| earlier.offset == offset);
+                add(name, offset, intent, earlier);
             }
         }
         for partition in reports.share.iter().flat_map(|share| &share.partitions) {

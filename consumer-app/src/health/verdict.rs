@@ -153,7 +153,8 @@ impl Health {
 
     #[cfg(feature = "inspector")]
     pub(crate) fn starting() -> Self {
-        let (kind, message) = (ProblemKind::Starting, "the processor has not started yet");
+        let kind = ProblemKind::Starting;
+        let message = "the processor has not started yet";
         Self::new(vec![Problem::new(kind, HealthStatus::NotReady, message)])
     }
 

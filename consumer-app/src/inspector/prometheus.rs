@@ -109,7 +109,8 @@ impl<'a> Exposition<'a> {
                 None => family.sample(&[], series.value),
             }
         }
-        let (name, meaning) = (processor::HANDLER_TIME, processor::HANDLER_TIME_MEANING);
+        let name = processor::HANDLER_TIME;
+        let meaning = processor::HANDLER_TIME_MEANING;
         let family = self.family(processor::GROUP, name, "histogram", meaning);
         for (bound, calls) in processor::buckets(metrics) {
             family.suffixed("_bucket", &[("le", &bound)], calls);

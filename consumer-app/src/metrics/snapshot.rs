@@ -115,16 +115,24 @@ impl PartitionMetrics {
         ages: &Ages,
         now: Instant,
     ) -> Self {
-        let committed = state.backlog_start().filter(|_| has_group);
+        let committed = if has_group {
+            state.backlog_start()
+        } else {
+            None
+        };
         let position = state.offsets().given;
         let start = state.log_start_offset();
         let recent = state.lags(now);
-        let lead = position.filter(|_| start >= 0);
+        // The log start offset is negative until a Fetch response has reported it.
+        let lead = match position {
+            Some(position) if start >= 0 => Some(position.saturating_sub(start).max(0)),
+            _ => None,
+        };
         Self {
             lag: position.and_then(|offset| state.lag_from(offset, limit)),
             committed_lag: committed.and_then(|offset| state.lag_from(offset, limit)),
             lag_seconds: ages.seconds(state),
-            lead: lead.map(|position| position.saturating_sub(start).max(0)),
+            lead,
             preferred_read_replica: state.read_replica().map(|node| node.0),
             recent_lag: recent.lag,
             recent_lead: recent.lead,

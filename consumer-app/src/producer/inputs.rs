@@ -55,7 +55,8 @@ impl Read {
 
     /// A seek discards a pending truncation. With the last record's leader epoch, it finds that truncation again (KIP-320).
     fn seek_back(&self) -> impl Future<Output = crate::Result<()>> + use<> {
-        let (consumer, name) = (&self.consumer, self.state.name());
+        let consumer = &self.consumer;
+        let name = self.state.name();
         match self.state.offsets().leader_epoch {
             Some(epoch) if !self.state.has_foreign_epochs() => {
                 Either::Left(consumer.seek_with_epoch(name, self.first(), epoch))
@@ -91,24 +92,17 @@ fn as_stored(sent: &InputOffset) -> OffsetAndMetadata {
 
 impl Inputs {
     pub(super) fn add_records(&mut self, consumer: &ConsumerHandle, records: &Records) {
-        match consumer
-            .config()
-            .group_id()
-            .filter(|_| !consumer.config().enable_auto_commit())
-        {
-            Some(group) => self.check_group(group),
-            None => {
+        let config = consumer.config();
+        match config.group_id() {
+            Some(group) if !config.enable_auto_commit() => self.check_group(group),
+            _ => {
                 self.error = Some(fatal(
                     "add_inputs needs a consumer with group.id and enable.auto.commit=false",
                 ))
             }
         }
-        if self
-            .reads
-            .values()
-            .next()
-            .is_some_and(|read| read.consumer.ports.facade != consumer.ports.facade)
-        {
+        let any_read = self.reads.values().next();
+        if any_read.is_some_and(|read| read.consumer.ports.facade != consumer.ports.facade) {
             self.error = Some(fatal("its inputs must come from one consumer"));
         }
         for (Advance { state, epoch, next }, first) in records.advances() {
@@ -265,8 +259,10 @@ impl Inputs {
             let names = Vec::from_iter(wanted().map(|(name, _)| name.clone()));
             match consumer.committed(&names).await {
                 Ok(mut found) => {
-                    let offsets =
-                        wanted().filter_map(|(name, _)| Some((name.clone(), found.remove(name)??)));
+                    let offsets = wanted().filter_map(|(name, _)| {
+                        let offset = found.remove(name).flatten()?;
+                        Some((name.clone(), offset))
+                    });
                     return Some(offsets.collect());
                 }
                 Err(error) if error.is_retriable() => {

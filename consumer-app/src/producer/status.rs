@@ -76,7 +76,8 @@ impl Producer {
     pub fn metrics(
         &self,
     ) -> impl Future<Output = Result<ProducerMetrics>> + Send + 'static + use<> {
-        let (status, memory) = (self.sender.status(), self.settings.record_memory);
+        let status = self.sender.status();
+        let memory = self.settings.record_memory;
         let network = Arc::clone(&self.network);
         async move {
             let Status {

@@ -121,7 +121,8 @@ impl PartitionBatches {
             lacked_memory: false,
             room: None,
         };
-        let (mark, at) = (records.mark(), self.part.bytes_read());
+        let mark = records.mark();
+        let at = self.part.bytes_read();
         DECODER.with_borrow_mut(|kept| {
             let decoder = match kept {
                 Some(decoder) if decoder.options() == self.options => decoder,

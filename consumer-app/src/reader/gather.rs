@@ -101,7 +101,7 @@ impl Reader {
             self.parts.rotate_right(passed_over);
         }
         if !records.is_empty() {
-            records.held = self.held.token();
+            records.held = self.early_commit.token();
         }
         (!records.is_empty() || records.has_moved()).then_some(Ok(()))
     }

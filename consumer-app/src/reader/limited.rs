@@ -25,18 +25,19 @@ pub(crate) enum Demand {
     /// Nothing in this round.
     Skip,
     /// Nothing until [`Sink::recalled`] returns the partition.
-    Park,
+    Defer,
 }
 
-/// What has happened in a part's turn.
-pub(super) enum Turn {
+/// The result of a part's turn in a round.
+pub(super) enum ReadResult {
     /// The part's state, and whether its position moved.
     Taken(Step, bool),
     Skipped,
-    Parked,
+    Deferred,
 }
 
-/// Receives the records of [`Reader::poll_into`]. In each round, every partition with leased records has one turn, unless it is parked.
+/// Receives the records of [`Reader::poll_into`]. In each round, every partition with leased
+/// records has one turn, unless the sink has deferred it.
 pub(crate) trait Sink {
     /// The memory that a record takes besides its encoded size.
     const RECORD_OVERHEAD: u64;
@@ -44,7 +45,8 @@ pub(crate) trait Sink {
     /// Begins a partition's turn. `batch_bytes` is the fetched size of its partly delivered batch, or 0.
     fn demand(&mut self, partition: &PartitionState, batch_bytes: u64) -> Demand;
 
-    /// The parked partitions that begin this round, in order. It is called only while some are parked.
+    /// The deferred partitions that begin this round, in order. It is called only while some are
+    /// deferred.
     fn recalled(&mut self) -> Vec<TopicPartition>;
 
     /// Takes records of one partition, or none if only its position has moved.
@@ -119,20 +121,20 @@ impl Reader {
     /// return.
     fn round(&mut self, sink: &mut impl Sink, now: Instant) -> bool {
         if self.turns_left == 0 {
-            self.unpark(sink);
+            self.recall_deferred(sink);
         }
         let leased = self.leases();
         let has_progressed = self.take_turns(|reader, part| {
             let quota = match sink.demand(part.state(), part.batch_bytes()) {
                 Demand::Take(quota) => quota,
-                Demand::Skip => return Turn::Skipped,
-                Demand::Park => return Turn::Parked,
+                Demand::Skip => return ReadResult::Skipped,
+                Demand::Defer => return ReadResult::Deferred,
             };
             let (step, has_delivered) = reader.turn(part, sink, quota, now);
             if matches!(step, Step::Finished) {
                 sink.exhausted(part.state());
             }
-            Turn::Taken(step, has_delivered)
+            ReadResult::Taken(step, has_delivered)
         });
         if self.turns_left == 0 {
             sink.end_round();
@@ -141,37 +143,47 @@ impl Reader {
         has_progressed
     }
 
-    fn unpark(&mut self, sink: &mut impl Sink) {
-        for partition in self.parked.take_ended() {
+    /// Moves to the front of the round the deferred parts that the sink recalls, and those whose
+    /// batch was closed. Reports the deferred leases that have ended.
+    fn recall_deferred(&mut self, sink: &mut impl Sink) {
+        for partition in self.deferred.take_ended() {
             sink.exhausted(&partition);
         }
-        let closed = self.parked.take_closed();
-        if self.parked.len() > 0 {
-            for name in closed.iter().chain(sink.recalled().iter().rev()) {
-                if let Some(part) = self.parked.remove(name) {
-                    self.parts.push_front(Leased::Part(part));
-                }
+        let closed = self.deferred.take_closed();
+        if self.deferred.len() == 0 {
+            return;
+        }
+        let recalled = sink.recalled();
+        // Each part is pushed to the front, so the reversal keeps the sink's order.
+        for name in closed.iter().chain(recalled.iter().rev()) {
+            if let Some(part) = self.deferred.remove(name) {
+                self.parts.push_front(Leased::Part(part));
             }
         }
     }
 
     /// The number of leased parts and errors.
     pub(super) fn leases(&self) -> usize {
-        self.parts.len() + self.parked.len()
+        self.parts.len() + self.deferred.len()
     }
 
-    /// Calls `turn` for each readable part that is not parked, or continues a suspended round. Returns whether the poll should return:
-    /// a position moved, a part ended, or the next round may be overdue.
+    /// Calls `turn` for each readable part that is not deferred, or continues a suspended round.
+    /// Returns whether the poll should return: a position moved, a part ended, or the next round
+    /// may be overdue.
     pub(super) fn take_turns(
         &mut self,
-        mut turn: impl FnMut(&mut Self, &mut Part) -> Turn,
+        mut turn: impl FnMut(&mut Self, &mut Part) -> ReadResult,
     ) -> bool {
         // The parts that delivered go to the back of the queue, after those that found no room.
         let mut served = 0;
-        let (mut has_progressed, turns) = match std::mem::take(&mut self.turns_left) {
-            0 => (false, self.parts.len()),
-            left => (true, left.min(self.parts.len())),
+        let suspended_turns = std::mem::take(&mut self.turns_left);
+        let is_resumed = suspended_turns > 0;
+        let turns = if is_resumed {
+            suspended_turns.min(self.parts.len())
+        } else {
+            self.parts.len()
         };
+        let mut has_progressed = is_resumed;
         let mut deliveries = 0;
         for left in (1..=turns).rev() {
             if deliveries == DELIVERIES_PER_POLL {
@@ -184,9 +196,11 @@ impl Reader {
             let mut has_delivered = false;
             let item = match item {
                 Leased::Part(mut part) if !part.is_unreadable() => match turn(self, &mut part) {
-                    Turn::Taken(step, has_moved) => {
+                    ReadResult::Taken(step, has_moved) => {
                         has_delivered = has_moved;
-                        deliveries += usize::from(has_moved);
+                        if has_moved {
+                            deliveries += 1;
+                        }
                         has_progressed |= has_delivered || !matches!(step, Step::More);
                         match step {
                             Step::More => {}
@@ -195,8 +209,8 @@ impl Reader {
                         }
                         Leased::Part(part)
                     }
-                    Turn::Skipped => Leased::Part(part),
-                    Turn::Parked => match self.parked.add(part) {
+                    ReadResult::Skipped => Leased::Part(part),
+                    ReadResult::Deferred => match self.deferred.add(part) {
                         Some(part) => Leased::Part(part),
                         None => continue,
                     },
@@ -241,7 +255,8 @@ impl Reader {
                 due: quota.due,
             }),
         };
-        let (mut has_delivered, mut has_overdrawn) = (false, false);
+        let mut has_delivered = false;
+        let mut has_overdrawn = false;
         loop {
             let mut records = Records::default();
             let step = part.deliver(
@@ -260,9 +275,10 @@ impl Reader {
                 return (step, has_delivered);
             }
             if std::mem::take(&mut allowance.lacked_memory) {
-                if std::mem::replace(&mut has_overdrawn, true) {
+                if has_overdrawn {
                     return (step, has_delivered);
                 }
+                has_overdrawn = true;
                 // Only one batch may exceed the budget, so the other partitions must release theirs.
                 self.close_batches();
                 allowance.overdraws = 1;
@@ -276,7 +292,9 @@ impl Reader {
                 && part.is_valid()
                 && sink.accepts_oversized(part.state(), record, bytes)
             {
-                (allowance.records, allowance.room) = (1, None);
+                // The sink takes this one record, whatever its size.
+                allowance.records = 1;
+                allowance.room = None;
             } else {
                 return (step, has_delivered);
             }
@@ -284,7 +302,7 @@ impl Reader {
     }
 
     fn close_batches(&mut self) {
-        self.parked.close_batches();
+        self.deferred.close_batches();
         for item in &mut self.parts {
             if let Leased::Part(part) = item {
                 part.close_batch();

@@ -163,17 +163,23 @@ impl Part {
 
     /// The time at which the error of a corrupt batch is due again; `None` while the partition is paused.
     pub(super) fn next_report_at(&self) -> Option<Instant> {
-        let unreadable = self.unreadable.as_ref().filter(|_| !self.is_paused())?;
+        let unreadable = self.unreadable.as_ref()?;
+        if self.is_paused() {
+            return None;
+        }
         unreadable.next_report
     }
 
     /// The undelivered rest, for the buffer to keep while the partition is paused.
     pub(super) fn into_remainder(self) -> Completed {
+        let from_epoch = if self.state.has_foreign_epochs() {
+            None
+        } else {
+            self.leader_epoch
+        };
         Completed {
             from: self.position,
-            from_epoch: self
-                .leader_epoch
-                .filter(|_| !self.state.has_foreign_epochs()),
+            from_epoch,
             ..self.completed
         }
     }
@@ -213,7 +219,8 @@ impl Part {
         }
         self.needs_memory = false;
         let before = self.position;
-        let (mark, at) = (records.mark(), self.at);
+        let mark = records.mark();
+        let at = self.at;
         let allowed = *allowance;
         let step = self.read(records, allowance, decoder, memory);
         if self.position > before {
@@ -361,7 +368,8 @@ impl Part {
         if let Some(opened) = &mut self.batch {
             opened.claim = None;
         }
-        let (epoch, from) = (self.completed.epoch, self.position);
+        let epoch = self.completed.epoch;
+        let from = self.position;
         self.state.begin_decode(epoch, from);
         Undecoded {
             state: Arc::clone(&self.state),
@@ -503,7 +511,8 @@ impl Part {
                         let fitting = allowance
                             .room
                             .map(|room| room.limit_run(&mut limits, &rest));
-                        let (bytes, filter) = (fitting.as_ref().unwrap_or(&rest), &mut self.filter);
+                        let bytes = fitting.as_ref().unwrap_or(&rest);
+                        let filter = &mut self.filter;
                         if let Some(run) =
                             decoder.decode_run(bytes, 0, limits, filter, &mut buffers)
                         {

@@ -22,7 +22,7 @@ const TURN_TIME: Duration = Duration::from_millis(1);
 
 /// The rest of a partition's turn. Its part is the last of the lease, as the one served most recently.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Turn {
+pub(super) struct RecvTurn {
     records: usize,
     until: Instant,
 }
@@ -51,9 +51,10 @@ impl Reader {
         let mut records = Records::default();
         let gathered = self.gather_up_to(1, &mut records, now);
         if let Some((state, record)) = records.first() {
-            let (state, held) = (Arc::clone(state), self.held.token());
+            let state = Arc::clone(state);
+            let held = self.early_commit.token();
             *message = Some(Message::new(state, record.inner.into(), held));
-            self.turn = Some(Turn {
+            self.turn = Some(RecvTurn {
                 records: self.options.max_poll_records.saturating_sub(1),
                 until: now + TURN_TIME,
             });
@@ -80,8 +81,9 @@ impl Reader {
                 ends.check(part.state());
             }
         }
-        let (record, state) = (record?, Arc::clone(part.state()));
-        Some(Message::new(state, record, self.held.token()))
+        let record = record?;
+        let state = Arc::clone(part.state());
+        Some(Message::new(state, record, self.early_commit.token()))
     }
 
     /// Whether a poll must apply a command, a change or a rebalance event before the next record.
@@ -90,6 +92,9 @@ impl Reader {
             || self.shared.changes() != self.seen_changes
             || self.status.is_closed()
             || self.status.has_failed()
-            || (self.rebalances.as_mut()).is_some_and(|group| group.receive_events(&self.shared))
+            || self
+                .rebalances
+                .as_mut()
+                .is_some_and(|group| group.receive_events(&self.shared))
     }
 }

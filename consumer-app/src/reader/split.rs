@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use buffer_actor::{Offsets, PartitionEof, PartitionState};
 
-use super::limited::Turn;
+use super::limited::ReadResult;
 use super::part::{Allowance, Part, Step};
 use super::{Polled, Reader};
 use crate::error::Result;
@@ -44,10 +44,10 @@ impl Reader {
             let leased = reader.leases();
             let has_progressed = reader.take_turns(|reader, part| {
                 if !outlets.is_waiting(part.state()) {
-                    return Turn::Skipped;
+                    return ReadResult::Skipped;
                 }
                 let (step, has_moved) = reader.deliver_to(outlets, part, now);
-                Turn::Taken(step, has_moved)
+                ReadResult::Taken(step, has_moved)
             });
             reader.report_finished(leased);
             has_progressed.then_some(Ok(()))
@@ -71,7 +71,8 @@ impl Reader {
             lacked_memory: false,
             room: None,
         };
-        let (before, mut records) = (part.state().offsets(), Records::default());
+        let before = part.state().offsets();
+        let mut records = Records::default();
         let mut step = part.deliver(
             &mut records,
             &mut allowance,
@@ -90,7 +91,9 @@ impl Reader {
                 &self.memory,
             );
         }
-        if let Some(ends) = self.ends.as_ref().filter(|_| part.has_delivered()) {
+        if part.has_delivered()
+            && let Some(ends) = &self.ends
+        {
             ends.check(part.state());
         }
         if !records.is_empty() {

@@ -259,7 +259,7 @@ fn a_long_round_is_suspended_and_still_gives_each_partition_one_turn() {
         let totals = [(); 3].map(|()| {
             assert!(test.reader.take_turns(|_, part| {
                 served.push(part.state().name().partition());
-                limited::Turn::Taken(part::Step::More, true)
+                limited::ReadResult::Taken(part::Step::More, true)
             }));
             served.len()
         });

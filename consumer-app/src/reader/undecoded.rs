@@ -35,7 +35,7 @@ impl Reader {
                         self.options.decode,
                         self.memory.clone(),
                         self.failures.clone(),
-                        self.held.token(),
+                        self.early_commit.token(),
                         self.shared.clone(),
                     ));
                 }

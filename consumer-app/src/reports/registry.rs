@@ -45,18 +45,22 @@ impl Registry {
 
     /// Records what keeps a job from ending. Returns for how long that has been unchanged.
     pub(crate) fn set_job_wait(&self, reason: Option<String>) -> Duration {
-        let (mut wait, now) = (self.job_wait(), actor_kit::now());
+        let mut wait = self.job_wait();
+        let now = actor_kit::now();
         if wait.as_ref().map(|(known, _)| known) != reason.as_ref() {
             *wait = reason.map(|reason| (reason, now));
         }
-        (wait.as_ref()).map_or(Duration::ZERO, |(_, since)| {
-            now.saturating_duration_since(*since)
-        })
+        match &*wait {
+            Some((_, since)) => now.saturating_duration_since(*since),
+            None => Duration::ZERO,
+        }
     }
 
     /// Records that a transaction begins. The time of an earlier one remains, if that did not commit.
     pub(crate) fn begin_transaction(&self) {
-        (self.transactions().uncommitted_since).get_or_insert_with(actor_kit::now);
+        self.transactions()
+            .uncommitted_since
+            .get_or_insert_with(actor_kit::now);
     }
 
     /// Records that a transaction has committed within the past `confirmation`, or that nothing is left to commit.

@@ -12,7 +12,8 @@ pub(crate) struct Stuck {
 
 impl fmt::Display for Stuck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (offset, seconds) = (self.offset, self.seconds);
+        let offset = self.offset;
+        let seconds = self.seconds;
         write!(
             f,
             "its stream has not passed offset {offset} for {seconds} s"

@@ -206,8 +206,13 @@ impl ShareConsumer {
                 if !has_requested || (records.is_empty() && !self.outbox.ready.is_empty()) {
                     self.flush();
                 }
-                records.records.held = self.held.clone().filter(|_| !records.is_empty());
-                return failure.map_or(Ok(records), Err);
+                if let Some(failure) = failure {
+                    return Err(failure);
+                }
+                if !records.is_empty() {
+                    records.records.held = self.held.clone();
+                }
+                return Ok(records);
             }
             let demand = Demand::new(self.limits(count, mode), deadline, self.received)
                 .with_idle_leaders(idle_leaders);
@@ -219,7 +224,8 @@ impl ShareConsumer {
             ));
             in_poll.begin_wait();
             finished.await.map_err(|_| self.base.ports.status.gone())?;
-            (now, has_requested) = (actor_kit::now(), true);
+            now = actor_kit::now();
+            has_requested = true;
             in_poll.end_wait(now);
         }
     }
@@ -254,7 +260,10 @@ impl ShareConsumer {
 
     /// Whether acquired records are undelivered, or may arrive in a response that its poll did not wait for.
     pub(crate) async fn expects_records(&mut self) -> bool {
-        (self.is_fetching().await).is_some_and(|is_fetching| is_fetching || self.has_backlog())
+        match self.is_fetching().await {
+            Some(is_fetching) => is_fetching || self.has_backlog(),
+            None => false,
+        }
     }
 
     /// Whether a ShareFetch awaits its response; `None` if the share actor has stopped.
@@ -266,7 +275,9 @@ impl ShareConsumer {
     /// The number of ShareFetch requests so far, unless no partition outside `excluded` has a session that could send one soon.
     pub(crate) async fn fetch_count(&mut self, excluded: &BTreeSet<TopicPartition>) -> Option<u64> {
         let report = self.base.ports.share_report().await.ok()??;
-        let mut sessions = (report.partitions.iter())
+        let mut sessions = report
+            .partitions
+            .iter()
             .filter(|found| found.failure.is_none() && !excluded.contains(&found.name))
             .filter_map(|found| report.sessions.get(&found.leader?));
         sessions
@@ -346,7 +357,9 @@ impl ShareConsumer {
     /// sends nothing, because the first of many acknowledgements would otherwise cost a round trip of its own.
     pub(crate) fn queue_acknowledgement(&mut self, receipt: &Receipt, kind: AcknowledgeType) {
         let offsets = receipt.offset..receipt.offset.saturating_add(1);
-        (self.outbox.ready).push(&receipt.acquisition, offsets, Some(kind));
+        self.outbox
+            .ready
+            .push(&receipt.acquisition, offsets, Some(kind));
     }
 
     /// Sends the pending acknowledgements and waits for all results, including those of acknowledgements that polls have sent
@@ -423,16 +436,18 @@ impl ShareConsumer {
     /// [`Error::Unconfirmed`] if an acknowledgement has failed since the last poll or commit; [`Error::Closed`] or [`Error::Failed`] if there were
     /// acknowledgements to send and the actors had already stopped. The consumer is closed in any case.
     pub async fn close(&mut self, timeout: Duration) -> Result<()> {
-        let (has_pending, gone) = (!self.outbox.ready.is_empty(), self.base.ports.status.gone());
+        let has_pending = !self.outbox.ready.is_empty();
+        let gone = self.base.ports.status.gone();
         let settled = self.flush();
         self.base.close(timeout).await?;
         self.receive();
         if has_pending && settled.await.is_err() {
             return Err(gone);
         }
-        self.unconfirmed
-            .take()
-            .map_or(Ok(()), |failure| Err(failure.into()))
+        match self.unconfirmed.take() {
+            Some(failure) => Err(failure.into()),
+            None => Ok(()),
+        }
     }
 
     #[inline]
@@ -473,11 +488,9 @@ impl ShareConsumer {
             .implicit
             .as_ref()
             .is_some_and(|delivered| !delivered.is_empty());
-        if self
-            .held
-            .take_if(|token| accepts && token.is_held())
-            .is_some()
-        {
+        if accepts && self.held.as_ref().is_some_and(HeldToken::is_held) {
+            // Without the token, this warning is not repeated.
+            self.held = None;
             warn!(
                 "this poll accepts records that the application still holds, which are lost if it stops; drop them first, or set share.acknowledgement.mode=explicit"
             );
@@ -538,7 +551,8 @@ impl ShareConsumer {
     }
 
     fn limits(&self, count: usize, mode: ShareAcquireMode) -> FetchLimits {
-        let (config, memory) = (self.base.config(), &self.base.ports.memory);
+        let config = self.base.config();
+        let memory = &self.base.ports.memory;
         let mut limits = FetchLimits::default();
         limits.max_wait = config.fetch_max_wait();
         limits.min_bytes = config.fetch_min_bytes().unsigned_abs().into();

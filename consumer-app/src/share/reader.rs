@@ -65,7 +65,10 @@ impl ShareReader {
     /// Finds a partition whose next records have a chosen delivery count, and reads it first from now on. Returns their number.
     pub(super) fn promote(&mut self, is_chosen: impl Fn(u16) -> bool) -> Option<usize> {
         let (index, count) = self.backlog.iter().enumerate().find_map(|(index, part)| {
-            let range = (part.ranges.front()).filter(|range| is_chosen(range.delivery_count))?;
+            let range = part
+                .ranges
+                .front()
+                .filter(|range| is_chosen(range.delivery_count))?;
             Some((index, range.offsets.end.abs_diff(range.offsets.start)))
         })?;
         let part = self.backlog.remove(index)?;
@@ -86,7 +89,8 @@ impl ShareReader {
         now: Instant,
         outbox: &mut Outbox,
     ) -> (ShareRecords, Vec<ShareError>) {
-        let (mut output, mut failures) = (ShareRecords::default(), Vec::new());
+        let mut output = ShareRecords::default();
+        let mut failures = Vec::new();
         while let Some(part) = self.backlog.front_mut() {
             // Another member may have accepted these records by now.
             if part.acquisition.is_lost() {
@@ -97,7 +101,8 @@ impl ShareReader {
                 part.release(outbox);
             }
             let mut failure = None;
-            let (mark, unread) = (output.records.mark(), part.bytes.len());
+            let mark = output.records.mark();
+            let unread = part.bytes.len();
             while let Some(range) = part.ranges.front().cloned()
                 && output.len() < limit
                 && (output.is_empty() || !self.memory.is_over_limit() || !part.needs_buffer())
@@ -173,7 +178,8 @@ impl Part {
         memory: &Memory,
         outbox: &mut Outbox,
     ) -> Result<Option<Chunk>, BatchError> {
-        let (start, end) = (range.offsets.start, range.offsets.end);
+        let start = range.offsets.start;
+        let end = range.offsets.end;
         if let Some((batch, cursor)) = self.opened.take() {
             return Ok(self.take(batch, cursor, range, room, outbox));
         }
@@ -219,8 +225,10 @@ impl Part {
         }
         let decoded = decoder.decode(&self.bytes, &entry, buffers);
         self.consume(entry.range().len());
-        self.opened =
-            Some((decoded?, RecordCursor::default())).filter(|_| !entry.header().is_control());
+        let batch = decoded?;
+        if !entry.header().is_control() {
+            self.opened = Some((batch, RecordCursor::default()));
+        }
         Ok(None)
     }
 
@@ -238,7 +246,8 @@ impl Part {
         room: usize,
         outbox: &mut Outbox,
     ) -> Option<Chunk> {
-        let (start, end) = (range.offsets.start, range.offsets.end);
+        let start = range.offsets.start;
+        let end = range.offsets.end;
         let from = seek(&batch, cursor, start);
         let count = (seek(&batch, from, end).index() - from.index()).min(room);
         let mut rest = batch.records_from(batch.cursor_after(from, count.saturating_sub(1)));

@@ -87,7 +87,8 @@ impl<'a> Iterator for ShareRecordsIter<'a> {
         let (stretch, rest) = self.stretches.split_first()?;
         self.taken += 1;
         if self.taken == stretch.len {
-            (self.stretches, self.taken) = (rest, 0);
+            self.stretches = rest;
+            self.taken = 0;
         }
         Some(ShareRecord {
             record: self.records.next()?,

@@ -42,7 +42,8 @@ pub(super) struct Driver {
 
 impl Driver {
     pub(super) fn new(mut consumer: Consumer, drain_timeout: Duration) -> Self {
-        let (slots, ports) = (Slots::default(), consumer.ports.clone());
+        let slots = Slots::default();
+        let ports = consumer.ports.clone();
         if let Some(coordinator) = &ports.coordinator {
             drop(consumer.command(coordinator, UsePartitionStreams::default()));
         }
@@ -145,10 +146,8 @@ impl Driver {
     }
 
     fn add_stream(&mut self, partition: Arc<PartitionState>, watch: Watch) {
-        let (name, signals) = (
-            partition.name().clone(),
-            Arc::clone(&self.consumer.ports.streams),
-        );
+        let name = partition.name().clone();
+        let signals = Arc::clone(&self.consumer.ports.streams);
         let slot = Arc::new(Slot::new(partition, signals, self.consumer.config(), watch));
         self.slots.lock().insert(name, Arc::clone(&slot));
         self.new.push_back(PartitionStream {
@@ -203,8 +202,11 @@ impl Driver {
     fn slots_to_review(&mut self) -> Vec<Arc<Slot>> {
         let ports = &self.consumer.ports;
         let mut active = std::mem::take(&mut *ports.streams.active());
-        let (jumps, slots) = (ports.shared.jumps(), self.slots.lock());
-        if std::mem::replace(&mut self.jumps, jumps) != jumps || self.sweep.is_due(slots.len()) {
+        let jumps = ports.shared.jumps();
+        let slots = self.slots.lock();
+        let has_jumped = self.jumps != jumps;
+        self.jumps = jumps;
+        if has_jumped || self.sweep.is_due(slots.len()) {
             return slots.values().cloned().collect();
         }
         active.sort_unstable();
@@ -217,8 +219,11 @@ impl Driver {
     }
 
     fn is_any_waiting(&self) -> bool {
-        let (shared, slots) = (&self.consumer.ports.shared, self.slots.lock());
-        (slots.values()).any(|slot| slot.is_waiting() && slot.is_assigned(shared))
+        let shared = &self.consumer.ports.shared;
+        let slots = self.slots.lock();
+        slots
+            .values()
+            .any(|slot| slot.is_waiting() && slot.is_assigned(shared))
     }
 
     fn report_stuck(&self, slots: &[Arc<Slot>], now: Instant) {
@@ -246,8 +251,11 @@ impl Driver {
                 .contains(partition.name())
     }
 
+    /// Yields a new stream for a partition whose stream was dropped, from its first unstored
+    /// record.
     async fn replace(&mut self, dropped: &Slot) {
-        let (ports, partition) = (&self.consumer.ports, dropped.partition());
+        let ports = &self.consumer.ports;
+        let partition = dropped.partition();
         let (now, unstored) = partition.first_unstored();
         // The result of a pending reset shows whether the unstored records still exist.
         let awaits_reset = now.given.is_none() && unstored.is_some();
@@ -255,14 +263,16 @@ impl Driver {
             return;
         }
         // A seek to the position itself repeats the end-of-partition signal.
-        let position = now
-            .given
-            .filter(|_| self.consumer.config().enable_partition_eof());
+        let position = if self.consumer.config().enable_partition_eof() {
+            now.given
+        } else {
+            None
+        };
         if let Some(first) = unstored.or(position) {
             // A seek discards a pending truncation. With the last record's leader epoch, it finds that truncation again.
-            let to = match now.leader_epoch.filter(|_| !partition.has_foreign_epochs()) {
-                Some(epoch) => SeekTo::Behind(first, epoch),
-                None => SeekTo::Offset(first),
+            let to = match now.leader_epoch {
+                Some(epoch) if !partition.has_foreign_epochs() => SeekTo::Behind(first, epoch),
+                _ => SeekTo::Offset(first),
             };
             let partition = partition.name().clone();
             // If another thread's seek or a reset comes first, the next review starts from its result.
@@ -324,9 +334,10 @@ impl Driver {
 
     fn end(&mut self) {
         self.has_ended = true;
-        std::mem::take(&mut *self.slots.lock())
-            .values()
-            .for_each(|slot| slot.end());
+        let mut slots = self.slots.lock();
+        for slot in std::mem::take(&mut *slots).values() {
+            slot.end();
+        }
     }
 }
 

@@ -63,7 +63,9 @@ impl Listener {
                 ended.extend(slots.remove(partition));
             }
         }
-        ended.iter().for_each(|slot| slot.end());
+        for slot in &ended {
+            slot.end();
+        }
         ended
     }
 

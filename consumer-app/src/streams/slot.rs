@@ -150,7 +150,13 @@ impl Slot {
         }
         self.activate(&mut state);
         let epoch = self.partition.offsets().data_epoch;
-        state.item.take_if(|(_, made_in)| *made_in != epoch);
+        if state
+            .item
+            .as_ref()
+            .is_some_and(|(_, item_epoch)| *item_epoch != epoch)
+        {
+            state.item = None;
+        }
         let (item, _) = state
             .item
             .get_or_insert_with(|| (Records::default(), epoch));
@@ -181,7 +187,8 @@ impl Slot {
         let has_records = |offset: &i64| partition.lag_from(*offset, limit) > Some(0);
         let (offsets, unstored) = partition.first_unstored();
         let sample = Sample {
-            busy_at: (partition.processed_end())
+            busy_at: partition
+                .processed_end()
                 .filter(|offset| has_records(offset) && !self.is_waiting()),
             restarts_at: unstored.or(offsets.given).filter(has_records),
         };
@@ -235,7 +242,9 @@ impl Slot {
 
     /// Stores a position before which the stream has processed all records, unless the application stores offsets.
     fn store(&self, offsets: Offsets) {
-        if let Some(offset) = offsets.given.filter(|_| self.stores_offsets) {
+        if self.stores_offsets
+            && let Some(offset) = offsets.given
+        {
             self.partition.store(CommittedOffset {
                 offset,
                 leader_epoch: offsets.leader_epoch,

@@ -55,12 +55,15 @@ impl Watch {
             .filter(|(offset, _)| Some(*offset) == sample.busy_at);
         self.busy = earlier.or(sample.busy_at.map(|offset| (offset, now)));
         // A replacement that survives may store its offsets only rarely, so the series also ends without progress.
-        self.drops = (self.drops)
+        self.drops = self
+            .drops
             .filter(|drops| Some(drops.offset) == sample.restarts_at && now < drops.latest + STALL);
         // After a single drop, a replacement that has got past the offset is working, although it may not have stored it yet.
         let is_failing = |drops: &Drops| drops.count > 1 || sample.busy_at == Some(drops.offset);
-        let dropped =
-            (self.drops.filter(is_failing)).map(|drops| (drops.offset, drops.since, drops.count));
+        let dropped = self
+            .drops
+            .filter(is_failing)
+            .map(|drops| (drops.offset, drops.since, drops.count));
         let busy = self.busy.map(|(offset, since)| (offset, since, 0));
         let mut waits = dropped.into_iter().chain(busy);
         let (offset, since, drops) = waits.find(|(_, since, _)| *since + STALL <= now)?;

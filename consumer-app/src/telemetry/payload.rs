@@ -48,7 +48,9 @@ impl Push<'_> {
             MetricScope::Topic => 1,
             MetricScope::Partition => 2,
         });
-        let (mut encoded, mut totals, mut omitted) = (Vec::new(), Totals::default(), 0);
+        let mut encoded = Vec::new();
+        let mut totals = Totals::default();
+        let mut omitted = 0;
         for values in values.chunk_by(|one, next| std::ptr::eq(one.definition, next.definition)) {
             let definition = values[0].definition;
             let name = name(definition);
@@ -68,15 +70,21 @@ impl Push<'_> {
                     omitted += 1;
                 }
             }
-            // A series that has ended, such as that of a former topic, is not carried over.
-            for value in values.iter().filter(|_| temporality.is_some()) {
+            if temporality.is_none() {
+                continue;
+            }
+            // Only the totals of current series are carried over, and not those of a former topic,
+            // for example.
+            for value in values {
                 let series = (name.clone(), attributes(value));
                 let total = if is_sent {
                     Some((value.value, self.now))
                 } else {
                     self.previous.0.get(&series).copied()
                 };
-                totals.0.extend(total.map(|total| (series, total)));
+                if let Some(total) = total {
+                    totals.0.insert(series, total);
+                }
             }
         }
         Payload {

@@ -173,7 +173,8 @@ impl Reporter {
             now: SystemTime::now(),
         };
         let payload = push.encode(&metrics);
-        if payload.omitted > 0 && !std::mem::replace(&mut self.has_warned_of_size, true) {
+        if payload.omitted > 0 && !self.has_warned_of_size {
+            self.has_warned_of_size = true;
             warn!(
                 omitted = payload.omitted,
                 limit = subscription.max_bytes,

@@ -120,7 +120,8 @@ impl Harness<BufferActor> {
             let batch = BatchBuilder::new().base_offset(ask.offset);
             let records = values.iter().map(|value| value.to_string());
             let bytes = records.fold(batch, BatchBuilder::record).build();
-            let (size, end) = (bytes.len() as u32, ask.offset + values.len() as i64);
+            let size = bytes.len() as u32;
+            let end = ask.offset + values.len() as i64;
             received += u64::from(size);
             PartitionReply {
                 partition: ask.partition,
@@ -176,7 +177,8 @@ impl Harness<FetchActor> {
         let (wiring, contexts) = prepare(plan(builder), Probes::default());
         let sent = wiring.route.sent.clone();
         let open = move |_, _, _, _| {
-            let (start, close) = (sent.recipient(), sent.recipient());
+            let start = sent.recipient();
+            let close = sent.recipient();
             LaneHandle { start, close }
         };
         wiring.start_fetch(contexts.fetch, Box::new(open));
@@ -202,7 +204,8 @@ impl Harness<SessionActor> {
     /// Acts as the fetch actor: requests partition `index` of `topic` at `offset`. The session responds with [`FetchDone`].
     pub fn request(&self, broker: &TestBroker, topic: &str, index: i32, offset: i64) {
         let (_, leader_epoch) = broker.leader(topic, index).expect("unknown partition");
-        let (name, id) = (topic.into(), broker.topic_id(topic).expect("unknown topic"));
+        let name = topic.into();
+        let id = broker.topic_id(topic).expect("unknown topic");
         let topic = Arc::new(kafka_types::Topic { name, id });
         let partition = PartitionId::new(index.unsigned_abs(), id.as_fields().0);
         let mut table = PartitionTable::default();
@@ -233,7 +236,8 @@ impl Harness<SessionActor> {
             changes: Derived(None),
         };
         let ticket = Ticket::new(grant.ticket, self.sent.recipient());
-        let (job, table) = (LaneJob::Fetch { grant, ticket }, Arc::new(table));
+        let job = LaneJob::Fetch { grant, ticket };
+        let table = Arc::new(table);
         self.actor.do_send(StartJob { job, table });
     }
 }
@@ -254,7 +258,8 @@ impl Harness<CoordinatorActor> {
         let (wiring, contexts) = prepare(plan, Probes::default());
         let actor = actix::AsyncContext::address(&contexts.coordinator);
         let port = wiring.start_coordinator(contexts.coordinator, group);
-        let (mut port, sent) = (port.expect("invalid assignors"), wiring.route.sent.clone());
+        let mut port = port.expect("invalid assignors");
+        let sent = wiring.route.sent.clone();
         actix_rt::spawn(async move {
             while let Some(event) = port.events.recv().await {
                 sent.record(event);

@@ -166,7 +166,8 @@ fn print(lags: &[Lag], arguments: &Arguments) -> io::Result<Reader> {
 }
 
 fn line(row: &Lag) -> String {
-    let (end, lag) = (or_dash(row.end), or_dash(row.lag));
+    let end = or_dash(row.end);
+    let lag = or_dash(row.lag);
     format!(
         "{}-{}: committed {}, end {end}, lag {lag}",
         row.topic, row.partition, row.committed

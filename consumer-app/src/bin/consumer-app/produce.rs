@@ -255,16 +255,18 @@ impl Source {
         delimiter: Option<&[u8]>,
         sink: &Sink,
     ) -> anyhow::Result<ControlFlow<()>> {
-        let (file, mut record, mut number) = (Arc::from(name), Vec::new(), 0);
+        let file = Arc::from(name);
+        let mut record = Vec::new();
+        let mut number = 0;
         loop {
             let mut limited = input
                 .by_ref()
                 .take((MAX_RECORD_BYTES + 1 - record.len()) as u64);
-            let is_at_end = 0
-                == match delimiter.and_then(<[u8]>::last) {
-                    Some(last) => limited.read_until(*last, &mut record)?,
-                    None => limited.read_to_end(&mut record)?,
-                };
+            let bytes_read = match delimiter.and_then(<[u8]>::last) {
+                Some(last) => limited.read_until(*last, &mut record)?,
+                None => limited.read_to_end(&mut record)?,
+            };
+            let is_at_end = bytes_read == 0;
             ensure!(
                 record.len() <= MAX_RECORD_BYTES,
                 "a record exceeds {MAX_RECORD_BYTES} bytes; check the delimiter"

@@ -21,7 +21,8 @@ impl Tally {
     }
 
     pub(super) fn count(&mut self, offset: i64, key: usize, value: usize) {
-        let (key, value) = (key as u64, value as u64);
+        let key = key as u64;
+        let value = value as u64;
         self.records += 1;
         self.bytes += key + value;
         self.checksum = self

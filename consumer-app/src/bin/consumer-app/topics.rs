@@ -41,7 +41,8 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         .await?;
     let topics = consumer.list_topics().await;
     consumer.close(CLOSE_TIMEOUT).await?;
-    let (mut topics, wanted) = (topics?, &arguments.topic);
+    let mut topics = topics?;
+    let wanted = &arguments.topic;
     if let Some(name) = wanted
         .iter()
         .find(|name| !topics.contains_key(name.as_str()))

@@ -62,7 +62,10 @@ async fn choose(consumer: &ConsumerHandle, inputs: &Inputs) -> Result<()> {
         never = survey.as_mut().then(|()| pending()) => never,
     };
     if matches!(&inputs.subscription, Subscription::Topics(names) if names.is_subset(&known)) {
-        (consumer.ports.buffer).do_send(ChosenStarts(Some(BTreeMap::new())));
+        consumer
+            .ports
+            .buffer
+            .do_send(ChosenStarts(Some(BTreeMap::new())));
         return Ok(());
     }
     let began_early = report.send(known.clone()).is_err();
@@ -101,30 +104,27 @@ async fn find_starts(
         Subscription::Pattern(pattern) => Regex::new(&format!("^(?:{pattern})$")).ok(),
     };
     let listing = consumer.survey_topics().await?;
-    let new = listing.topics.iter().filter_map(|(name, info)| {
+    // The subscribed topics for which the group has no offsets, each with its id and its
+    // partitions.
+    let mut new = Vec::new();
+    for (name, info) in &listing.topics {
         let is_excluded = info.internal && consumer.config().exclude_internal_topics();
         let is_subscribed = inputs.named.contains(name)
-            || (pattern.as_ref()).is_some_and(|pattern| pattern.is_match(name) && !is_excluded);
-        let id = listing
-            .ids
-            .get(name)?
-            .ok()
-            .filter(|_| is_subscribed && !known.contains(name))?;
-        let partitions = (0..).take(info.partitions.len());
-        Some((
-            name,
-            id,
-            Vec::from_iter(partitions.map(|index| TopicPartition::new(Arc::clone(name), index))),
-        ))
-    });
-    let new = Vec::from_iter(new);
-    let positions = look_up(
-        consumer,
-        new.iter()
-            .flat_map(|(.., partitions)| partitions.clone())
-            .collect(),
-    )
-    .await;
+            || pattern
+                .as_ref()
+                .is_some_and(|pattern| pattern.is_match(name) && !is_excluded);
+        if !is_subscribed || known.contains(name) {
+            continue;
+        }
+        let Some(&Ok(id)) = listing.ids.get(name) else {
+            continue;
+        };
+        let indices = (0..).take(info.partitions.len());
+        let partitions = indices.map(|index| TopicPartition::new(Arc::clone(name), index));
+        new.push((name, id, Vec::from_iter(partitions)));
+    }
+    let wanted = new.iter().flat_map(|(.., partitions)| partitions.clone());
+    let positions = look_up(consumer, wanted.collect()).await;
 
     let mut topics = BTreeMap::from_iter(
         listing
@@ -138,20 +138,18 @@ async fn find_starts(
             .iter()
             .map(|partition| positions.get(partition).copied());
         topics.insert(Arc::clone(name), TopicStart::New(id, starts.collect()));
-        offsets.extend(partitions.into_iter().filter_map(|partition| {
-            let CommittedOffset {
-                offset,
-                leader_epoch,
-            } = *positions.get(&partition)?;
-            let next = OffsetAndMetadata {
-                leader_epoch,
-                ..offset.into()
+        // An old broker reports no topic id.
+        let topic_id = (!id.is_nil()).then_some(id);
+        for partition in partitions {
+            let Some(position) = positions.get(&partition) else {
+                continue;
             };
-            Some((
-                partition,
-                BoundOffset::new((!id.is_nil()).then_some(id), next),
-            ))
-        }));
+            let next = OffsetAndMetadata {
+                leader_epoch: position.leader_epoch,
+                ..position.offset.into()
+            };
+            offsets.insert(partition, BoundOffset::new(topic_id, next));
+        }
     }
     Ok((topics, offsets))
 }
@@ -199,14 +197,11 @@ async fn look_up(consumer: &ConsumerHandle, partitions: Vec<TopicPartition>) -> 
             for (name, listed) in listed {
                 let requested = wanted.remove(&name);
                 if let Some(listed) = listed {
-                    let (offset, leader_epoch) = (listed.offset, listed.leader_epoch);
-                    found.insert(
-                        name,
-                        CommittedOffset {
-                            offset,
-                            leader_epoch,
-                        },
-                    );
+                    let position = CommittedOffset {
+                        offset: listed.offset,
+                        leader_epoch: listed.leader_epoch,
+                    };
+                    found.insert(name, position);
                 } else if requested != Some(OffsetSpec::Latest) {
                     // No record is recent enough.
                     wanted.insert(name, OffsetSpec::Latest);

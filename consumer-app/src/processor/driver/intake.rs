@@ -249,7 +249,7 @@ impl Sink for Intake<'_> {
             follow_jump(state, partition);
             match state.scheduler.quota(name, batch_bytes, view) {
                 Some(quota) => Demand::Take(quota),
-                None if state.scheduler.park(name) => Demand::Park,
+                None if state.scheduler.park(name) => Demand::Defer,
                 None => Demand::Skip,
             }
         })

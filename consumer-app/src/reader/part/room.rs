@@ -25,7 +25,7 @@ impl Room {
     }
 
     fn is_due(self, record: Record<'_>) -> bool {
-        (self.due).is_none_or(|due| {
+        self.due.is_none_or(|due| {
             due.for_epoch(record.leader_epoch())
                 .includes(record.offset(), record.timestamp())
         })
@@ -71,7 +71,8 @@ impl Part {
     /// A decompressed batch that fits is taken whole, which frees its buffer.
     fn affordable(&self, room: Room, most: usize) -> usize {
         let Some(opened) = &self.batch else { return 0 };
-        let (from, end) = (opened.cursor, opened.batch.end());
+        let from = opened.cursor;
+        let end = opened.batch.end();
         let left = end.index() - from.index();
         if room.cost(left, end.bytes() - from.bytes()) <= room.bytes {
             return if opened.claim.is_some() {
@@ -105,7 +106,9 @@ impl Part {
 
     /// Whether [`close_batch`](Self::close_batch) would free a buffer.
     pub(in crate::reader) fn has_decompressed_batch(&self) -> bool {
-        (self.batch.as_ref()).is_some_and(|opened| opened.claim.is_some())
+        self.batch
+            .as_ref()
+            .is_some_and(|opened| opened.claim.is_some())
     }
 
     /// Frees the buffer of a partly delivered batch, which is decompressed again for its next record.

@@ -17,7 +17,8 @@ impl Part {
         memory: &Memory,
     ) -> Option<PackedRecord> {
         self.delivered = false;
-        let (before, at) = (self.position, self.at);
+        let before = self.position;
+        let at = self.at;
         // Without an allowance of records, small batches are opened one at a time, and form no run.
         let mut allowance = Allowance {
             records: 0,
@@ -33,8 +34,11 @@ impl Part {
         if record.is_none() && self.position == before {
             return None;
         }
-        let (epoch, records_end) = (self.completed.epoch, bytes.and(Some(self.position)));
-        self.delivered = (self.state).deliver(epoch, self.position, self.leader_epoch, records_end);
+        let epoch = self.completed.epoch;
+        let records_end = bytes.is_some().then_some(self.position);
+        self.delivered = self
+            .state
+            .deliver(epoch, self.position, self.leader_epoch, records_end);
         if !self.delivered {
             return None;
         }
@@ -55,7 +59,8 @@ impl Part {
         let mut records = open.batch.records_from(open.cursor);
         let record = records.next()?;
         let bytes = records.cursor().bytes() - open.cursor.bytes();
-        let (copy, leader_epoch) = (record.into(), record.leader_epoch());
+        let copy = record.into();
+        let leader_epoch = record.leader_epoch();
         let mut next = record.offset().saturating_add(1);
         open.cursor = records.cursor();
         if open.cursor.index() == open.batch.len() {

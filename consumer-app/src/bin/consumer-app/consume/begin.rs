@@ -66,9 +66,10 @@ pub(super) async fn begin(
                 .await
                 .context(NO_STARTS)?;
         }
-        match pattern.filter(|_| follows_pattern) {
-            Some(pattern) => consumer.subscribe_pattern(pattern.as_str()).await?,
-            None => consumer.subscribe(&topics).await?,
+        if follows_pattern && let Some(pattern) = pattern {
+            consumer.subscribe_pattern(pattern.as_str()).await?;
+        } else {
+            consumer.subscribe(&topics).await?;
         }
     } else if arguments.exit_at_end {
         consumer.assign(partitions.iter().cloned()).await?;
@@ -202,15 +203,15 @@ async fn bounded(
         let end = end.await.context("cannot look up the end offsets")?;
         ends.push((partition, end));
     }
-    let begun: Vec<_> = ends
-        .iter()
-        .filter(|_| from == StartFrom::Beginning)
-        .map(|(partition, _)| consumer.seek_to_beginning(partition))
-        .collect();
-    for begun in begun {
-        begun
-            .await
-            .context("cannot look up the beginning offsets")?;
+    if from == StartFrom::Beginning {
+        // All seeks are sent before the first is awaited, so that their lookups overlap.
+        let mut seeks = Vec::new();
+        for (partition, _) in &ends {
+            seeks.push(consumer.seek_to_beginning(partition));
+        }
+        for seek in seeks {
+            seek.await.context("cannot look up the beginning offsets")?;
+        }
     }
     let applies_reset = from == StartFrom::Stored || arguments.dialect() == Dialect::Kcat;
     for (partition, end) in &ends {

@@ -106,7 +106,8 @@ impl Run {
                 .await?;
             if self.records.is_empty() {
                 let idle = now() - idle_since;
-                if hint_after.take_if(|after| idle >= *after).is_some() {
+                if hint_after.is_some_and(|after| idle >= after) {
+                    hint_after = None;
                     log::note(
                         "no record yet; a new share group starts at the end of the log, unless its share.auto.offset.reset is earliest",
                     );
@@ -130,17 +131,16 @@ impl Run {
             if self.accept_printed()? == Reader::Gone {
                 return Ok(End::ReaderGone);
             }
-            (idle_since, hint_after) = (now(), None);
+            idle_since = now();
+            hint_after = None;
         }
         self.consumer.commit().await?.into_result()?;
         Ok(End::Done)
     }
 
     fn accept_printed(&mut self) -> anyhow::Result<Reader> {
-        let (records, printed) = (
-            std::mem::take(&mut self.records),
-            std::mem::take(&mut self.printed),
-        );
+        let records = std::mem::take(&mut self.records);
+        let printed = std::mem::take(&mut self.printed);
         let reader = self.printer.writer.flush()?;
         if reader == Reader::Listening {
             for record in records.iter().take(printed) {

@@ -40,10 +40,10 @@ pub(super) fn to_format(separator: &str, dialect: Dialect) -> Result<Vec<u8>, Se
     if dialect == Dialect::Native {
         return Ok(separator.replace('%', "%%").into());
     }
-    let (mut format, mut rest) = (Vec::new(), separator.as_bytes());
+    let mut format = Vec::new();
+    let mut rest = separator.as_bytes();
     loop {
-        let byte;
-        (byte, rest) = match rest {
+        let (byte, after) = match rest {
             [] => return Ok(format),
             [b'\\', b'n', after @ ..] => (b'\n', after),
             [b'\\', b'r', after @ ..] => (b'\r', after),
@@ -52,6 +52,7 @@ pub(super) fn to_format(separator: &str, dialect: Dialect) -> Result<Vec<u8>, Se
             [b'\\', b'x', ..] => return Err(SeparatorError),
             [other, after @ ..] => (*other, after),
         };
+        rest = after;
         if byte == 0 {
             log::note(NUL_NOTE);
             return Ok(format);

@@ -35,7 +35,8 @@ pub(super) async fn run_pass(
 }
 
 async fn pass(consumer: &mut ShareConsumer, arguments: &Arguments) -> anyhow::Result<Pass> {
-    let (handle, records) = (consumer.handle(), arguments.records);
+    let handle = consumer.handle();
+    let records = arguments.records;
     handle.partitions_for(&arguments.topic).await?;
     consumer.subscribe([&arguments.topic]).await?;
     let mut idle_since = Instant::now();
@@ -46,7 +47,8 @@ async fn pass(consumer: &mut ShareConsumer, arguments: &Arguments) -> anyhow::Re
         );
         consumer.poll_at_most(0, JOIN_POLL).await?;
     }
-    let (begin, before) = (Instant::now(), Cost::so_far()?);
+    let begin = Instant::now();
+    let before = Cost::so_far()?;
     let mut tally = Tally::default();
     while tally.records < records {
         let left = usize::try_from(records - tally.records).unwrap_or(usize::MAX);

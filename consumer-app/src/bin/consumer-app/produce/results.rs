@@ -70,8 +70,11 @@ impl Results {
     async fn report_next(&mut self) -> Option<()> {
         match self.pending.next().await? {
             (origin, Ok(written)) if self.prints_offsets => {
-                let offset = written.offset.map(|offset| format!(" at offset {offset}"));
-                let (partition, offset) = (written.partition, offset.unwrap_or_default());
+                let partition = written.partition;
+                let offset = match written.offset {
+                    Some(offset) => format!(" at offset {offset}"),
+                    None => String::new(),
+                };
                 log::note(format_args!(
                     "{origin}: written to partition {partition}{offset}"
                 ));

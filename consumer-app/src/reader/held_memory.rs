@@ -19,7 +19,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The timers for the warning and the error.
 #[derive(Debug, Default)]
-pub(super) struct KeptWatch {
+pub(super) struct HeldMemoryWarning {
     /// The time since which more than half of the budget has been held.
     since: Option<Instant>,
     warned: Option<Instant>,
@@ -27,7 +27,7 @@ pub(super) struct KeptWatch {
     empty_since: Option<Instant>,
 }
 
-impl KeptWatch {
+impl HeldMemoryWarning {
     /// Records that `kept` of `limit` bytes are held. Returns whether a warning is due.
     fn observe(&mut self, now: Instant, kept: u64, limit: u64) -> bool {
         if kept <= limit / 2 {
@@ -75,7 +75,8 @@ impl KeptWatch {
 
     /// Logs the warning if it is due.
     pub(super) fn warn_if_due(&mut self, now: Instant, memory: &Memory, shared: &SharedState) {
-        let (kept, limit) = (memory.kept(), memory.limit());
+        let kept = memory.kept();
+        let limit = memory.limit();
         if self.observe(now, kept, limit) {
             let partition = most_kept(shared);
             warn!(
@@ -95,7 +96,8 @@ impl KeptWatch {
         memory: &Memory,
         shared: &SharedState,
     ) -> Option<Error> {
-        let (kept, limit) = (memory.kept(), memory.limit());
+        let kept = memory.kept();
+        let limit = memory.limit();
         self.is_error_due(now, kept, limit)
             .then(|| Error::MemoryHeld {
                 partition: most_kept(shared),
@@ -145,7 +147,7 @@ mod tests {
             (62_099, 90, false),
             (62_100, 90, true),
         ];
-        let mut watch = KeptWatch::default();
+        let mut watch = HeldMemoryWarning::default();
         for (millis, kept, is_due) in table {
             assert_eq!(
                 watch.observe(at(millis), kept, LIMIT),
@@ -167,7 +169,7 @@ mod tests {
             (10_000, 100, false),
             (10_001, 100, true),
         ];
-        let mut watch = KeptWatch::default();
+        let mut watch = HeldMemoryWarning::default();
         for (millis, kept, is_due) in table {
             assert_eq!(
                 watch.is_error_due(at(millis), kept, LIMIT),
@@ -184,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_waiting_poll_wakes_when_a_warning_or_error_is_due() {
-        let mut watch = KeptWatch::default();
+        let mut watch = HeldMemoryWarning::default();
         assert_eq!(watch.next_check(at(0)), None);
         watch.is_error_due(at(0), 10, LIMIT);
         assert_eq!(watch.next_check(at(0)), None, "less than half is held");

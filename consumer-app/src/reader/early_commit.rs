@@ -7,11 +7,12 @@ use tracing::warn;
 
 use crate::records::HeldToken;
 
-/// Checks the token at each poll. It is inactive by default, and after its one warning.
+/// The token that delivered records carry, which each poll checks. There is none by default, and
+/// after the one warning.
 #[derive(Debug, Default)]
-pub(super) struct HeldWatch(Option<HeldToken>);
+pub(super) struct EarlyCommitWarning(Option<HeldToken>);
 
-impl HeldWatch {
+impl EarlyCommitWarning {
     pub(super) fn active() -> Self {
         Self(Some(HeldToken::default()))
     }
@@ -22,9 +23,10 @@ impl HeldWatch {
 
     /// Warns if the application still holds records from these partitions, which are about to count as processed.
     pub(super) fn check(&mut self, delivered: &[Arc<PartitionState>]) {
-        if self.0.take_if(|token| token.is_held()).is_none() {
+        if !self.0.as_ref().is_some_and(HeldToken::is_held) {
             return;
         }
+        self.0 = None;
         let mut offsets = delivered.iter().map(|state| state.offsets());
         if offsets.all(|offsets| offsets.processed == offsets.given) {
             // The application has committed them itself, and may keep them.

@@ -9,10 +9,11 @@ use kafka_types::TopicPartition;
 
 use super::part::{Completed, Part};
 
-/// The parts are readable, so none has an error to report.
+/// The leases that the sink has deferred. Their parts are readable, so none has an error to report.
 #[derive(Default)]
-pub(super) struct Parked {
-    /// Each take lists all ids, which is quicker without a visit to each part.
+pub(super) struct DeferredLeases {
+    /// Each part with its id. Every take lists all ids, which is quicker without a visit to each
+    /// part.
     parts: BTreeMap<TopicPartition, (PartitionId, Box<Part>)>,
     /// The parts that hold a decompressed batch.
     decompressed: BTreeSet<TopicPartition>,
@@ -22,7 +23,7 @@ pub(super) struct Parked {
     ended: Vec<Arc<PartitionState>>,
 }
 
-impl Parked {
+impl DeferredLeases {
     pub(super) fn len(&self) -> usize {
         self.parts.len()
     }
@@ -31,7 +32,8 @@ impl Parked {
         self.parts.values().map(|(id, _)| *id)
     }
 
-    /// Returns the part if its partition has another here. After a seek, one of the two is stale until the next poll drops it.
+    /// Defers the part, or returns it if its partition has a deferred part already. That happens
+    /// after a seek, when one of the two is stale until the next poll drops it.
     pub(super) fn add(&mut self, mut part: Box<Part>) -> Option<Box<Part>> {
         part.share();
         let Entry::Vacant(entry) = self.parts.entry(part.state().name().clone()) else {
@@ -46,7 +48,8 @@ impl Parked {
 
     pub(super) fn remove(&mut self, name: &TopicPartition) -> Option<Box<Part>> {
         self.decompressed.remove(name);
-        Some(self.parts.remove(name)?.1)
+        let (_, part) = self.parts.remove(name)?;
+        Some(part)
     }
 
     /// Drops the stale parts, and adds the rest of the paused ones to `returned`.
@@ -56,7 +59,9 @@ impl Parked {
         for (name, (_, part)) in self.parts.extract_if(.., has_ended) {
             self.decompressed.remove(&name);
             self.ended.push(Arc::clone(part.state()));
-            returned.extend(part.is_valid().then(|| part.into_remainder()));
+            if part.is_valid() {
+                returned.push(part.into_remainder());
+            }
         }
     }
 
