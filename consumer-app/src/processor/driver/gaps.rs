@@ -1,4 +1,4 @@
-//! Ends a job's partitions whose [last batches are gone](crate::backlog::gap).
+//! Ends a job's partitions whose [last batches are gone](crate::gap).
 //!
 //! The commit stays at the position, so a wrong conclusion would not make the next run skip a record.
 
