@@ -85,7 +85,8 @@ impl ProducerActor {
     pub(crate) fn for_lists(mut self) -> Self {
         self.config.intake.deadline = None;
         self.cluster_check = None;
-        (self.shared).with(|intake| intake.machine.writer.config = self.config.clone());
+        self.shared
+            .with(|intake| intake.machine.writer.config = self.config.clone());
         self
     }
 
@@ -99,13 +100,16 @@ impl ProducerActor {
         let mut input = Some(input);
         let round = loop {
             let mut round = self.shared.with(|intake| {
-                input.take().into_iter().for_each(|input| input(intake));
+                if let Some(input) = input.take() {
+                    input(intake);
+                }
                 if is_overdue {
                     intake.machine.writer.fail_where(|_| true, &Cause::Closed);
                 }
                 intake.advance(&|address| self.leaders.open(address).is_some())
             });
-            let (mut jobs, mut batches) = (Vec::new(), Vec::new());
+            let mut jobs = Vec::new();
+            let mut batches = Vec::new();
             for effect in round.effects.drain(..) {
                 if let Effect::Compress(job, records) = effect {
                     jobs.push(job);
@@ -120,15 +124,21 @@ impl ProducerActor {
             self.compress(jobs, batches);
         };
         self.retried_error.send_replace(round.retried_error);
-        let publish = |known: &mut CallId| std::mem::replace(known, round.resolved) != *known;
-        self.shared.resolved.send_if_modified(publish);
-        if is_overdue || (self.close_at.is_some() && round.is_idle && self.committing.is_empty()) {
+        self.shared.resolved.send_if_modified(|published| {
+            let has_changed = *published != round.resolved;
+            *published = round.resolved;
+            has_changed
+        });
+        let has_drained = self.close_at.is_some() && round.is_idle && self.committing.is_empty();
+        if is_overdue || has_drained {
             self.vital.stopped();
             ctx.stop();
         }
-        let pools = [&mut self.leaders, &mut self.coordinators];
-        let idle = pools.map(|pool| pool.close_idle(now(), self.config.max_idle));
-        let next = (idle.into_iter().chain([self.close_at])).fold(round.next, earlier);
+        let mut next = earlier(round.next, self.close_at);
+        for pool in [&mut self.leaders, &mut self.coordinators] {
+            let next_idle_check = pool.close_idle(now(), self.config.max_idle);
+            next = earlier(next, next_idle_check);
+        }
         self.alarm.set(next, ctx, |actor, ctx| {
             actor.alarm.rang();
             actor.advance(ctx);
@@ -147,7 +157,8 @@ impl ProducerActor {
     }
 
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
-        let (config, timeout) = (&self.config, self.config.silence_limit());
+        let config = &self.config;
+        let timeout = self.config.silence_limit();
         let leaders: fn(&mut Self) -> &mut Pool = |actor| &mut actor.leaders;
         match effect {
             Effect::RequestMetadata(id, peer, topics) => {
@@ -161,7 +172,8 @@ impl ProducerActor {
                 });
             }
             Effect::RequestProducerId(node, peer) => {
-                let request = async move |it: &ControlClient| codec::producer_id(it, timeout).await;
+                let request =
+                    async move |client: &ControlClient| codec::producer_id(client, timeout).await;
                 self.call(ctx, leaders, peer, request, move |machine, response| {
                     machine.writer.producer_id_received(node, response);
                 });
@@ -175,9 +187,10 @@ impl ProducerActor {
             // `update` collects these.
             Effect::Compress(..) => {}
             Effect::Produce(id, node, peer, batches, protocol) => {
-                let open = self.leaders.open(&peer.address);
-                let sent = open.map(|(_, it)| codec::produce(it, batches, protocol, config));
-                let sent = sent.ok_or_else(|| WireError::ShutDown { peer: peer.clone() });
+                let sent = match self.leaders.open(&peer.address) {
+                    Some((_, client)) => Ok(codec::produce(client, batches, protocol, config)),
+                    None => Err(WireError::ShutDown { peer: peer.clone() }),
+                };
                 let response = async move |_: &ControlClient| sent?.await;
                 self.call(ctx, leaders, peer, response, move |machine, response| {
                     machine.writer.produced(node, id, response);
@@ -207,7 +220,8 @@ impl ProducerActor {
     }
 
     fn coordinate(&mut self, call: Call, ctx: &mut Context<Self>) {
-        let (peer, check) = (call.peer.clone(), self.cluster_check.clone());
+        let peer = call.peer.clone();
+        let check = self.cluster_check.clone();
         let shared = Arc::clone(&self.shared);
         let request = async move |client: &ControlClient| {
             // FindCoordinator names no cluster, so the connection to the coordinator that a bootstrap server returns would go unchecked.
@@ -224,7 +238,8 @@ impl ProducerActor {
     }
 
     fn take_opening(&mut self, id: CallId) -> Option<oneshot::Sender<()>> {
-        Some(self.opening.take_if(|(waiting, _)| *waiting == id)?.1)
+        let (_, opened) = self.opening.take_if(|(waiting, _)| *waiting == id)?;
+        Some(opened)
     }
 
     fn call<T: 'static>(
@@ -237,7 +252,11 @@ impl ProducerActor {
     ) {
         let options = self.link_options.clone();
         let link = pool(self).link(peer, &options);
-        let call = async move { Ok((request(link.client().await?).await?, link)) };
+        let call = async move {
+            let client = link.client().await?;
+            let response = request(client).await?;
+            Ok((response, link))
+        };
         ctx.spawn(wrap_future::<_, Self>(call).map(move |result, actor, ctx| {
             let response = result.map(|(response, link)| {
                 // A second connection must not replace the one that has Produce requests in flight.
@@ -252,7 +271,10 @@ impl ProducerActor {
 }
 
 fn reply<T>(caller: Option<oneshot::Sender<T>>, result: T) {
-    drop(caller.map(|caller| caller.send(result)));
+    if let Some(caller) = caller {
+        // The caller may have dropped its future.
+        let _ = caller.send(result);
+    }
 }
 
 impl Actor for ProducerActor {
@@ -262,7 +284,8 @@ impl Actor for ProducerActor {
 /// Gives every receipt a result, also after a panic or when the arbiter stops.
 impl Drop for ProducerActor {
     fn drop(&mut self) {
-        (self.shared).with(|intake| self.vital.dropped(&intake.machine));
+        self.shared
+            .with(|intake| self.vital.dropped(&intake.machine));
         let tally = self.shared.with(Intake::stop);
         if let Some(first) = tally.first {
             warn!(tally.not_written, tally.unknown, topic = %first.topic, "the producer has stopped with failed records that no flush has reported yet");

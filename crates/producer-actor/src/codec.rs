@@ -28,6 +28,9 @@ use crate::{ProduceError, ProducerConfig, Written};
 /// Version 4 introduced `allow_auto_topic_creation`.
 pub(crate) const METADATA_VERSIONS: VersionRange = versions(4, 13);
 
+/// The leader epoch of a partition that a Metadata response omits.
+const NO_LEADER_EPOCH: i32 = -1;
+
 /// The Produce version of Kafka 2.4. Earlier brokers give two error codes a wider meaning.
 const KAFKA_2_4: i16 = 8;
 
@@ -101,7 +104,10 @@ pub(crate) async fn metadata(
     {
         check.learn(response.cluster_id.as_deref());
     }
-    let brokers = (response.brokers.iter()).filter_map(|it| broker(it.node_id, &it.host, it.port));
+    let brokers = response
+        .brokers
+        .iter()
+        .filter_map(|it| broker(it.node_id, &it.host, it.port));
     let topics = response
         .topics
         .iter()
@@ -121,7 +127,7 @@ fn leaders(topic: &MetadataResponseTopic) -> Result<Leaders, ErrorCode> {
     if !code.is_ok() {
         return Err(code);
     }
-    let mut leaders = vec![(None, -1); topic.partitions.len()];
+    let mut leaders = vec![(None, NO_LEADER_EPOCH); topic.partitions.len()];
     for partition in &topic.partitions {
         if let Ok(index) = usize::try_from(partition.partition_index)
             && let Some(leader) = leaders.get_mut(index)
@@ -177,9 +183,12 @@ pub(crate) fn produce(
         (partition, parts)
     });
     let id = config.transactions.as_ref().map(|it| &*it.id);
-    let (timeout, limit) = (config.request_timeout, config.silence_limit());
+    let timeout = config.request_timeout;
+    let limit = config.silence_limit();
     let send = |version| client.produce(version, id, batches.collect(), timeout, limit);
-    let version = (client.versions()).choose(ApiKey::Produce, produce_versions(protocol));
+    let version = client
+        .versions()
+        .choose(ApiKey::Produce, produce_versions(protocol));
     let sent = version.map(|version| (version, send(version)));
     async move {
         let (version, response) = sent?;
@@ -216,7 +225,10 @@ fn result_of(
         timestamp: response.log_append_time_ms,
     };
     let (code, reason) = match ErrorCode(response.error_code) {
-        ErrorCode::NONE => return Ok(written(Some(response.base_offset).filter(|it| *it >= 0))),
+        ErrorCode::NONE => {
+            let offset = (response.base_offset >= 0).then_some(response.base_offset);
+            return Ok(written(offset));
+        }
         ErrorCode::DUPLICATE_SEQUENCE_NUMBER => return Ok(written(None)),
         // The partition may have left the broker after the append. If the topic is missing, the next lookup shows that.
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if version < KAFKA_2_4 => (
@@ -231,13 +243,19 @@ fn result_of(
         code => (code, response.error_message.as_deref()),
     };
     let mut rejection = Rejection::of(ProduceError::from_code(topic, code, reason));
-    for record in (response.record_errors.iter()).filter(|_| rejection.error.is_caused_by_record())
-    {
-        let own = record.batch_index_error_message.as_deref();
-        let error = ProduceError::from_code(topic, code, own.or(reason));
-        (rejection.records).extend(usize::try_from(record.batch_index).ok().zip(Some(error)));
+    if rejection.error.is_caused_by_record() {
+        for record in &response.record_errors {
+            let Ok(position) = usize::try_from(record.batch_index) else {
+                continue;
+            };
+            let record_reason = record.batch_index_error_message.as_deref();
+            let error = ProduceError::from_code(topic, code, record_reason.or(reason));
+            rejection.records.insert(position, error);
+        }
     }
     let hint = &response.current_leader;
-    rejection.leader = Some((NodeId(hint.leader_id.0), hint.leader_epoch)).filter(|it| it.0.0 >= 0);
+    if hint.leader_id.0 >= 0 {
+        rejection.leader = Some((NodeId(hint.leader_id.0), hint.leader_epoch));
+    }
     Err(rejection)
 }

@@ -136,7 +136,8 @@ impl ProducerConfig {
     /// waiting longer would only fail later records on a connection that may be dead.
     pub(crate) fn silence_limit(&self) -> Duration {
         let deadline = self.intake.deadline.unwrap_or(Duration::MAX);
-        (self.request_timeout).min(deadline.max(Duration::from_secs(1)))
+        self.request_timeout
+            .min(deadline.max(Duration::from_secs(1)))
     }
 }
 

@@ -83,23 +83,26 @@ impl Producer {
     /// deadline. The producer must not be transactional.
     #[doc(hidden)]
     pub fn write(&self, ticket: Ticket, outputs: &[Message], now: std::time::Instant) -> Prospect {
-        (self.shared).with_actor(&self.actor, now, |intake| intake.write(ticket, outputs))
+        self.shared
+            .with_actor(&self.actor, now, |intake| intake.write(ticket, outputs))
     }
 
     /// Drops the outputs of these tickets. A batch that was already sent may still write them.
     #[doc(hidden)]
     pub fn withdraw(&self, tickets: &BTreeSet<Ticket>) {
-        (self.shared).with_actor(&self.actor, actor_kit::now(), |intake| {
-            intake.withdraw(tickets)
-        });
+        self.shared
+            .with_actor(&self.actor, actor_kit::now(), |intake| {
+                intake.withdraw(tickets)
+            });
     }
 
     /// Sends no batch from `end` on, until a later call moves that time. The outputs wait meanwhile.
     #[doc(hidden)]
     pub fn write_until(&self, end: std::time::Instant) {
-        (self.shared).with_actor(&self.actor, actor_kit::now(), |intake| {
-            intake.write_until(end)
-        });
+        self.shared
+            .with_actor(&self.actor, actor_kit::now(), |intake| {
+                intake.write_until(end)
+            });
     }
 
     /// Waits for the next results of [`write`](Self::write). Only one task may call this. Cancel-safe.
@@ -169,7 +172,8 @@ impl Producer {
     }
 
     fn run(&self, job: Job) -> (CallId, oneshot::Receiver<Concluded>) {
-        let (id, (reply, result)) = (self.next_id(), oneshot::channel());
+        let id = self.next_id();
+        let (reply, result) = oneshot::channel();
         self.actor.do_send(Command::Run(id, job, reply));
         (id, result)
     }
@@ -187,10 +191,8 @@ impl Producer {
     }
 }
 
-type Ended = (Result<(), TransactionError>, WriteReport);
-
 /// A transaction has no result only if the producer has stopped.
-pub(crate) fn or_closed(ended: Option<Ended>) -> Ended {
+pub(crate) fn or_closed(ended: Option<Concluded>) -> Concluded {
     let closed = TransactionError::Fatal(FatalError::Closed);
     ended.unwrap_or((Err(closed), WriteReport::default()))
 }

@@ -56,13 +56,19 @@ impl Shared {
         let mut guard = lock(&self.intake);
         let (intake, (read_at, wall)) = &mut *guard;
         if now - *read_at >= WALL_CLOCK_INTERVAL {
-            (*read_at, *wall) = (now, UNIX_EPOCH.elapsed().unwrap_or_default());
+            *read_at = now;
+            *wall = UNIX_EPOCH.elapsed().unwrap_or_default();
         }
         let writer = &mut intake.machine.writer;
-        (writer.now, writer.wall) = (now, (*wall + (now - *read_at)).as_millis() as i64);
-        let (result, woken) = (change(intake), std::mem::take(&mut intake.woken));
+        let wall_now = *wall + (now - *read_at);
+        writer.now = now;
+        writer.wall = wall_now.as_millis() as i64;
+        let result = change(intake);
+        let woken = std::mem::take(&mut intake.woken);
         drop(guard);
-        woken.into_iter().for_each(std::task::Waker::wake);
+        for waker in woken {
+            waker.wake();
+        }
         result
     }
 
@@ -73,7 +79,10 @@ impl Shared {
         now: Instant,
         change: impl FnOnce(&mut machine::Intake) -> R,
     ) -> R {
-        let (result, is_due) = self.with_at(now, |intake| (change(intake), intake.take_call()));
+        let (result, is_due) = self.with_at(now, |intake| {
+            let result = change(intake);
+            (result, intake.take_call())
+        });
         if is_due {
             actor.do_send(Command::Wake);
         }

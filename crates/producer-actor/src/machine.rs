@@ -204,12 +204,16 @@ impl ProducerMachine {
     }
 
     pub(crate) fn send(&mut self, id: CallId, messages: &[Message]) {
-        let (Some(_), Some(Message { topic, .. })) = (&self.transactions, messages.first()) else {
-            return self.lists.add(&mut self.writer, id, messages);
-        };
+        if self.transactions.is_none() || messages.is_empty() {
+            self.lists.add(&mut self.writer, id, messages);
+            return;
+        }
+        let topic = &messages[0].topic;
         let reason = Some("a transactional producer writes only through transact");
         let error = ProduceError::from_code(topic, ErrorCode::INVALID_TXN_STATE, reason);
-        (self.writer.effects).push(Effect::CompleteSend(id, Err(SendFailure::new(0, error))));
+        self.writer
+            .effects
+            .push(Effect::CompleteSend(id, Err(SendFailure::new(0, error))));
     }
 
     /// Runs a job of the transactional producer, after those before it.
@@ -254,11 +258,13 @@ impl ProducerMachine {
         self.writer.expire();
         loop {
             self.dispatch();
-            let (writer, transactions) = (&mut self.writer, self.transactions.as_mut());
+            let writer = &mut self.writer;
             self.lists.withdraw(writer);
-            if !transactions.is_some_and(|it| it.advance(writer))
-                && writer.results.events.is_empty()
-            {
+            let has_stepped = match &mut self.transactions {
+                Some(transactions) => transactions.advance(writer),
+                None => false,
+            };
+            if !has_stepped && writer.results.events.is_empty() {
                 writer.send_requests(is_open);
                 return std::mem::take(&mut writer.effects);
             }
@@ -279,8 +285,8 @@ impl ProducerMachine {
                 writer.failed_outputs.extend(&settled.tickets);
             }
             self.lists.settled(writer, &settled);
-            if !settled.tickets.is_empty() || settled.runs.iter().any(|run| run.receipts.is_some())
-            {
+            let has_outputs = !settled.tickets.is_empty();
+            if has_outputs || settled.runs.iter().any(|run| run.receipts.is_some()) {
                 writer.effects.push(Effect::Settle(settled));
             }
         }
@@ -294,12 +300,16 @@ impl ProducerMachine {
     }
 
     pub(crate) fn is_transaction_active(&self) -> bool {
-        (self.transactions.as_ref()).is_some_and(Transactions::is_active)
+        self.transactions
+            .as_ref()
+            .is_some_and(Transactions::is_active)
     }
 
     /// Whether an application's records can be written now. A transactional producer needs a transaction that can commit.
     pub(crate) fn takes_records(&self) -> bool {
-        (self.transactions.as_ref()).is_none_or(Transactions::takes_records)
+        self.transactions
+            .as_ref()
+            .is_none_or(Transactions::takes_records)
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -319,7 +329,10 @@ impl ProducerMachine {
     }
 
     pub(crate) fn next_timeout(&self) -> Option<Instant> {
-        let own = (self.transactions.as_ref()).and_then(|it| it.next_timeout(&self.writer));
-        actor_kit::earlier(own, self.writer.next_timeout())
+        let of_transactions = self
+            .transactions
+            .as_ref()
+            .and_then(|transactions| transactions.next_timeout(&self.writer));
+        actor_kit::earlier(of_transactions, self.writer.next_timeout())
     }
 }

@@ -10,6 +10,11 @@ use bytes::Bytes;
 
 use crate::{Message, Partitioner, Placement, View};
 
+/// The first byte of a packed record states its kind of [`Placement`].
+const HINT: u8 = 0;
+const EXACT: u8 = 1;
+const BY_KEY: u8 = 2;
+
 /// The outputs of one input. The originals can be freed at once by the thread that allocated them, which is far cheaper than freeing
 /// them later on another. Cloning copies no data, and `Debug` omits the contents.
 #[doc(hidden)]
@@ -23,9 +28,9 @@ impl PackedMessages {
         put_number(&mut bytes, messages.len() as u64);
         for message in messages {
             let (kind, choice) = match message.placement {
-                Placement::Hint(hint) => (0, hint as u32),
-                Placement::Exact(partition) => (1, partition as u32),
-                Placement::ByKey(partitioner) => (2, partitioner as u32),
+                Placement::Hint(hint) => (HINT, hint as u32),
+                Placement::Exact(partition) => (EXACT, partition as u32),
+                Placement::ByKey(partitioner) => (BY_KEY, partitioner as u32),
             };
             bytes.push(kind);
             put_number(&mut bytes, choice.into());
@@ -57,25 +62,30 @@ impl PackedMessages {
 
     /// Calls `visit` for each record of these lists, in order.
     pub fn visit<'a>(lists: impl IntoIterator<Item = &'a Self>, mut visit: impl FnMut(View<'_>)) {
-        let (mut topic, mut headers) = (Arc::<str>::default(), Vec::new());
+        let mut topic = Arc::<str>::default();
+        let mut headers = Vec::new();
         for list in lists {
             let mut reader = Reader(&list.0);
             for _ in 0..reader.number() {
-                let placement = match (reader.number(), reader.number()) {
-                    (0, hint) => Placement::Hint(hint as i32),
-                    (1, partition) => Placement::Exact(partition as i32),
-                    (_, index) => Placement::ByKey(Partitioner::ALL[index as usize]),
+                let kind = reader.number() as u8;
+                let choice = reader.number();
+                let placement = match kind {
+                    HINT => Placement::Hint(choice as i32),
+                    EXACT => Placement::Exact(choice as i32),
+                    _ => Placement::ByKey(Partitioner::ALL[choice as usize]),
                 };
-                let timestamp = (reader.number() == 1).then(|| reader.number() as i64);
+                let has_timestamp = reader.number() == 1;
+                let timestamp = has_timestamp.then(|| reader.number() as i64);
                 let name = reader.field().unwrap_or_default();
                 if name != topic.as_bytes() {
                     topic = String::from_utf8_lossy(name).into();
                 }
-                let (key, value) = (reader.field(), reader.field());
+                let key = reader.field();
+                let value = reader.field();
                 headers.clear();
                 for _ in 0..reader.number() {
-                    let [name, value] =
-                        [(); 2].map(|()| reader.field().map(Bytes::copy_from_slice));
+                    let name = reader.field().map(Bytes::copy_from_slice);
+                    let value = reader.field().map(Bytes::copy_from_slice);
                     headers.push((name.unwrap_or_default(), value));
                 }
                 visit(View {
@@ -116,7 +126,8 @@ struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     fn number(&mut self) -> u64 {
-        let (mut number, mut shift) = (0, 0);
+        let mut number = 0;
+        let mut shift = 0;
         while let Some(byte) = self.0.split_off_first() {
             number |= u64::from(byte & 0x7f) << shift;
             shift += 7;

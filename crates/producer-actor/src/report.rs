@@ -87,7 +87,8 @@ impl Unavailable {
 
     #[doc(hidden)]
     pub fn partition_of(&self, record: View<'_>) -> Option<i32> {
-        record.placement.partition(record.key, self.partition?.1)
+        let (_, count) = self.partition?;
+        record.placement.partition(record.key, count)
     }
 }
 

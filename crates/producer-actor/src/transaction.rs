@@ -343,7 +343,8 @@ pub enum FatalError {
 
 fn ranges(inputs: &BTreeMap<TopicPartition, RangeInclusive<i64>>) -> String {
     let entries = inputs.iter().map(|(partition, offsets)| {
-        let (first, last) = (offsets.start(), offsets.end());
+        let first = offsets.start();
+        let last = offsets.end();
         format!("{partition} at offsets {first} to {last}")
     });
     entries.collect::<Vec<_>>().join(", ")

@@ -86,9 +86,14 @@ impl Handler<Command> for ProducerActor {
             }
             Command::End(id, ending) => self.update(ctx, |intake| intake.end(id, ending)),
             Command::Revoke => self.update(ctx, |intake| intake.machine.revoke()),
-            Command::Describe(reply) => drop(reply.send(self.shared.with(|it| it.status()))),
+            Command::Describe(reply) => {
+                let status = self.shared.with(|intake| intake.status());
+                drop(reply.send(status));
+            }
             Command::CreateTopic(topic, reply) => {
-                self.administer(ctx, reply, async move |it| it.create_topic(&topic).await);
+                self.administer(ctx, reply, async move |client| {
+                    client.create_topic(&topic).await
+                });
             }
             Command::CountPartitions(topic, reply) => {
                 let auto_create = self.config.auto_create_topics;
@@ -132,7 +137,9 @@ impl Handler<SnapshotChanged> for ProducerActor {
 
     fn handle(&mut self, SnapshotChanged(snapshot): SnapshotChanged, ctx: &mut Context<Self>) {
         let brokers = snapshot.brokers.clone();
-        self.update(ctx, |it| it.machine.writer.cluster.set_brokers(brokers));
+        self.update(ctx, |intake| {
+            intake.machine.writer.cluster.set_brokers(brokers)
+        });
     }
 }
 

@@ -25,10 +25,12 @@ static CORES: LazyLock<usize> =
 /// Returns the compressed records of each batch, in the order of `batches`.
 pub(super) fn compress(codec: Compression, batches: &[Vec<Bytes>]) -> Vec<Vec<u8>> {
     let bytes: usize = batches.iter().flatten().map(Bytes::len).sum();
-    match batches.len().min(bytes / BYTES_PER_THREAD) {
-        0 | 1 => Vec::from_iter(batches.iter().map(|batch| compress_one(codec, batch))),
-        useful => compress_on(useful.min(MAX_THREADS).min(*CORES), codec, batches),
+    let useful_threads = batches.len().min(bytes / BYTES_PER_THREAD);
+    if useful_threads <= 1 {
+        return Vec::from_iter(batches.iter().map(|batch| compress_one(codec, batch)));
     }
+    let threads = useful_threads.min(MAX_THREADS).min(*CORES);
+    compress_on(threads, codec, batches)
 }
 
 fn compress_on(threads: usize, codec: Compression, batches: &[Vec<Bytes>]) -> Vec<Vec<u8>> {

@@ -164,7 +164,8 @@ fn offset_topics(
             .with_committed_offset(input.offset)
             .with_committed_leader_epoch(input.leader_epoch.unwrap_or(-1))
             .with_committed_metadata(Some(text(&input.metadata)));
-        let topic = (partition.topic(), input.topic_id.filter(|_| is_by_id));
+        let topic_id = if is_by_id { input.topic_id } else { None };
+        let topic = (partition.topic(), topic_id);
         topics.entry(topic).or_default().push(entry);
     }
     let topic_ids = topics.keys().filter_map(|(_, id)| *id).collect();

@@ -33,8 +33,10 @@ pub(crate) struct Intake {
     pub(super) unreported: Arc<Mutex<Unreported>>,
     /// Once a transaction is ending, its own result reports its records' failures.
     tallies_failures: bool,
-    /// The results that the processor has yet to take, and its task.
-    outputs: (OutputResults, Option<Waker>),
+    /// The results that the processor has yet to take.
+    output_results: OutputResults,
+    /// Wakes the processor's task that waits for `output_results`.
+    output_waker: Option<Waker>,
     pub(super) woken: Vec<Waker>,
 }
 
@@ -68,7 +70,8 @@ impl Intake {
             failing: BTreeMap::new(),
             unreported: Arc::new(Mutex::new(Unreported::new())),
             tallies_failures: true,
-            outputs: Default::default(),
+            output_results: OutputResults::default(),
+            output_waker: None,
             woken: Vec::new(),
         }
     }
@@ -79,10 +82,11 @@ impl Intake {
         record: &View<'_>,
         applicant: Applicant,
     ) -> Result<Receipt, Cause> {
-        match (self.is_closed, self.machine.takes_records()) {
-            (true, _) => return Err(Cause::Closed),
-            (false, false) => return Err(Cause::Aborted),
-            (false, true) => {}
+        if self.is_closed {
+            return Err(Cause::Closed);
+        }
+        if !self.machine.takes_records() {
+            return Err(Cause::Aborted);
         }
         let writer = &mut self.machine.writer;
         let precedence = self.waiters.precedence(writer, record, applicant);
@@ -100,7 +104,9 @@ impl Intake {
     /// Ends the linger of all records so far, and returns the set that follows them.
     fn hurry(&mut self) -> CallId {
         let ended = self.machine.writer.close_sets();
-        self.needs_actor((!ended.is_empty()).then_some(self.machine.writer.now));
+        if !ended.is_empty() {
+            self.needs_actor(Some(self.machine.writer.now));
+        }
         ended.end
     }
 
@@ -146,12 +152,17 @@ impl Intake {
 
     /// Advances the machine, and serves those who wait for it.
     pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Round {
-        let effects = self.machine.advance(is_open).into_iter();
-        let effects = effects.filter_map(|effect| self.apply(effect)).collect();
-        let hurried = self.serve_waiters().then_some(self.machine.writer.now);
+        let effects = self.machine.advance(is_open);
+        let effects = effects
+            .into_iter()
+            .filter_map(|effect| self.apply(effect))
+            .collect();
+        let has_ended_linger = self.serve_waiters();
         let machine = &self.machine;
-        let timeout = earlier(machine.next_timeout(), self.waiters.next_timeout());
-        self.alarm = earlier(timeout, hurried);
+        self.alarm = earlier(machine.next_timeout(), self.waiters.next_timeout());
+        if has_ended_linger {
+            self.alarm = earlier(self.alarm, Some(machine.writer.now));
+        }
         self.call = ActorCall::Needless;
         Round {
             effects,
@@ -171,7 +182,11 @@ impl Intake {
             return false;
         }
         let writer = &mut self.machine.writer;
-        self.waiters.serve(writer, &mut self.woken) && writer.note_shortage()
+        let is_any_blocked = self.waiters.serve(writer, &mut self.woken);
+        if !is_any_blocked {
+            return false;
+        }
+        writer.note_shortage()
     }
 
     /// Returns the effect, unless it is only the intake's.
@@ -191,12 +206,10 @@ impl Intake {
         None
     }
 
-    fn settle(
-        &mut self,
-        Settled {
+    fn settle(&mut self, settled: Settled) {
+        let Settled {
             runs, to, result, ..
-        }: Settled,
-    ) {
+        } = settled;
         match result {
             Ok(first) => {
                 self.failing.remove(&to.topic);
@@ -213,7 +226,9 @@ impl Intake {
                 for run in runs {
                     self.count_failure(&run, &failure);
                     if let Some(promise) = &run.receipts {
-                        let first = records.as_ref().map(|it| FailedRecord::first_of(&run, it));
+                        let first = records
+                            .as_ref()
+                            .map(|batch| FailedRecord::first_of(&run, batch));
                         let result = Err((Arc::clone(&failure), first));
                         promise.fulfil(run.indices, result, &mut self.woken);
                     }
@@ -224,7 +239,8 @@ impl Intake {
 
     /// Notes a failure for the metrics, the flushes and the health.
     fn count_failure(&mut self, run: &Run, failure: &Failure) {
-        let (now, count) = (self.machine.writer.now, run.count() as u64);
+        let now = self.machine.writer.now;
+        let count = run.count() as u64;
         match failure.outcome {
             Outcome::NotWritten => self.counts.not_written += count,
             Outcome::Unknown => self.counts.unknown += count,
@@ -236,7 +252,8 @@ impl Intake {
             let earlier = self.failing.remove(&failure.topic);
             // The data may name any number of topics.
             if earlier.is_none() && self.failing.len().is_power_of_two() {
-                (self.failing).retain(|_, streak| streak.duration(now, false).is_some());
+                self.failing
+                    .retain(|_, streak| streak.duration(now, false).is_some());
             }
             let streak = Streak::after(earlier, run.admitted, now, failure.clone());
             self.failing.insert(Arc::clone(&failure.topic), streak);
@@ -250,8 +267,10 @@ impl Intake {
             self.apply(effect);
         }
         // A panic may have dropped records, and any flush could be waiting for one of them.
-        let (counts, mut unreported) = (self.counts, lock(&self.unreported));
-        if let lost @ 1.. = counts.admitted - counts.written - counts.not_written - counts.unknown {
+        let counts = self.counts;
+        let mut unreported = lock(&self.unreported);
+        let lost = counts.admitted - counts.written - counts.not_written - counts.unknown;
+        if lost > 0 {
             let failure = Failure::new(&Arc::default(), Cause::Closed, Outcome::Unknown);
             unreported.add_to_all(&failure, lost);
         }

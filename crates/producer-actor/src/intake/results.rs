@@ -29,7 +29,9 @@ impl Tally {
     fn add(&mut self, later: &Self) {
         self.not_written += later.not_written;
         self.unknown += later.unknown;
-        self.first = self.first.take().or_else(|| later.first.clone());
+        if self.first.is_none() {
+            self.first = later.first.clone();
+        }
     }
 }
 
@@ -82,29 +84,33 @@ impl Unreported {
 
     /// Returns the failures in `range`, whose ends must be held, and moves the cursor past them.
     pub(super) fn report(&mut self, cursor: &mut CallId, range: Range<CallId>) -> Tally {
-        let (mut tally, end) = (Tally::default(), range.end.max(*cursor));
-        self.marks
-            .range(range)
-            .for_each(|(_, mark)| tally.add(&mark.tally));
-        let former = [*cursor, self.frontier];
-        (*cursor, self.frontier) = (self.hold(end), self.hold(end.max(self.frontier)));
-        former.into_iter().for_each(|at| self.release(at));
+        let mut tally = Tally::default();
+        for (_, mark) in self.marks.range(range.clone()) {
+            tally.add(&mark.tally);
+        }
+        let former_cursor = *cursor;
+        let former_frontier = self.frontier;
+        let end = range.end.max(former_cursor);
+        *cursor = self.hold(end);
+        self.frontier = self.hold(end.max(former_frontier));
+        self.release(former_cursor);
+        self.release(former_frontier);
         tally
     }
 
     /// The failures that no sender has reported.
     pub(super) fn rest(&self) -> Tally {
         let mut tally = Tally::default();
-        self.marks
-            .range(self.frontier..)
-            .for_each(|(_, mark)| tally.add(&mark.tally));
+        for (_, mark) in self.marks.range(self.frontier..) {
+            tally.add(&mark.tally);
+        }
         tally
     }
 
     pub(super) fn clear(&mut self) {
-        self.marks
-            .values_mut()
-            .for_each(|mark| mark.tally = Tally::default());
+        for mark in self.marks.values_mut() {
+            mark.tally = Tally::default();
+        }
     }
 
     pub(super) fn add(&mut self, set: CallId, failure: &Failure, count: u64) {
@@ -123,15 +129,17 @@ impl Unreported {
 
     fn returned(&mut self, set: CallId, outcome: Outcome) {
         if let Some(tally) = self.tally_of(set) {
-            *tally.count_of(outcome) = tally.count_of(outcome).saturating_sub(1);
-            tally
-                .first
-                .take_if(|_| tally.not_written + tally.unknown == 0);
+            let count = tally.count_of(outcome);
+            *count = count.saturating_sub(1);
+            if tally.not_written + tally.unknown == 0 {
+                tally.first = None;
+            }
         }
     }
 
     fn tally_of(&mut self, set: CallId) -> Option<&mut Tally> {
-        Some(&mut self.marks.range_mut(..=set).next_back()?.1.tally)
+        let (_, mark) = self.marks.range_mut(..=set).next_back()?;
+        Some(&mut mark.tally)
     }
 }
 
@@ -164,8 +172,11 @@ impl State {
             // Nearly every set gets one result.
             self.runs.reserve_exact(1);
         } else {
-            (self.entries).resize(self.entries.len().max(indices.last() + 1), 0);
-            indices.iter().for_each(|index| self.entries[index] = entry);
+            let length = self.entries.len().max(indices.last() + 1);
+            self.entries.resize(length, 0);
+            for index in indices.iter() {
+                self.entries[index] = entry;
+            }
         }
         self.runs.push((indices, result));
     }
@@ -231,7 +242,9 @@ impl Drop for Promise {
             state.is_final = true;
             let wakers = std::mem::take(&mut state.wakers);
             drop(state);
-            wakers.into_iter().flatten().for_each(Waker::wake);
+            for waker in wakers.into_iter().flatten() {
+                waker.wake();
+            }
         }
     }
 }
@@ -249,7 +262,8 @@ impl Future for Receipt {
 
     fn poll(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
         let own = self.get_mut();
-        let (results, index) = (&own.results, own.index);
+        let results = &own.results;
+        let index = own.index;
         let mut state = lock(&results.state);
         let failure = match state.find(index) {
             Some((skipped, Ok(first))) => {
@@ -273,7 +287,8 @@ impl Future for Receipt {
             }
         };
         drop(state);
-        if !std::mem::replace(&mut own.has_returned, true) {
+        if !own.has_returned {
+            own.has_returned = true;
             lock(&results.unreported).returned(results.set, failure.outcome);
         }
         Poll::Ready(Err(failure))

@@ -54,12 +54,15 @@ impl Drop for Cursor {
 }
 
 /// A place in the line for memory.
-struct Place<'a>(&'a Core, Option<Ticket>);
+struct Place<'a> {
+    core: &'a Core,
+    ticket: Option<Ticket>,
+}
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        if let Some(ticket) = self.1 {
-            self.0.with(|intake| intake.leave(ticket));
+        if let Some(ticket) = self.ticket {
+            self.core.with(|intake| intake.leave(ticket));
         }
     }
 }
@@ -126,10 +129,15 @@ impl Sender {
 
     /// The record is admitted only in the poll that returns `Ok`.
     pub async fn enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
-        let mut place = Place(&self.core, None);
-        let mut admit =
-            |waker: &_| (self.core).with(|it| it.poll_admit(record, &mut place.1, waker));
-        poll_fn(|task| admit(task.waker())).await
+        let mut guard = Place {
+            core: &self.core,
+            ticket: None,
+        };
+        poll_fn(|task| {
+            self.core
+                .with(|intake| intake.poll_admit(record, &mut guard.ticket, task.waker()))
+        })
+        .await
     }
 
     /// Waits for the results of all records so far.
@@ -192,7 +200,9 @@ impl Sender {
         topic: Arc<str>,
     ) -> oneshot::Receiver<Result<usize, RequestError>> {
         let (reply, result) = oneshot::channel();
-        (self.core.actor).do_send(Command::CountPartitions(topic, reply));
+        self.core
+            .actor
+            .do_send(Command::CountPartitions(topic, reply));
         result
     }
 }

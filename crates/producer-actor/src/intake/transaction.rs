@@ -28,8 +28,10 @@ impl Sender {
         let called = actor_kit::now();
         let mut turn = Arc::clone(&self.core.turn).lock_owned().await;
         *turn += 1;
-        let ((opened, has_opened), (reply, result)) = (oneshot::channel(), oneshot::channel());
-        let (actor, id) = (self.core.actor.clone(), CallId(*turn));
+        let (opened, has_opened) = oneshot::channel();
+        let (reply, result) = oneshot::channel();
+        let actor = self.core.actor.clone();
+        let id = CallId(*turn);
         actor.do_send(Command::Open(id, called, opened, reply));
         let mut transaction = OpenTransaction {
             actor,
@@ -62,7 +64,8 @@ impl OpenTransaction {
         self,
         task: impl FnOnce(Self, oneshot::Receiver<Verdict>) -> F,
     ) {
-        let (actor, id) = (self.actor.clone(), self.id);
+        let actor = self.actor.clone();
+        let id = self.id;
         let (reply, verdict) = oneshot::channel();
         actor.do_send(Command::Commit(id, Box::pin(task(self, verdict)), reply));
     }

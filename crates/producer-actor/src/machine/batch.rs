@@ -69,7 +69,8 @@ impl Run {
 
     /// Whether the records of `next` are recent enough for this run, and have the same properties apart from those in their bytes.
     pub(super) fn takes(&self, next: &Self) -> bool {
-        (self.placement, self.is_timestamped) == (next.placement, next.is_timestamped)
+        self.placement == next.placement
+            && self.is_timestamped == next.is_timestamped
             && next.admitted < self.admitted + RUN_TIME
     }
 
@@ -203,8 +204,15 @@ impl Batch {
 
     /// The most memory that an application's record adds to `batch`, or takes in a new one.
     pub(super) fn cost(batch: Option<&Self>, size: usize, starts_set: bool) -> usize {
-        batch.map_or(BATCH_OVERHEAD + size, |batch| batch.chunks.growth(size))
-            + usize::from(starts_set) * (RUN_OVERHEAD + RECEIPTS_OVERHEAD)
+        let buffers = match batch {
+            Some(batch) => batch.chunks.growth(size),
+            None => BATCH_OVERHEAD + size,
+        };
+        if starts_set {
+            buffers + RUN_OVERHEAD + RECEIPTS_OVERHEAD
+        } else {
+            buffers
+        }
     }
 
     /// Counts a run that one of its records will need in another batch, and returns its memory. Such a batch can fill only half
@@ -215,15 +223,19 @@ impl Batch {
     }
 
     pub(super) fn push(&mut self, pool: &mut Pool, entry: Entry<'_>) {
-        let (record, mut run) = (entry.record, entry.run);
-        let (fields, timestamp) = (&mut self.fields, record.timestamp.unwrap_or_default());
+        let record = entry.record;
+        let mut run = entry.run;
+        let fields = &mut self.fields;
+        let timestamp = record.timestamp.unwrap_or_default();
         let at = fields.record_count;
         if at == 0 {
-            (fields.base_timestamp, fields.max_timestamp) = (timestamp, timestamp);
+            fields.base_timestamp = timestamp;
+            fields.max_timestamp = timestamp;
             self.overhead = BATCH_OVERHEAD;
         }
         fields.max_timestamp = fields.max_timestamp.max(timestamp);
-        (fields.last_offset_delta, fields.record_count) = (at, at + 1);
+        fields.last_offset_delta = at;
+        fields.record_count = at + 1;
         let delta = timestamp.wrapping_sub(fields.base_timestamp);
         let growth = match entry.ticket {
             Some(_) => Growth::Blocks,
@@ -243,9 +255,13 @@ impl Batch {
             && last.indices.last() < index
             && last.takes(&run)
         {
-            return self.overhead += last.indices.push(index);
+            self.overhead += last.indices.push(index);
+            return;
         }
-        self.overhead += RUN_OVERHEAD + usize::from(run.ends_set) * RECEIPTS_OVERHEAD;
+        self.overhead += RUN_OVERHEAD;
+        if run.ends_set {
+            self.overhead += RECEIPTS_OVERHEAD;
+        }
         run.position = at as usize;
         self.runs.push_back(run);
     }
@@ -311,8 +327,12 @@ impl Batch {
     }
 
     const fn taken(&mut self, runs: Vec<Run>) -> Vec<Run> {
-        self.has_gaps |= !runs.is_empty();
-        self.is_closed |= self.has_gaps;
+        if !runs.is_empty() {
+            self.has_gaps = true;
+        }
+        if self.has_gaps {
+            self.is_closed = true;
+        }
         runs
     }
 
@@ -324,7 +344,8 @@ impl Batch {
         mut visit: impl FnMut(Entry<'_>),
     ) {
         let decoded = encoded::decode(&self.fields, &self.chunks.parts());
-        let (mut records, mut position) = (decoded.records(), 0);
+        let mut records = decoded.records();
+        let mut position = 0;
         for run in runs {
             let own = records.by_ref().skip(run.position - position);
             for (index, stored) in (0..run.count()).zip(own) {
@@ -350,18 +371,22 @@ impl Batch {
 
     /// Puts the records that have no result into closed batches of at most `limit` bytes. The first gets at most `first` records.
     pub(super) fn rebuild(self, pool: &mut Pool, limit: usize, first: usize) -> Vec<Self> {
-        let (mut batches, mut last) = (Vec::new(), Self::new(pool));
+        let mut batches = Vec::new();
+        let mut last = Self::new(pool);
         self.read(&Arc::default(), &self.runs, |entry| {
             let is_first_full = batches.is_empty() && last.len() == first;
             if last.len() > 0 && (is_first_full || !last.has_room(entry.record.size(), limit)) {
-                batches.push(std::mem::replace(&mut last, Self::new(pool)));
+                let full = std::mem::replace(&mut last, Self::new(pool));
+                batches.push(full);
             }
             last.push(pool, entry);
         });
         if last.len() > 0 {
             batches.push(last);
         }
-        batches.iter_mut().for_each(|batch| batch.is_closed = true);
+        for batch in &mut batches {
+            batch.is_closed = true;
+        }
         self.recycle(pool);
         batches
     }
@@ -375,11 +400,13 @@ impl Batch {
 
     /// Closes the batch, and returns its bytes without copying them.
     pub(super) fn encoded(&mut self) -> Arc<Encoded> {
-        let encoded = self.shared_with_errors.take().unwrap_or_else(|| {
-            let (fields, records) = self.share();
-            Arc::new(Encoded::new(fields, records))
-        });
-        Arc::clone(self.shared_with_errors.insert(encoded))
+        if let Some(encoded) = &self.shared_with_errors {
+            return Arc::clone(encoded);
+        }
+        let (fields, records) = self.share();
+        let encoded = Arc::new(Encoded::new(fields, records));
+        self.shared_with_errors = Some(Arc::clone(&encoded));
+        encoded
     }
 
     pub(super) const fn is_compressed(&self) -> bool {
@@ -390,7 +417,8 @@ impl Batch {
     pub(super) fn set_compressed(&mut self, pool: &mut Pool, codec: Compression, bytes: Vec<u8>) {
         self.fields.attributes = codec.id().into();
         self.shared_with_errors = None;
-        std::mem::replace(&mut self.chunks, bytes.into()).recycle(pool);
+        let uncompressed = std::mem::replace(&mut self.chunks, bytes.into());
+        uncompressed.recycle(pool);
     }
 
     /// Closes the batch, and returns the fields of its header and the buffers of its records.

@@ -80,12 +80,16 @@ impl Broker {
     }
 
     pub(super) fn busy_since(&self) -> Option<Instant> {
-        (self.in_flight.front().map(|request| request.sent)).or(self.connecting_since)
+        self.in_flight
+            .front()
+            .map(|request| request.sent)
+            .or(self.connecting_since)
     }
 
     /// Since when it has been busy without any response.
     pub(super) fn silent_since(&self) -> Option<Instant> {
-        self.responded_at.max(Some(self.busy_since()?))
+        let busy_since = self.busy_since()?;
+        self.responded_at.max(Some(busy_since))
     }
 
     /// The end and the length of a throttle that is in force.
@@ -109,62 +113,77 @@ impl Broker {
         // A broker serves one request of a connection at a time. Where its own work causes the latency, five small requests would
         // take five times as long as one large one.
         let is_distant = (DISTANT..2 * round_trip).contains(&latency);
+        if self.connecting_since.is_some() {
+            return None;
+        }
         let due = match (self.spaced(), backlog) {
-            _ if self.connecting_since.is_some() => return None,
+            // No request is in flight.
             (None, Backlog::Small) => self.gathers_until.unwrap_or(now),
             (None, _) => now,
             // An abort cannot withdraw requests, so a long queue at the broker would use up the next transaction's time too.
             _ if latency * MAX_IN_FLIGHT as u32 > timeout / 4 => return None,
-            (_, Backlog::Closed) => now,
-            (spaced, _) => spaced.filter(|_| is_distant || backlog == Backlog::Large)?,
+            (Some(_), Backlog::Closed) => now,
+            (Some(spaced), Backlog::Large) => spaced,
+            (Some(spaced), Backlog::Small) if is_distant => spaced,
+            (Some(_), Backlog::Small) => return None,
         };
-        Some(self.throttle.map_or(due, |(until, _)| due.max(until)))
+        match self.throttle {
+            Some((until, _)) => Some(due.max(until)),
+            None => Some(due),
+        }
     }
 
     /// When the next request would follow those in flight at an even distance. If all five left together, later records would wait
     /// for their responses, and take two round trips.
     fn spaced(&self) -> Option<Instant> {
-        let latest = self.refilled_from.max(Some(self.in_flight.back()?.sent));
-        Some(latest? + self.latency.unwrap_or_default() / MAX_IN_FLIGHT as u32)
+        let last_sent = self.in_flight.back()?.sent;
+        let latest = self
+            .refilled_from
+            .map_or(last_sent, |refilled| refilled.max(last_sent));
+        let spacing = self.latency.unwrap_or_default() / MAX_IN_FLIGHT as u32;
+        Some(latest + spacing)
     }
 
     /// When a throttle ends, or a backlog may have grown enough for another request.
     pub(super) fn next_timeout(&self, now: Instant) -> Option<Instant> {
-        let spaced = self
-            .spaced()
-            .filter(|at| now < *at && self.latency >= Some(DISTANT));
-        self.throttle(now).map(|(until, _)| until).or(spaced)
+        if let Some((until, _)) = self.throttle(now) {
+            return Some(until);
+        }
+        if self.latency? < DISTANT {
+            return None;
+        }
+        self.spaced().filter(|at| now < *at)
     }
 
     /// Lets the senders that a slow response has released join the records that already wait. Otherwise the two groups would take turns,
     /// and each would wait for the other's write.
     pub(super) fn gather(&mut self, now: Instant, round_trip: Duration) {
-        let own = self
-            .latency
-            .unwrap_or_default()
-            .saturating_sub(2 * round_trip);
-        self.gathers_until =
-            (own >= SLOW).then(|| now + LONGEST_GATHERING.min(own / GATHERING_DIVISOR));
+        let latency = self.latency.unwrap_or_default();
+        let write_time = latency.saturating_sub(2 * round_trip);
+        self.gathers_until = if write_time >= SLOW {
+            Some(now + LONGEST_GATHERING.min(write_time / GATHERING_DIVISOR))
+        } else {
+            None
+        };
     }
 
     pub(super) fn responded(&mut self, now: Instant, request: &InFlight, throttle: Duration) {
         let latency = now - request.sent;
-        (self.failed_at, self.latency) = (None, Some(latency));
+        self.failed_at = None;
+        self.latency = Some(latency);
         self.responded_at = Some(now);
         if !throttle.is_zero() {
             self.throttle = Some((now + throttle, throttle));
         }
         self.largest_accepted = self.largest_accepted.max(request.bytes);
-        let growth = if Some(now) < self.cautious_until {
-            1
+        let is_cautious = self.cautious_until.is_some_and(|until| now < until);
+        let growth = if is_cautious { 1 } else { GROWTH };
+        let limit = if latency.max(throttle) <= PROMPT {
+            self.request_limit().max(request.bytes * growth)
         } else {
-            GROWTH
+            self.request_limit().min(FIRST_LIMIT)
         };
-        let limit = self.request_limit().max(request.bytes * growth);
-        self.limit = Some(match latency.max(throttle) <= PROMPT {
-            true => limit,
-            false => self.request_limit().min(FIRST_LIMIT),
-        });
+        self.limit = Some(limit);
     }
 
     /// Returns whether the request's size may be the cause. A broker closes the connection at an oversized request, but also when it
@@ -177,7 +196,8 @@ impl Broker {
         let accepted = self.largest_accepted.max(LEAST_LIMIT);
         let may_be_too_large = is_close && request.bytes > accepted;
         if may_be_too_large {
-            self.limit = Some(self.request_limit().min(accepted.max(request.bytes / 2)));
+            let halved = accepted.max(request.bytes / 2);
+            self.limit = Some(self.request_limit().min(halved));
             self.cautious_until = Some(now + CAUTION);
         }
         self.failed_at = Some(now);

@@ -119,10 +119,14 @@ impl Chunks {
 
     /// The most by which an application's record of `size` bytes raises the capacity.
     pub(super) fn growth(&self, size: usize) -> usize {
-        match size.saturating_sub(self.capacity - self.len) {
-            whole if whole % CHUNK == 0 => whole,
-            lacking => lacking / CHUNK * CHUNK + doubled_size(self.len, lacking % CHUNK),
+        let spare = self.capacity - self.len;
+        let lacking = size.saturating_sub(spare);
+        let rest = lacking % CHUNK;
+        if rest == 0 {
+            return lacking;
         }
+        let whole_chunks = lacking - rest;
+        whole_chunks + doubled_size(self.len, rest)
     }
 
     /// Returns the function that appends the parts of one record, which has at most `size` bytes.
@@ -151,10 +155,11 @@ impl Chunks {
         growth: Growth,
     ) {
         loop {
-            let (now, later) =
-                part.split_at(part.len().min(self.last.capacity() - self.last.len()));
-            self.last.extend_from_slice(now);
-            (self.len, part) = (self.len + now.len(), later);
+            let spare = self.last.capacity() - self.last.len();
+            let (fitting, rest) = part.split_at(part.len().min(spare));
+            self.last.extend_from_slice(fitting);
+            self.len += fitting.len();
+            part = rest;
             if part.is_empty() {
                 return;
             }
@@ -228,13 +233,12 @@ mod tests {
     fn records_keep_their_bytes_and_take_no_more_than_their_announced_growth() {
         let mut pool = Pool::default();
         for size in [1, 100, BLOCK, 5_000, 40_000, CHUNK, CHUNK + 1, 300_000] {
-            let (mut chunks, mut expected) = (Chunks::default(), Vec::new());
+            let mut chunks = Chunks::default();
+            let mut expected = Vec::new();
             for number in 0..20 {
-                let (record, limit) = (
-                    vec![number; size],
-                    chunks.capacity() + chunks.growth(size + 9),
-                );
-                (record.chunks(7_000)).for_each(chunks.appender(
+                let record = vec![number; size];
+                let limit = chunks.capacity() + chunks.growth(size + 9);
+                record.chunks(7_000).for_each(chunks.appender(
                     &mut pool,
                     size + 9,
                     Growth::Doubling,

@@ -61,7 +61,8 @@ impl Topic {
                 fastest.unwrap_or_default(),
             )
         };
-        (self.spread).choose(now, bytes, (self.leaders.len(), self.batch_size), standing)
+        self.spread
+            .choose(now, bytes, (self.leaders.len(), self.batch_size), standing)
     }
 }
 
@@ -85,16 +86,19 @@ impl Cluster {
         batch_size: usize,
         random: u64,
     ) {
-        let (id, mut leaders) = (*id, nodes.clone());
+        let id = *id;
+        let mut leaders = nodes.clone();
         let known = self.topics.remove(name);
         // A topic never loses partitions, but a broker with stale metadata omits new ones.
-        if let Some(known) = known
-            .as_ref()
-            .filter(|known| id.is_some() && known.id == id)
+        if let Some(known) = &known
+            && id.is_some()
+            && known.id == id
         {
             leaders.extend(known.leaders.iter().skip(leaders.len()));
         }
-        let is_accepting = (known.as_ref()).is_some_and(|it| it.is_accepting && it.id == id);
+        let is_accepting = known
+            .as_ref()
+            .is_some_and(|known| known.is_accepting && known.id == id);
         let (used, batch_size, mut spread) = match known {
             Some(known) => (known.used, known.batch_size, known.spread),
             None => (now, batch_size, Spread::new(now, random as usize)),
@@ -104,7 +108,7 @@ impl Cluster {
             Arc::clone(name),
             Topic {
                 id,
-                distinct_leaders: leaders.iter().filter_map(|it| it.0).collect(),
+                distinct_leaders: leaders.iter().filter_map(|(node, _)| *node).collect(),
                 leaders,
                 used,
                 updated: now,
@@ -155,12 +159,16 @@ impl Cluster {
 
     /// The leader, if its address is known.
     pub(super) fn leader(&self, to: &Destination) -> Option<NodeId> {
-        (self.slot(to)?.0).filter(|node| self.brokers.contains_key(node))
+        let (leader, _) = self.slot(to)?;
+        leader.filter(|node| self.brokers.contains_key(node))
     }
 
     pub(super) fn peer(&self, node: NodeId) -> Option<Peer> {
-        let (address, node) = (self.brokers.get(&node)?.clone(), Some(node.0));
-        Some(Peer { node, address })
+        let address = self.brokers.get(&node)?.clone();
+        Some(Peer {
+            node: Some(node.0),
+            address,
+        })
     }
 
     fn slot(&self, to: &Destination) -> Option<&(Option<NodeId>, i32)> {
@@ -171,12 +179,21 @@ impl Cluster {
     /// epoch is newer, so that two brokers cannot keep referring to each other (KIP-951).
     pub(super) fn replace_leader(&mut self, to: &Destination, hint: Option<(NodeId, i32)>) -> bool {
         let topic = self.topics.get_mut(&to.topic);
-        let Some(slot) = topic.and_then(|topic| topic.leaders.get_mut(to.index()?)) else {
+        let Some((leader, epoch)) = topic.and_then(|topic| topic.leaders.get_mut(to.index()?))
+        else {
             return false;
         };
-        let hint = hint.filter(|(_, epoch)| *epoch > slot.1);
-        *slot = hint.map_or((None, slot.1), |(node, epoch)| (Some(node), epoch));
-        hint.is_some()
+        match hint {
+            Some((hinted_leader, hinted_epoch)) if hinted_epoch > *epoch => {
+                *leader = Some(hinted_leader);
+                *epoch = hinted_epoch;
+                true
+            }
+            _ => {
+                *leader = None;
+                false
+            }
+        }
     }
 
     /// The broker for the next lookup: the known ones take turns, which gets past one that is down or has stale metadata. As in
@@ -194,10 +211,13 @@ impl Cluster {
             self.untried(&[], &is_usable)?;
         }
         let bootstrap = if has_tried_all { bootstrap } else { &[] };
-        let peer = self.untried(bootstrap, &is_usable).or_else(|| {
-            self.avoided.clear();
-            self.untried(bootstrap, &is_usable)
-        })?;
+        let peer = match self.untried(bootstrap, &is_usable) {
+            Some(peer) => peer,
+            None => {
+                self.avoided.clear();
+                self.untried(bootstrap, &is_usable)?
+            }
+        };
         self.avoid(&peer);
         self.unanswered.insert(peer.clone());
         Some(peer)

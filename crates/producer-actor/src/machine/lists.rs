@@ -18,16 +18,18 @@ pub(super) struct Lists {
 
 impl Lists {
     pub(super) fn add(&mut self, writer: &mut Writer, id: CallId, messages: &[Message]) {
-        match messages.len() {
-            0 => writer.effects.push(Effect::CompleteSend(id, Ok(()))),
-            count => self.pending.extend([(id, count)]),
+        if messages.is_empty() {
+            writer.effects.push(Effect::CompleteSend(id, Ok(())));
+        } else {
+            self.pending.insert(id, messages.len());
         }
         writer.enqueue(id, messages, &[]);
     }
 
     /// Ends a list without a result.
     pub(super) fn end(&mut self, id: CallId) {
-        if self.pending.remove(&id) > Some(0) {
+        let left = self.pending.remove(&id).unwrap_or(0);
+        if left > 0 {
             self.ended.insert(id);
         }
     }

@@ -189,7 +189,8 @@ impl Pipeline {
 
     /// Whether a round is under way.
     pub(super) fn is_in_flight(&self) -> bool {
-        self.first().is_some_and(|it| it.attempt != Attempt::Due)
+        self.first()
+            .is_some_and(|first| first.attempt != Attempt::Due)
     }
 
     /// Whether the current round has a failure.
@@ -199,9 +200,15 @@ impl Pipeline {
 
     /// The batch in doubt that is sent again next.
     pub(super) fn next_retry(&self) -> Option<&Batch> {
-        self.sent.last().filter(|it| it.attempt == Attempt::Due)?;
-        let mut due = self.sent.iter().filter(|it| it.attempt == Attempt::Due);
-        self.substitute().or(due.next().map(Sent::batch))
+        let last = self.sent.last()?;
+        if last.attempt != Attempt::Due {
+            return None;
+        }
+        if let Some(substitute) = self.substitute() {
+            return Some(substitute);
+        }
+        let first_due = self.sent.iter().find(|sent| sent.attempt == Attempt::Due)?;
+        Some(&first_due.batch)
     }
 
     /// Why a new batch could not be numbered.
@@ -218,14 +225,17 @@ impl Pipeline {
     /// number, so a later batch could overtake a rejected one (KAFKA-15591).
     pub(super) fn accepts_more(&self, now: Instant, mode: Mode, leader: NodeId) -> bool {
         let Numbering { counter, proof } = self.numbering;
-        let last = self
-            .sent
-            .last()
-            .filter(|it| it.attempt == Attempt::InFlight);
-        last.and_then(Sent::end).is_some_and(|end| {
-            counter.next(mode) == Ok(Some(end))
-                && proof.is_some_and(|(node, at)| node == leader && now < at + PROOF_LIFETIME)
-        })
+        let Some(last) = self.sent.last() else {
+            return false;
+        };
+        let Some(end) = last.end() else {
+            // Without sequence numbers, the broker cannot keep the order of two batches.
+            return false;
+        };
+        if last.attempt != Attempt::InFlight || counter.next(mode) != Ok(Some(end)) {
+            return false;
+        }
+        proof.is_some_and(|(node, at)| node == leader && now < at + PROOF_LIFETIME)
     }
 
     /// Numbers a new batch, and begins its first attempt.
@@ -267,9 +277,13 @@ impl Pipeline {
 
     /// Begins a round with the first batch in doubt, if there is one.
     pub(super) fn retransmit(&mut self) -> Option<Transmission> {
-        self.first().filter(|it| it.attempt == Attempt::Due)?;
-        let substitute = self.transmit_substitute();
-        Some(substitute.unwrap_or_else(|| self.sent[0].transmit()))
+        if self.first()?.attempt != Attempt::Due {
+            return None;
+        }
+        if let Some(substitute) = self.transmit_substitute() {
+            return Some(substitute);
+        }
+        Some(self.sent[0].transmit())
     }
 
     /// Removes a batch that `node` has acknowledged, and returns it with the producer id that it had.
@@ -292,7 +306,11 @@ impl Pipeline {
             }
         }
         if index == 0 {
-            self.numbering.proof = written.sequence.map(|_| (node, now));
+            self.numbering.proof = if written.sequence.is_some() {
+                Some((node, now))
+            } else {
+                None
+            };
             self.substitutes = None;
             self.end_search(&written);
         }
@@ -310,9 +328,10 @@ impl Pipeline {
 
     /// A substitute's attempt counts as that of the first batch.
     fn index_of_attempt(&self, id: BatchId) -> Option<usize> {
-        match self.is_substitute(id) {
-            true => Some(0),
-            false => self.sent.iter().position(|it| it.batch.id() == id),
+        if self.is_substitute(id) {
+            Some(0)
+        } else {
+            self.sent.iter().position(|it| it.batch.id() == id)
         }
     }
 
@@ -334,11 +353,17 @@ impl Pipeline {
 
     /// Ends a round that has a failure, once all its batches have their responses. Returns that failure.
     pub(super) fn end_round(&mut self) -> Option<Box<Rejection>> {
-        self.failure.as_ref()?;
-        if self.sent.iter().any(|it| it.attempt == Attempt::InFlight) {
+        if !self.has_failed()
+            || self
+                .sent
+                .iter()
+                .any(|sent| sent.attempt == Attempt::InFlight)
+        {
             return None;
         }
-        (self.sent.iter_mut()).for_each(|it| it.attempt = Attempt::Due);
+        for sent in &mut self.sent {
+            sent.attempt = Attempt::Due;
+        }
         self.failure.take()
     }
 
@@ -384,17 +409,25 @@ impl Pipeline {
         assert!(!self.is_in_flight(), "a batch in flight keeps its numbers");
         if kept == 0 {
             self.substitutes = None;
-        }
-        if kept == 0 && self.search.take().is_some() {
-            self.numbering.counter.spend();
+            if self.search.is_some() {
+                // The search has not found out whether the divided batch is in the log. The broker would take other
+                // records under its numbers for a duplicate, so this epoch must number no further batch.
+                self.search = None;
+                self.numbering.counter.spend();
+            }
         }
         let mut batches = Vec::new();
+        // The last batch leaves first, because the counter can move back only over the numbers that it gave out last.
         for sent in self.sent.drain(kept..).rev() {
             let counter = &mut self.numbering.counter;
-            if let Some((first, end)) = sent.sequence.zip(sent.end()) {
-                match sent.fate == Fate::NotAppended && *counter == Counter::Next(end) {
-                    true => *counter = Counter::Next(first),
-                    false => counter.spend(),
+            if let Some(first) = sent.sequence {
+                let end = first.after(sent.batch.len());
+                if sent.fate == Fate::NotAppended && *counter == Counter::Next(end) {
+                    // The broker has rejected every transmission, so it still expects `first`. It would reject any later number as out of order.
+                    *counter = Counter::Next(first);
+                } else {
+                    // The broker may have this batch or a later one. If other records got these numbers, it would acknowledge them as a duplicate and drop them. If the numbers were skipped and it lacks the batch, it would reject the gap. Only a new epoch is right in both cases.
+                    counter.spend();
                 }
             }
             self.memory -= sent.batch.memory();
@@ -418,7 +451,8 @@ impl Pipeline {
         change: impl FnOnce(&mut Batch, Outcome) -> R,
     ) -> Option<R> {
         let sent = self.sent.iter_mut().find(|it| it.batch.id() == id)?;
-        let (outcome, before) = (sent.outcome(), sent.batch.memory());
+        let outcome = sent.outcome();
+        let before = sent.batch.memory();
         let result = change(&mut sent.batch, outcome);
         self.memory = self.memory - before + sent.batch.memory();
         Some(result)

@@ -131,11 +131,12 @@ impl Queue {
 
     /// Begins the attempt for the [next](Self::next) batch.
     pub(super) fn transmit(&mut self, mode: Mode, topic_id: Option<Uuid>) -> Option<Transmission> {
-        self.pipeline.retransmit().or_else(|| {
-            let batch = self.unsent.pop_front()?;
-            self.unsent_memory -= batch.memory();
-            Some(self.pipeline.transmit(batch, mode, topic_id))
-        })
+        if let Some(retry) = self.pipeline.retransmit() {
+            return Some(retry);
+        }
+        let batch = self.unsent.pop_front()?;
+        self.unsent_memory -= batch.memory();
+        Some(self.pipeline.transmit(batch, mode, topic_id))
     }
 
     /// Makes the batches that `release` removes from the pipeline wait again, unless all their records have results.
@@ -174,7 +175,9 @@ impl Queue {
 
     /// Lets `take` remove runs from each batch, and drops the unsent batches that have none left. It also gets their outcome.
     pub(super) fn take_runs(&mut self, mut take: impl FnMut(&mut Batch, Outcome)) {
-        (self.pipeline.batches_mut()).for_each(|(batch, outcome)| take(batch, outcome));
+        for (batch, outcome) in self.pipeline.batches_mut() {
+            take(batch, outcome);
+        }
         self.unsent.retain_mut(|batch| {
             take(batch, Outcome::NotWritten);
             if batch.runs().is_empty() {
@@ -186,8 +189,10 @@ impl Queue {
 
     /// Replaces an unsent batch with the result of its [rebuild](Batch::rebuild), if it still exists.
     pub(super) fn rebuild(&mut self, pool: &mut Pool, id: BatchId, limit: usize, first: usize) {
-        let index = self.unsent.iter().position(|batch| batch.id() == id);
-        let Some((index, old)) = index.and_then(|at| Some((at, self.unsent.remove(at)?))) else {
+        let Some(index) = self.unsent.iter().position(|batch| batch.id() == id) else {
+            return;
+        };
+        let Some(old) = self.unsent.remove(index) else {
             return;
         };
         self.unsent_memory -= old.memory();
@@ -200,9 +205,10 @@ impl Queue {
     /// Rebuilds the unsent batches that exceed `limit`, so that only single records still do.
     pub(super) fn rebuild_above(&mut self, pool: &mut Pool, limit: usize) {
         for batch in self.take_unsent() {
-            match batch.size() > limit && batch.len() > 1 {
-                true => self.unsent.extend(batch.rebuild(pool, limit, usize::MAX)),
-                false => self.unsent.push_back(batch),
+            if batch.size() > limit && batch.len() > 1 {
+                self.unsent.extend(batch.rebuild(pool, limit, usize::MAX));
+            } else {
+                self.unsent.push_back(batch);
             }
         }
         self.unsent_memory = self.unsent.iter().map(Batch::memory).sum();
@@ -217,7 +223,8 @@ impl Queue {
     }
 
     pub(super) fn reset_failures(&mut self) {
-        (self.failures, self.failing) = (0, None);
+        self.failures = 0;
+        self.failing = None;
     }
 }
 
@@ -282,7 +289,9 @@ impl Queues {
     }
 
     pub(super) fn get(&self, to: &Destination) -> Option<&Queue> {
-        Some(&self[*self.topics.get(&to.topic)?.ids.get(&to.partition)?])
+        let topic = self.topics.get(&to.topic)?;
+        let id = *topic.ids.get(&to.partition)?;
+        Some(&self[id])
     }
 
     pub(crate) fn has_topic(&self, topic: &str) -> bool {
@@ -300,8 +309,10 @@ impl Queues {
             Some(topic) => topic,
             None => self.topics.entry(Arc::clone(name)).or_default(),
         };
-        if partition.is_some() && topic.latest.map(|(known, _)| known) != partition {
-            topic.latest = partition.zip(Some(unused));
+        if let Some(partition) = partition
+            && topic.latest.is_none_or(|(latest, _)| latest != partition)
+        {
+            topic.latest = Some((partition, unused));
         }
         *topic.ids.entry(partition).or_insert_with(|| {
             let destination = Destination::new(name, partition);

@@ -76,11 +76,11 @@ impl Refusals {
 
     /// Makes the topic's next batch try idempotence again.
     pub(super) fn invalidate(&mut self, topic: &str) {
-        for entry in self
+        let entries = self
             .of_cluster
             .iter_mut()
-            .chain(self.of_topics.get_mut(topic))
-        {
+            .chain(self.of_topics.get_mut(topic));
+        for entry in entries {
             entry.valid_until = None;
         }
     }
@@ -88,11 +88,11 @@ impl Refusals {
     /// Ends the validity of old refusals, and forgets those of topics that are no longer written.
     pub(super) fn expire(&mut self, now: Instant, is_in_use: impl Fn(&str) -> bool) {
         self.of_topics.retain(|topic, _| is_in_use(topic));
-        for entry in self
+        let entries = self
             .of_cluster
             .iter_mut()
-            .chain(self.of_topics.values_mut())
-        {
+            .chain(self.of_topics.values_mut());
+        for entry in entries {
             entry.valid_until.take_if(|until| *until <= now);
         }
     }

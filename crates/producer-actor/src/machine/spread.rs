@@ -88,16 +88,22 @@ impl Spread {
             return self.place(placed, bytes);
         }
         // A partition that is passed over loses its share, so that it is not flooded when it recovers.
-        if let level @ 1.. = self.leads[best] {
-            (self.leads.iter_mut()).for_each(|lead| *lead = lead.saturating_sub(level));
+        let level = self.leads[best];
+        if level > 0 {
+            for lead in &mut self.leads {
+                *lead = lead.saturating_sub(level);
+            }
         }
         self.current = best;
         self.place(0, bytes)
     }
 
     fn fade(&mut self, now: Instant) {
-        if let halvings @ 1.. = (now - self.halved_at).div_duration_f32(HALF_LIFE) as u32 {
-            (self.leads.iter_mut()).for_each(|lead| *lead = lead.unbounded_shr(halvings));
+        let halvings = (now - self.halved_at).div_duration_f32(HALF_LIFE) as u32;
+        if halvings > 0 {
+            for lead in &mut self.leads {
+                *lead = lead.unbounded_shr(halvings);
+            }
             self.halved_at = now;
         }
     }
@@ -107,7 +113,8 @@ impl Spread {
         let count = self.leads.len();
         let first = (self.current % count + 1) % count;
         let rank = |index: usize| (standing(index), Reverse(self.leads[index]));
-        let (mut best, mut best_rank) = (first, rank(first));
+        let mut best = first;
+        let mut best_rank = rank(first);
         for index in (first + 1..count).chain(0..first) {
             if best_rank == (Standing::Prompt, Reverse(0)) {
                 break;
@@ -116,7 +123,8 @@ impl Spread {
                 && let own = rank(index)
                 && own > best_rank
             {
-                (best, best_rank) = (index, own);
+                best = index;
+                best_rank = own;
             }
         }
         (best, best_rank.0)
@@ -170,7 +178,8 @@ mod tests {
 
     #[test]
     fn rejected_records_cause_one_search_until_the_turn_is_doubted() {
-        let (now, visits) = (actor_kit::now(), Cell::new(0));
+        let now = actor_kit::now();
+        let visits = Cell::new(0);
         let mut spread = Spread::new(now, 0);
         let standing = |_| {
             visits.set(visits.get() + 1);

@@ -140,9 +140,9 @@ impl Active {
     }
 
     /// Notes the time from which the writer may send batches, unless an earlier one is known.
-    fn may_write(&mut self, since: Option<Instant>) {
+    fn may_write(&mut self, since: Instant) {
         if let Some(watch) = &mut self.watch {
-            watch.writing_since = watch.writing_since.or(since);
+            watch.writing_since.get_or_insert(since);
         }
     }
 }
@@ -247,19 +247,24 @@ impl Transactions {
         is_failed: impl Fn(CallId, &Job) -> bool,
     ) {
         self.calls.retain(|(call, job)| {
-            let failed =
-                is_failed(*call, job).then(|| Effect::completed(*call, Err(error.clone())));
-            writer.effects.extend(failed);
-            !is_failed(*call, job)
+            if !is_failed(*call, job) {
+                return true;
+            }
+            writer
+                .effects
+                .push(Effect::completed(*call, Err(error.clone())));
+            false
         });
     }
 
     pub(super) fn next_timeout(&self, writer: &Writer) -> Option<Instant> {
-        let next = earlier(self.retry_at, self.deadline(writer));
-        earlier(
-            next.filter(|_| self.in_flight.is_none()),
-            self.blocked_until(writer),
-        )
+        let blocked_until = self.blocked_until(writer);
+        if self.in_flight.is_some() {
+            // No step is taken before the response, and the shell times the request out.
+            return blocked_until;
+        }
+        let next_step = earlier(self.retry_at, self.deadline(writer));
+        earlier(next_step, blocked_until)
     }
 
     /// Returns whether it has taken a step. Each step must follow all of the writer's events.
@@ -271,7 +276,10 @@ impl Transactions {
             return false;
         }
         self.expire(writer);
-        writer.results.events.is_empty() && self.take_step(writer)
+        if !writer.results.events.is_empty() {
+            return false;
+        }
+        self.take_step(writer)
     }
 
     /// Records why the transaction cannot commit, and stops its writes.
@@ -279,12 +287,14 @@ impl Transactions {
         if let Some(active) = &mut self.active {
             writer.fail_where(|_| true, &Cause::Aborted);
             writer.identity.mode = Mode::Transactional(None);
-            active.error.get_or_insert(match error {
+            let error = match error {
+                // An EndTxn without a result may have committed, so the caller must not assume an abort.
                 TransactionError::Aborted(_) if active.evidence.may_have_committed => {
                     TransactionError::Unknown
                 }
                 error => error,
-            });
+            };
+            active.error.get_or_insert(error);
         }
     }
 
@@ -293,7 +303,8 @@ impl Transactions {
         let (Some(active), Some(session)) = (&mut self.active, self.session) else {
             return self.take_step_between_transactions(writer);
         };
-        let (producer, is_v2) = (session.producer, session.protocol == Protocol::V2);
+        let producer = session.producer;
+        let is_v2 = session.protocol == Protocol::V2;
         let has_begun = self.step > Step::Route && active.feed != Feed::Unused;
         let unannounced = writer.unannounced();
         let request = match self.step {
@@ -308,12 +319,20 @@ impl Transactions {
                     Some(_) => writer.leader(queue).is_some(),
                     None => writer.cluster.has(&queue.destination),
                 });
-                return is_ready && self.throttled_until(writer).is_none() && self.open(writer);
+                if !is_ready || self.throttled_until(writer).is_some() {
+                    return false;
+                }
+                return self.open(writer);
             }
             step if step.is_running() && !unannounced.is_empty() => {
                 Request::AddPartitions(producer, unannounced)
             }
-            Step::Open => return !self.takes_records() && self.enter(Step::AddOffsets),
+            Step::Open => {
+                if self.takes_records() {
+                    return false;
+                }
+                return self.enter(Step::AddOffsets);
+            }
             Step::AddOffsets => match &active.member {
                 Some(member) if !is_v2 && !active.offsets.is_empty() => {
                     Request::AddOffsets(producer, Arc::clone(&member.group_id))
@@ -324,12 +343,15 @@ impl Transactions {
             Step::CommitOffsets if writer.has_records() && !active.offsets.is_empty() => {
                 return false;
             }
-            Step::CommitOffsets => match active.offsets.last().zip(active.member.clone()) {
-                Some((next, member)) => Request::CommitOffsets(session, member, Arc::clone(next)),
-                None => return self.enter(Step::Flush),
+            Step::CommitOffsets => match (active.offsets.last(), &active.member) {
+                (Some(next), Some(member)) => {
+                    Request::CommitOffsets(session, member.clone(), Arc::clone(next))
+                }
+                _ => return self.enter(Step::Flush),
             },
             // The broker would commit without the missing records.
-            Step::Flush => return !writer.has_records() && self.enter(Step::Commit),
+            Step::Flush if writer.has_records() => return false,
+            Step::Flush => return self.enter(Step::Commit),
             Step::Commit => Request::End {
                 session,
                 commit: true,
@@ -339,8 +361,10 @@ impl Transactions {
                 let may_wait =
                     active.fatal.is_none() && writer.now - active.started < self.config.timeout;
                 let is_writing = writer.has_batch_in_flight(producer);
-                let next = active.evidence.after_drain(is_writing, may_wait);
-                return next.is_some_and(|step| self.enter(step));
+                return match active.evidence.after_drain(is_writing, may_wait) {
+                    Some(step) => self.enter(step),
+                    None => false,
+                };
             }
             Step::CheckEpoch => match active.evidence.last_add.clone() {
                 Some(add) => add,
@@ -371,7 +395,10 @@ impl Transactions {
         if self.needs_init && self.stopped_by.is_none() && !self.calls.is_empty() {
             return self.enter(Step::Init);
         }
-        let Some((call, job)) = self.calls.pop_front_if(|_| self.unsettled.is_none()) else {
+        if self.unsettled.is_some() {
+            return false;
+        }
+        let Some((call, job)) = self.calls.pop_front() else {
             return false;
         };
         let is_outsider = |member: &Member| member.generation < 0 || member.member_id.is_empty();
@@ -388,10 +415,11 @@ impl Transactions {
                 let cause = AbortCause::Membership(ErrorCode::UNKNOWN_MEMBER_ID);
                 Err(TransactionError::Aborted(cause))
             }
-            (Job::Whole(it, _), _) if it.offsets.is_empty() && it.records() == 0 => Ok(()),
+            (Job::Whole(whole, _), _) if whole.offsets.is_empty() && whole.records() == 0 => Ok(()),
             (Job::Whole(whole, suspects), _) => {
                 self.active = Some(Active {
-                    watch: suspects.map(|it| Watch::begin(writer, it, self.config.timeout)),
+                    watch: suspects
+                        .map(|suspects| Watch::begin(writer, suspects, self.config.timeout)),
                     member: Some(whole.member),
                     offsets: requests::by_identification(whole.offsets),
                     ..Active::new(call, Feed::List, writer.now)
@@ -405,13 +433,19 @@ impl Transactions {
     }
 
     fn init(&self) -> Request {
-        let current = self.session.filter(|_| !self.is_epoch_stale);
-        Request::Init(current.map(|session| session.producer), self.config.timeout)
+        let current = match self.session {
+            Some(session) if !self.is_epoch_stale => Some(session.producer),
+            _ => None,
+        };
+        Request::Init(current, self.config.timeout)
     }
 
     /// Returns `true`, for [`take_step`](Self::take_step).
     fn enter(&mut self, step: Step) -> bool {
-        (self.step, self.failures, self.retry_at, self.last_error) = (step, 0, None, None);
+        self.step = step;
+        self.failures = 0;
+        self.retry_at = None;
+        self.last_error = None;
         self.failing_since = None;
         true
     }
@@ -422,7 +456,10 @@ impl Transactions {
         writer.announced = self.is_v1().then(BTreeSet::new);
         if let Some(active) = &mut self.active {
             active.started = writer.now;
-            active.may_write(writer.announced.is_none().then_some(writer.now));
+            // In protocol version 1, the writes begin only after AddPartitionsToTxn.
+            if writer.announced.is_none() {
+                active.may_write(writer.now);
+            }
         }
         self.enter(Step::Open)
     }
@@ -456,15 +493,24 @@ impl Transactions {
 
     /// Returns the current transaction's first error, or else `doubt`, unless its caller has a result already.
     fn report(&mut self, writer: &mut Writer, doubt: Option<TransactionError>) {
-        let Some(active) = (self.active.as_mut()).filter(|it| it.caller != Caller::Returned) else {
+        let Some(active) = &mut self.active else {
             return;
         };
+        if active.caller == Caller::Returned {
+            return;
+        }
         active.caller = Caller::Returned;
-        let (error, now) = (active.error.clone().or(doubt), writer.now);
-        self.failed = match (error.clone(), self.failed.take()) {
-            (Some(TransactionError::Aborted(AbortCause::Requested)), earlier) => earlier,
-            (error, earlier) => error.map(|error| Streak::after(earlier, now, now, error)),
-        };
+        let error = active.error.clone().or(doubt);
+        let now = writer.now;
+        match &error {
+            None => self.failed = None,
+            // An abort that the application has requested is neither a success nor a failure.
+            Some(TransactionError::Aborted(AbortCause::Requested)) => {}
+            Some(error) => {
+                let earlier = self.failed.take();
+                self.failed = Some(Streak::after(earlier, now, now, error.clone()));
+            }
+        }
         active.report.is_in_doubt = match error {
             Some(TransactionError::Unknown) => true,
             Some(TransactionError::Fatal(_)) => active.evidence.may_have_committed,
@@ -474,11 +520,9 @@ impl Transactions {
             self.unsettled = Some(active.call);
         }
         active.report.verdict = active.evidence.verdict;
-        let (result, report) = (
-            error.map_or(Ok(()), Err),
-            std::mem::take(&mut active.report),
-        );
-        (writer.effects).push(Effect::CompleteTransaction(
+        let result = error.map_or(Ok(()), Err);
+        let report = std::mem::take(&mut active.report);
+        writer.effects.push(Effect::CompleteTransaction(
             active.call,
             result,
             report.into(),
@@ -497,7 +541,10 @@ impl Transactions {
         }
         let (coordinator, lookup) = match &request {
             Request::CommitOffsets(_, Member { group_id, .. }, _) => {
-                let known = (self.group_coordinator.as_ref()).filter(|it| it.0 == *group_id);
+                let known = self
+                    .group_coordinator
+                    .as_ref()
+                    .filter(|(group, _)| group == group_id);
                 let lookup = Request::FindGroupCoordinator(Arc::clone(group_id));
                 (known.map(|(_, peer)| peer.clone()), lookup)
             }
@@ -511,13 +558,17 @@ impl Transactions {
             None => (writer.next_peer(), lookup),
         };
         // The abort waits for this response, so the request must not outlast the transaction.
-        let remaining = (self.deadline(writer)).map_or(Duration::MAX, |at| at - writer.now);
+        let remaining = self
+            .deadline(writer)
+            .map_or(Duration::MAX, |at| at - writer.now);
         self.in_flight = peer.map(|peer| Call {
             peer,
             id: Arc::clone(&self.config.id),
             request,
             timeout: writer.config.request_timeout.min(remaining),
         });
-        (writer.effects).extend(self.in_flight.clone().map(Effect::Coordinate));
+        if let Some(call) = &self.in_flight {
+            writer.effects.push(Effect::Coordinate(call.clone()));
+        }
     }
 }

@@ -125,16 +125,21 @@ impl Writer {
 
     /// The partitions with a leader and records that the transaction may not write yet.
     pub(super) fn unannounced(&self) -> Vec<TopicPartition> {
-        (self.queues.iter())
-            .filter(|it| it.has_unsent() && !self.may_write(it) && self.leader(it).is_some())
+        self.queues
+            .iter()
+            .filter(|queue| {
+                queue.has_unsent() && !self.may_write(queue) && self.leader(queue).is_some()
+            })
             .filter_map(|queue| queue.destination.topic_partition())
             .collect()
     }
 
     fn may_write(&self, queue: &Queue) -> bool {
-        self.announced.as_ref().is_none_or(|announced| {
-            (queue.destination.topic_partition()).is_some_and(|own| announced.contains(&own))
-        })
+        let Some(announced) = &self.announced else {
+            return true;
+        };
+        let partition = queue.destination.topic_partition();
+        partition.is_some_and(|partition| announced.contains(&partition))
     }
 
     /// Whether a batch with this producer id and epoch awaits its response.
@@ -150,7 +155,8 @@ impl Writer {
     }
 
     pub(super) fn next_timeout(&self) -> Option<Instant> {
-        let (now, max_age) = (self.now, self.config.metadata_max_age);
+        let now = self.now;
+        let max_age = self.config.metadata_max_age;
         let of_queues = self.queues.iter().flat_map(|queue| {
             let backoff = match queue.state {
                 State::BackingOff(until) => Some(until),
@@ -158,8 +164,9 @@ impl Writer {
             };
             [backoff, self.expiry(queue), self.retries_end(queue)]
         });
-        let of_brokers = self.brokers.values().map(|it| it.next_timeout(now));
-        let of_topics = (self.cluster.topics.values()).map(|it| it.used.checked_add(max_age));
+        let of_brokers = self.brokers.values().map(|broker| broker.next_timeout(now));
+        let topics = self.cluster.topics.values();
+        let of_topics = topics.map(|topic| topic.used.checked_add(max_age));
         let lookups = [
             self.lookups.failover(),
             self.lookups.due,
@@ -173,15 +180,17 @@ impl Writer {
     pub(super) fn status(&self) -> Status {
         let failing = self.queues.iter().filter_map(|it| it.failing.as_ref());
         let failing = failing.min_by_key(|failing| failing.since);
-        let busy = (self.brokers.iter())
+        let busy = self
+            .brokers
+            .iter()
             .filter_map(|(node, broker)| Some((self.now - broker.busy_since()?, node.0)));
         let oldest = self.queues.iter().filter_map(Queue::oldest);
         Status {
             totals: self.totals,
             held_bytes: self.held,
             oldest_record: oldest.map(|run| self.now - run.admitted).max(),
-            failing: failing.map(|it| (self.now - it.since, it.last.clone())),
-            silent: busy.max().filter(|_| self.has_records()),
+            failing: failing.map(|failing| (self.now - failing.since, failing.last.clone())),
+            silent: if self.has_records() { busy.max() } else { None },
             throttle: self.throttle().map(|(_, time)| time),
             refusal: self.identity.refusals.first().cloned(),
             ..Status::default()

@@ -36,19 +36,18 @@ impl Intake {
     }
 
     pub(crate) fn poll_outputs(&mut self, task: &Waker) -> Poll<OutputResults> {
-        let (results, waker) = &mut self.outputs;
-        if results.is_empty() {
-            *waker = Some(task.clone());
+        if self.output_results.is_empty() {
+            self.output_waker = Some(task.clone());
             return Poll::Pending;
         }
-        Poll::Ready(std::mem::take(results))
+        Poll::Ready(std::mem::take(&mut self.output_results))
     }
 
     pub(super) fn settle_outputs(&mut self, mut settled: Settled) {
         match settled.result.map_err(|(failure, _)| failure.cause) {
             Ok(_) => {
-                self.outputs.0.written.append(&mut settled.tickets);
-                self.woken.extend(self.outputs.1.take());
+                self.output_results.written.append(&mut settled.tickets);
+                self.woken.extend(self.output_waker.take());
             }
             // The processor has withdrawn them.
             Err(Cause::Aborted) => {}
@@ -59,7 +58,7 @@ impl Intake {
 
     fn fail_outputs(&mut self, tickets: Vec<Ticket>, error: &ProduceError) {
         let failures = tickets.into_iter().map(|ticket| (ticket, error.clone()));
-        self.outputs.0.failed.extend(failures);
-        self.woken.extend(self.outputs.1.take());
+        self.output_results.failed.extend(failures);
+        self.woken.extend(self.output_waker.take());
     }
 }

@@ -159,7 +159,8 @@ impl Waiters {
         if self.lines.is_empty() {
             return Precedence::After(Reserved::default());
         }
-        let (topic, size) = (record.topic, record.size());
+        let topic = record.topic;
+        let size = record.size();
         let id = LineId::of(&writer.cluster, topic, record.placement, record.key, size);
         match (self.lines.get(&id), applicant) {
             // Busy senders can keep a line in existence long after the shortage, by rejoining it.
@@ -185,8 +186,10 @@ impl Waiters {
 
     /// What a sender must leave to the others.
     fn reserved_before(&self, own: Option<Ticket>, topic: &str) -> Reserved {
-        let earlier =
-            (self.foremost.as_ref()).filter(|(foremost, _)| own.is_none_or(|own| *foremost < own));
+        let earlier = self
+            .foremost
+            .as_ref()
+            .filter(|(foremost, _)| own.is_none_or(|own| *foremost < own));
         Reserved {
             share: earlier.and_then(|(_, limit)| limit.share_for(topic)),
             ..self.reserved
@@ -223,7 +226,10 @@ impl Waiters {
             }
             // The same task may own most of the line, and a grant for each in turn would take too long to find the others.
             line.end_grant(&mut self.reserved);
-            for ticket in std::iter::from_fn(|| line.present.pop_first()).take(WOKEN_AT_LAPSE) {
+            for _ in 0..WOKEN_AT_LAPSE {
+                let Some(ticket) = line.present.pop_first() else {
+                    break;
+                };
                 self.present.remove(&ticket);
                 line.absent.insert(ticket);
                 woken.push(self.all[&ticket].waker.clone());
@@ -250,7 +256,9 @@ impl Waiters {
         };
         let reserved = self.reserved_before(Some(ticket), &id.to.topic);
         let waiter = &self.all[&ticket];
-        let full = (waiter.full_partition).filter(|(_, until)| writer.now < *until);
+        let full = waiter
+            .full_partition
+            .filter(|(_, until)| writer.now < *until);
         self.alarm = earlier(self.alarm, full.map(|(_, until)| until));
         let room = writer.room(
             &id.to,
@@ -275,7 +283,12 @@ impl Waiters {
                     lapses,
                 });
             }
-            Room::Coming(limit) if (self.foremost.as_ref()).is_none_or(|(it, _)| ticket <= *it) => {
+            Room::Coming(limit)
+                if self
+                    .foremost
+                    .as_ref()
+                    .is_none_or(|(oldest, _)| ticket <= *oldest) =>
+            {
                 self.foremost = Some((ticket, limit));
                 self.alarm = earlier(self.alarm, Some(writer.now + RECHECK));
             }
@@ -289,8 +302,8 @@ impl Waiters {
         let own = lines
             .map(|(id, _)| id)
             .take_while(|id| id.to.topic == *topic);
-        let former = Vec::from_iter(own.cloned()).into_iter();
-        let former = Vec::from_iter(former.filter_map(|id| self.lines.remove(&id)));
+        let ids = Vec::from_iter(own.cloned());
+        let former = Vec::from_iter(ids.into_iter().filter_map(|id| self.lines.remove(&id)));
         for mut old in former {
             old.end_grant(&mut self.reserved);
             for ticket in old.present {
@@ -305,7 +318,8 @@ impl Waiters {
     /// Counts a waiter in the line to which it belongs now, and returns that line.
     fn place(&mut self, cluster: &Cluster, ticket: Ticket) -> &mut Line {
         let waiter = self.all.get_mut(&ticket).expect("a line has only waiters");
-        let (topic, key) = (&waiter.line.to.topic, waiter.key.as_deref());
+        let topic = &waiter.line.to.topic;
+        let key = waiter.key.as_deref();
         waiter.line = LineId::of(cluster, topic, waiter.placement, key, waiter.size);
         let line = self.lines.entry(waiter.line.clone()).or_default();
         line.bytes += waiter.size;
@@ -326,7 +340,7 @@ impl Waiters {
         };
         let ticket = self.last;
         self.all.insert(ticket, waiter);
-        (self.place(&writer.cluster, ticket).present).insert(ticket);
+        self.place(&writer.cluster, ticket).present.insert(ticket);
         self.present.insert(ticket);
         ticket
     }
@@ -353,7 +367,8 @@ impl Waiters {
         let Some(line) = self.lines.get_mut(&id) else {
             return;
         };
-        let (is_next, had_grant) = (line.next() == Some(ticket), line.is_granted_to(ticket));
+        let is_next = line.next() == Some(ticket);
+        let had_grant = line.is_granted_to(ticket);
         if had_grant {
             line.end_grant(&mut self.reserved);
         }
@@ -364,7 +379,8 @@ impl Waiters {
             (true, true) => {
                 let chosen = writer.cluster.spread_partition(&id.to.topic);
                 if let Some(waiter) = self.all.get_mut(&ticket) {
-                    waiter.full_partition = chosen.zip(Some(writer.now + RECHECK));
+                    waiter.full_partition =
+                        chosen.map(|partition| (partition, writer.now + RECHECK));
                 }
                 self.serve(writer, woken);
             }
@@ -399,13 +415,18 @@ impl Intake {
         ticket: &mut Option<Ticket>,
         waker: &Waker,
     ) -> Poll<Result<Receipt, Cause>> {
-        if ticket.is_some_and(|own| !self.waiters.polled(own, waker)) {
+        if let Some(own) = *ticket
+            && !self.waiters.polled(own, waker)
+        {
             return Poll::Ready(Err(Cause::Full));
         }
         let applicant = ticket.map_or(Applicant::New, Applicant::Waiting);
-        let (result, writer) = (self.admit(record, applicant), &mut self.machine.writer);
+        let result = self.admit(record, applicant);
+        let writer = &mut self.machine.writer;
         if !matches!(result, Err(Cause::Full)) || writer.config.intake.max_block.is_zero() {
-            ticket.take().into_iter().for_each(|own| self.pass_on(own));
+            if let Some(own) = ticket.take() {
+                self.pass_on(own);
+            }
             return Poll::Ready(result);
         }
         let own = *ticket.get_or_insert_with(|| self.waiters.join(writer, record, waker));
@@ -418,19 +439,26 @@ impl Intake {
     pub(in crate::intake) fn leave(&mut self, ticket: Ticket) {
         self.pass_on(ticket);
         // Its grant may be what another line waits for.
-        self.needs_actor(self.waiters.oldest().map(|_| self.machine.writer.now));
+        if self.waiters.oldest().is_some() {
+            self.needs_actor(Some(self.machine.writer.now));
+        }
     }
 
     /// Removes a sender, and offers the memory to the next one of its line.
     fn pass_on(&mut self, ticket: Ticket) {
-        let was_foremost = (self.waiters.foremost.as_ref()).is_some_and(|(it, _)| *it == ticket);
+        let was_foremost = self
+            .waiters
+            .foremost
+            .as_ref()
+            .is_some_and(|(foremost, _)| *foremost == ticket);
         let Some(waiter) = self.waiters.remove(ticket) else {
             return;
         };
         let writer = &mut self.machine.writer;
-        match was_foremost {
-            true => drop(self.waiters.serve(writer, &mut self.woken)),
-            false => self.waiters.offer(&waiter.line, writer, &mut self.woken),
+        if was_foremost {
+            self.waiters.serve(writer, &mut self.woken);
+        } else {
+            self.waiters.offer(&waiter.line, writer, &mut self.woken);
         }
         self.needs_actor(self.waiters.next_timeout());
     }

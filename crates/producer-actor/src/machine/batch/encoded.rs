@@ -19,18 +19,27 @@ const STRIDE: usize = 16;
 pub(super) fn decode(fields: &BatchFields, parts: &[&[u8]]) -> DecodedBatch {
     const VALID: &str = "the producer has encoded this batch";
     let header = fields.header(parts);
-    let bytes = Bytes::from([&[&header[..]], parts].concat().concat());
+    let mut bytes =
+        Vec::with_capacity(header.len() + parts.iter().map(|part| part.len()).sum::<usize>());
+    bytes.extend_from_slice(&header);
+    for part in parts {
+        bytes.extend_from_slice(part);
+    }
+    let bytes = Bytes::from(bytes);
     let entry = entries(&bytes).next().and_then(Result::ok).expect(VALID);
     let mut decoder = Decoder::new(DecodeOptions {
         check_crcs: false,
         max_decompressed_bytes: usize::MAX,
     });
-    (decoder.decode(&bytes, &entry, &mut FreshBuffers)).expect(VALID)
+    decoder
+        .decode(&bytes, &entry, &mut FreshBuffers)
+        .expect(VALID)
 }
 
 /// Copies that retain no batch.
 pub(super) fn headers(record: &Record<'_>) -> Vec<(Bytes, Option<Bytes>)> {
-    let (headers, copy) = (record.headers().iter(), Bytes::copy_from_slice);
+    let headers = record.headers().iter();
+    let copy = Bytes::copy_from_slice;
     Vec::from_iter(headers.map(|header| (copy(header.key()), header.value().map(copy))))
 }
 

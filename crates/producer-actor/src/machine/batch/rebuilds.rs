@@ -71,7 +71,8 @@ fn owners<'a>(batch: &Batch, runs: impl IntoIterator<Item = &'a Run>) -> Vec<Own
 /// If a record is lost, changed, moved or given to another caller, or if a batch exceeds its limits.
 #[doc(hidden)]
 pub fn check_rebuild(choices: &[u8]) {
-    let (choices, pool) = (&mut Choices(choices), &mut Pool::default());
+    let choices = &mut Choices(choices);
+    let pool = &mut Pool::default();
     pool.limit(1 << 20);
     let (batch, mut pending) = fill(choices, pool);
     let mut batches = vec![batch];
@@ -82,10 +83,8 @@ pub fn check_rebuild(choices: &[u8]) {
         let taken = take(&mut batch, choices);
         pending.retain(|record| !taken.contains(&record.owner));
         if !batch.runs().is_empty() {
-            let (limit, first) = (
-                choices.of(&[0, 100, 500, 5000, usize::MAX]),
-                1 + choices.below(64),
-            );
+            let limit = choices.of(&[0, 100, 500, 5000, usize::MAX]);
+            let first = 1 + choices.below(64);
             let parts = batch.rebuild(pool, limit, first);
             assert!(parts[0].len() <= first);
             for part in &parts {
@@ -109,12 +108,11 @@ pub fn check_rebuild(choices: &[u8]) {
 }
 
 fn fill(choices: &mut Choices<'_>, pool: &mut Pool) -> (Batch, Vec<Pending>) {
-    let (mut batch, time) = (Batch::new(pool), (actor_kit::now(), WALL_CLOCK));
+    let mut batch = Batch::new(pool);
+    let time = (actor_kit::now(), WALL_CLOCK);
     let pending = (0..=choices.below(64)).map(|index| {
-        let (message, set) = (
-            choices.message(),
-            choices.of(&[CallId::OUTPUTS, CallId(1), CallId(2)]),
-        );
+        let message = choices.message();
+        let set = choices.of(&[CallId::OUTPUTS, CallId(1), CallId(2)]);
         // The records in between may have gone to another partition.
         let index = 2 * index + choices.below(2);
         let mut entry = Entry::new(message.view(), set, index, time);
@@ -187,7 +185,10 @@ fn compare(batch: &mut Batch, expected: &[Pending]) {
             (record.key(), record.value()),
             (message.key.as_deref(), message.value.as_deref())
         );
-        let headers = (message.headers.iter()).map(|(name, value)| (&name[..], value.as_deref()));
+        let headers = message
+            .headers
+            .iter()
+            .map(|(name, value)| (&name[..], value.as_deref()));
         assert!(headers.eq(record.headers().iter().map(|it| (it.key(), it.value()))));
     }
     assert_eq!(
@@ -195,7 +196,8 @@ fn compare(batch: &mut Batch, expected: &[Pending]) {
         Some(fields.max_timestamp)
     );
 
-    let (encoded, mut expected) = (batch.encoded(), expected.iter());
+    let encoded = batch.encoded();
+    let mut expected = expected.iter();
     for run in batch.runs() {
         let first = FailedRecord::first_of(run, &encoded);
         for (skipped, Pending { message, .. }) in (0..run.count()).zip(&mut expected) {

@@ -40,7 +40,8 @@ impl Pipeline {
         first_records: usize,
     ) {
         let is_divisible = self.first().is_some_and(|first| {
-            (first.fate, first.attempt) == (Fate::PartInDoubt, Attempt::Due)
+            first.fate == Fate::PartInDoubt
+                && first.attempt == Attempt::Due
                 && first.batch.len() > 1
                 && !first.batch.has_gaps()
         });
@@ -77,11 +78,11 @@ impl Pipeline {
 
     fn replace_first(&mut self, pool: &mut Pool, limit: usize, first_records: usize) {
         let whole = self.sent.remove(0);
-        if let Some((start, end)) = whole.sequence.zip(whole.end()) {
+        if let Some(start) = whole.sequence {
             let ends = Vec::new();
             let search = self.search.get_or_insert(Box::new(Search { start, ends }));
             if whole.fate == Fate::InDoubt {
-                search.ends.push(end);
+                search.ends.push(start.after(whole.batch.len()));
             }
         }
         self.memory -= whole.batch.memory();
@@ -130,11 +131,11 @@ impl Pipeline {
 
     /// Draws the conclusion from the failure of the first batch, if that is a probe.
     pub(super) fn end_probe(&mut self, error: &ProduceError) {
-        let sequences = self
-            .search
-            .as_ref()
-            .zip(self.first().and_then(|it| it.sequence));
-        let is_probe = sequences.is_some_and(|(search, first)| first != search.start);
+        let first = self.first().and_then(|first| first.sequence);
+        let (Some(search), Some(first)) = (&self.search, first) else {
+            return;
+        };
+        let is_probe = first != search.start;
         if is_probe && error.rejection() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) {
             self.rule_out_all();
         }
@@ -142,7 +143,9 @@ impl Pipeline {
 
     /// Notes that no batch is in the log. The new epoch keeps out the late copies that could follow the next batch.
     pub(super) fn rule_out_all(&mut self) {
-        (self.sent.iter_mut()).for_each(|sent| sent.fate = Fate::NotAppended);
+        for sent in &mut self.sent {
+            sent.fate = Fate::NotAppended;
+        }
         self.numbering.counter.spend();
     }
 }

@@ -54,13 +54,32 @@ impl Pipeline {
 
     /// Whether the next attempt could append a withdrawn output. A transaction's outputs would still stay invisible.
     fn needs_substitute(&self) -> bool {
-        let is_current =
-            |batch: &Batch| (batch.pending_tickets()).eq(self.pending_tickets().take(batch.len()));
-        self.epochs == Epochs::Producer
-            && (self.first()).is_some_and(|it| it.batch.has_gaps() && it.attempt == Attempt::Due)
-            && self.sent.iter().all(|it| it.batch.has_only_outputs())
-            && !(self.substitutes.as_ref()).is_some_and(|it| it.is_number_taken)
-            && !self.substitute().is_some_and(is_current)
+        if self.epochs != Epochs::Producer {
+            return false;
+        }
+        let Some(first) = self.first() else {
+            return false;
+        };
+        if !first.batch.has_gaps() || first.attempt != Attempt::Due {
+            return false;
+        }
+        if !self.sent.iter().all(|sent| sent.batch.has_only_outputs()) {
+            return false;
+        }
+        // The broker has a batch under this number already, so no retry can append anything.
+        if self
+            .substitutes
+            .as_ref()
+            .is_some_and(|substitutes| substitutes.is_number_taken)
+        {
+            return false;
+        }
+        let Some(substitute) = self.substitute() else {
+            return true;
+        };
+        // The substitute is outdated if some of its own outputs have been withdrawn since it was copied.
+        let first_remaining = self.pending_tickets().take(substitute.len());
+        !substitute.pending_tickets().eq(first_remaining)
     }
 
     /// Between rounds, leaves the withdrawn outputs out of the next attempt.
@@ -111,18 +130,26 @@ impl Pipeline {
 
     /// If possible, the substitute does not end where a later batch begins. The broker would accept a late copy of that batch.
     fn unused_length(&self, earlier: &[Batch]) -> Option<usize> {
-        let ends = Vec::from_iter(self.sent.iter().scan(0, |end, sent| {
-            *end += sent.batch.len();
-            Some(*end)
-        }));
-        let is_used = |length| length == ends[0] || earlier.iter().any(|it| it.len() == length);
-        let unused = (1..=self.pending_tickets().count()).filter(|length| !is_used(*length));
-        unused.min_by_key(|length| ends[..ends.len() - 1].contains(length))
+        let mut ends = Vec::with_capacity(self.sent.len());
+        let mut end = 0;
+        for sent in &self.sent {
+            end += sent.batch.len();
+            ends.push(end);
+        }
+        let first_length = ends[0];
+        let later_starts = &ends[..ends.len() - 1];
+        let is_used =
+            |length| length == first_length || earlier.iter().any(|batch| batch.len() == length);
+        let remaining = self.pending_tickets().count();
+        let unused = (1..=remaining).filter(|length| !is_used(*length));
+        // `false` sorts first, so this is the shortest length at which no batch begins, or else the shortest.
+        unused.min_by_key(|length| later_starts.contains(length))
     }
 
     pub(super) fn transmit_substitute(&mut self) -> Option<Transmission> {
         let substitutes = self.substitutes.as_mut()?;
-        let (batch, first) = (substitutes.batches.last_mut()?, self.sent.first_mut()?);
+        let batch = substitutes.batches.last_mut()?;
+        let first = self.sent.first_mut()?;
         substitutes.is_last_unsent = false;
         first.attempt = Attempt::InFlight;
         // No new batch may follow it.

@@ -43,7 +43,9 @@ impl Transactions {
     /// epochs ahead if it found ours open. InitProducerId would abort the successor's transaction, so it is sent only if ours
     /// may have been aborted and the next epoch may be the successor's.
     pub(super) fn fenced(&mut self, writer: &mut Writer) {
-        if self.config.is_exclusive && !std::mem::replace(&mut self.is_epoch_stale, true) {
+        // An exclusive id has no successor, so the producer requests a new epoch without naming its own.
+        if self.config.is_exclusive && !self.is_epoch_stale {
+            self.is_epoch_stale = true;
             return self.start_init();
         }
         if self.is_v1()
@@ -60,7 +62,8 @@ impl Transactions {
                 may_have_been_open
             };
             if can_probe {
-                (evidence.has_probed, evidence.may_share_epoch) = (true, !is_aborting);
+                evidence.has_probed = true;
+                evidence.may_share_epoch = !is_aborting;
                 self.enter(Step::Probe);
                 return;
             }

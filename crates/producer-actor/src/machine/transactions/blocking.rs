@@ -48,7 +48,8 @@ impl Transactions {
             (Some(Caller::BlockedSince(since)), _) => since.checked_add(limit),
             // The call may have waited for other tasks' transactions. That time counts only if they have made no progress.
             (_, Some(&(_, Job::Open(called)))) => {
-                called.max(self.stalled_since?).checked_add(limit)
+                let stalled_since = self.stalled_since?;
+                called.max(stalled_since).checked_add(limit)
             }
             _ => None,
         }
@@ -65,7 +66,10 @@ impl Transactions {
 
     pub(super) fn unblock(&mut self, writer: &mut Writer) {
         self.note_stall(writer.now);
-        if (self.blocked_until(writer)).is_none_or(|until| writer.now < until) {
+        let is_overdue = self
+            .blocked_until(writer)
+            .is_some_and(|until| until <= writer.now);
+        if !is_overdue {
             return;
         }
         let after = writer.config.intake.max_transaction_block();

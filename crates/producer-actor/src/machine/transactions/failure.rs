@@ -105,7 +105,8 @@ impl Failure {
     }
 
     pub(super) fn of_code(call: &Call, code: ErrorCode) -> Self {
-        let (peer, api) = (call.peer.clone(), call.request.api());
+        let peer = call.peer.clone();
+        let api = call.request.api();
         let source = WireError::Rejected { peer, api, code };
         let group = match &call.request {
             Request::FindGroupCoordinator(group) | Request::AddOffsets(_, group) => Some(group),
@@ -113,7 +114,7 @@ impl Failure {
             _ => None,
         };
         let outside_transaction = matches!(api, ApiKey::FindCoordinator | ApiKey::InitProducerId);
-        Self::End(match (code, group) {
+        let error = match (code, group) {
             _ if code.is_retriable() => return Self::Retry(source),
             (ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, _) => {
                 unauthorized(Resource::TransactionalId(Arc::clone(&call.id)))
@@ -135,7 +136,8 @@ impl Failure {
                 TransactionError::Aborted(AbortCause::Membership(code))
             }
             _ => TransactionError::Fatal(FatalError::Other { source }),
-        })
+        };
+        Self::End(error)
     }
 
     /// The failure of AddPartitionsToTxn or TxnOffsetCommit; `None` if no partition was rejected.
@@ -156,7 +158,7 @@ impl Failure {
         })?;
         let topic = partition.shared_topic();
         let of_offsets = api == ApiKey::TxnOffsetCommit;
-        Some(Self::End(match code {
+        let error = match code {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED if of_offsets => {
                 unauthorized(Resource::InputTopic(topic))
             }
@@ -179,6 +181,7 @@ impl Failure {
                 TransactionError::Aborted(AbortCause::Offsets(rejected))
             }
             _ => return Some(Self::of_code(call, code)),
-        }))
+        };
+        Some(Self::End(error))
     }
 }

@@ -27,7 +27,9 @@ impl Transactions {
 
     /// Starts the timeout at the first record.
     pub(super) fn follow_records(&mut self, writer: &Writer) {
-        if let Some(active) = self.active.as_mut().filter(|it| it.feed == Feed::Unused) {
+        if let Some(active) = &mut self.active
+            && active.feed == Feed::Unused
+        {
             active.started = writer.now;
             if writer.has_records() {
                 active.feed = Feed::Filling;
@@ -55,8 +57,9 @@ impl Transactions {
                 let (member, offsets) = inputs.unzip();
                 active.member = member;
                 active.offsets = requests::by_identification(offsets.unwrap_or_default());
-                let former = std::mem::replace(&mut active.feed, Feed::Complete);
-                if former == Feed::Unused && active.offsets.is_empty() {
+                let was_unused = active.feed == Feed::Unused;
+                active.feed = Feed::Complete;
+                if was_unused && active.offsets.is_empty() {
                     self.finish(writer);
                 }
             }
@@ -66,10 +69,14 @@ impl Transactions {
     /// What keeps transactions from advancing, and for how long it has.
     pub(in crate::machine) fn describe(&self, now: Instant, status: &mut Status) {
         status.fatal_error = self.stopped_by.as_ref().map(ToString::to_string);
-        let retried = self.failing_since.zip(self.last_error.as_ref());
-        let retried = retried.map(|(since, error)| (now - since, error.to_string()));
-        let failed = (self.failed.as_ref())
-            .and_then(|it| Some((it.duration(now, self.is_active())?, it.error.to_string())));
+        let retried = match (self.failing_since, &self.last_error) {
+            (Some(since), Some(error)) => Some((now - since, error.to_string())),
+            _ => None,
+        };
+        let failed = self.failed.as_ref().and_then(|streak| {
+            let duration = streak.duration(now, self.is_active())?;
+            Some((duration, streak.error.to_string()))
+        });
         status.transaction_error = retried.max(failed);
     }
 }

@@ -31,7 +31,10 @@ impl Transactions {
             Event::Settled(settled) => self.settled(writer, settled),
             Event::Responded(throttle) => report.throttle_time += *throttle,
             Event::Acknowledged => report.requests += 1,
-            Event::ResponseLost => (evidence.lost_write, evidence.lost_response) = (true, true),
+            Event::ResponseLost => {
+                evidence.lost_write = true;
+                evidence.lost_response = true;
+            }
             Event::MetConcurrent => evidence.blocked = Some(ApiKey::Produce),
             Event::Retried => report.has_retried = true,
         }
@@ -41,14 +44,18 @@ impl Transactions {
         let Some(active) = &mut self.active else {
             return;
         };
-        let (watch, report) = (active.watch.as_mut(), &mut active.report);
-        let is_rejected = watch.is_some_and(|watch| watch.settled(writer, settled, report));
+        let is_rejected = match &mut active.watch {
+            Some(watch) => watch.settled(writer, settled, &mut active.report),
+            None => false,
+        };
         if settled.result.is_ok() {
             active.evidence.opened = true;
             active.caller.note_progress(writer.now);
         }
+        if active.error.is_some() {
+            return;
+        }
         let error = match settled.cause() {
-            _ if active.error.is_some() => return,
             Some(Cause::Write(error) | Cause::InDoubt(error)) if !is_rejected => {
                 let listed = settled.runs.first().filter(|run| run.receipts.is_none());
                 let index = listed.map_or(0, |run| run.indices.first());
@@ -57,9 +64,12 @@ impl Transactions {
             Some(_) if !is_rejected => {
                 TransactionError::Aborted(AbortCause::Incomplete(EXPIRED.into()))
             }
-            _ => match active.rejection().filter(|_| !writer.has_records()) {
-                Some(first) => TransactionError::Aborted(AbortCause::Message(first.clone())),
-                None => return,
+            // An isolating transaction with a rejected record fails only once all its records have their results.
+            _ => match active.rejection() {
+                Some(first) if !writer.has_records() => {
+                    TransactionError::Aborted(AbortCause::Message(first.clone()))
+                }
+                _ => return,
             },
         };
         self.limit_if_fatal(writer, &error);
@@ -78,10 +88,8 @@ impl Transactions {
         let denied = rejected.iter().filter(|(_, own)| **own == code);
         let denied = Vec::from_iter(denied.map(|(partition, _)| {
             let error = ProduceError::from_code(&partition.shared_topic(), code, None);
-            (
-                writer.queues.find(partition.topic(), partition.partition()),
-                error,
-            )
+            let queue = writer.queues.find(partition.topic(), partition.partition());
+            (queue, error)
         }));
         let is_fatal = |(_, error): &(_, ProduceError)| {
             !(writer.is_retried(error) || (writer.is_rejection(error) && watch.is_some()))
@@ -91,13 +99,15 @@ impl Transactions {
         }
         for (id, error) in denied {
             // A request of an earlier transaction still owns the queue, and its response will report the same.
-            if let Some(id) = id.filter(|id| !writer.queues[*id].pipeline.is_in_flight()) {
+            if let Some(id) = id
+                && !writer.queues[id].pipeline.is_in_flight()
+            {
                 writer.retry_or_fail(id, error);
             }
         }
         // A revocation may already have withdrawn the records.
         let api = ApiKey::AddPartitionsToTxn;
-        (watch.and_then(|watch| watch.blame(writer)))
-            .or(Some(TransientCause::Rejected { api, code }))
+        let blamed = watch.and_then(|watch| watch.blame(writer));
+        Some(blamed.unwrap_or(TransientCause::Rejected { api, code }))
     }
 }

@@ -74,8 +74,9 @@ impl Request {
 pub(super) fn by_identification(
     offsets: BTreeMap<TopicPartition, InputOffset>,
 ) -> Vec<Arc<BTreeMap<TopicPartition, InputOffset>>> {
-    let (by_id, by_name): (BTreeMap<_, _>, _) =
-        (offsets.into_iter()).partition(|(_, offset)| offset.topic_id.is_some());
+    let (by_id, by_name): (BTreeMap<_, _>, _) = offsets
+        .into_iter()
+        .partition(|(_, offset)| offset.topic_id.is_some());
     let requests = [by_name, by_id].into_iter();
     requests
         .filter(|offsets| !offsets.is_empty())

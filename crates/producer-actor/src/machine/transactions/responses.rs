@@ -39,7 +39,8 @@ impl Transactions {
                 return;
             }
             Ok(Response::Session(session)) => {
-                (self.session, self.is_epoch_stale) = (Some(session), false);
+                self.session = Some(session);
+                self.is_epoch_stale = false;
                 None
             }
             Ok(Response::Done) => None,
@@ -57,16 +58,16 @@ impl Transactions {
                         writer.forget_topic(partition.topic());
                     }
                 }
-                let is_of_outputs = matches!(call.request, Request::AddPartitions(..));
-                match is_of_outputs.then(|| self.partitions_denied(writer, &rejected)) {
-                    Some(Some(cause)) => Some(Failure::End(TransactionError::Aborted(
-                        AbortCause::Transient(cause),
-                    ))),
-                    _ => Failure::of_partitions(
-                        &call,
-                        self.active.as_ref().map(|it| it.feed),
-                        rejected,
-                    ),
+                let denial = match call.request {
+                    Request::AddPartitions(..) => self.partitions_denied(writer, &rejected),
+                    _ => None,
+                };
+                if let Some(cause) = denial {
+                    let error = TransactionError::Aborted(AbortCause::Transient(cause));
+                    Some(Failure::End(error))
+                } else {
+                    let feed = self.active.as_ref().map(|active| active.feed);
+                    Failure::of_partitions(&call, feed, rejected)
                 }
             }
             Ok(Response::Error(code)) if is_fenced(code) && self.step > Step::Commit => {
@@ -119,7 +120,10 @@ impl Transactions {
         let is_too_large = sent.len() > 1
             && rejected.len() == sent.len()
             && rejected.values().copied().any(may_be_too_large);
-        let Some(middle) = sent.keys().nth(sent.len() / 2).filter(|_| is_too_large) else {
+        if !is_too_large {
+            return false;
+        }
+        let Some(middle) = sent.keys().nth(sent.len() / 2) else {
             return false;
         };
         let mut first = BTreeMap::clone(sent);
@@ -160,14 +164,16 @@ impl Transactions {
     fn succeeded(&mut self, writer: &mut Writer, request: Request) {
         let is_v1 = self.is_v1();
         if matches!(self.step, Step::Fence | Step::Init) {
-            let active = self.active.as_mut();
-            self.needs_init =
-                active.is_some_and(|active| std::mem::take(&mut active.evidence.may_share_epoch));
-            return if self.needs_init {
-                self.start_init()
-            } else {
-                self.finish(writer)
+            self.needs_init = match &mut self.active {
+                Some(active) => std::mem::take(&mut active.evidence.may_share_epoch),
+                None => false,
             };
+            if self.needs_init {
+                self.start_init();
+            } else {
+                self.finish(writer);
+            }
+            return;
         }
         let Some(active) = &mut self.active else {
             return;
@@ -179,9 +185,14 @@ impl Transactions {
         if let Request::AddPartitions(..) | Request::AddOffsets(..) = request {
             active.evidence.last_add = Some(request.clone());
         }
-        if let (Request::AddPartitions(_, partitions), true) = (request, self.step.is_running()) {
+        if let Request::AddPartitions(_, partitions) = request
+            && self.step.is_running()
+        {
             writer.announced.get_or_insert_default().extend(partitions);
-            active.may_write(Some(writer.now).filter(|_| writer.has_records()));
+            if writer.has_records() {
+                active.may_write(writer.now);
+            }
+            // Entering the same step again resets its backoff.
             self.enter(self.step);
             return;
         }
@@ -227,10 +238,8 @@ impl Transactions {
     /// Fails every call, because the producer cannot obtain a session.
     fn stop(&mut self, writer: &mut Writer, error: TransactionError) {
         // A transaction without an error has committed. An earlier fatal error is kept, because it may have caused this one.
-        if let Some(first) = self
-            .active
-            .as_mut()
-            .and_then(|active| active.error.as_mut())
+        if let Some(active) = &mut self.active
+            && let Some(first) = &mut active.error
             && !matches!(first, TransactionError::Fatal(_))
         {
             *first = error.clone();
@@ -263,7 +272,8 @@ impl Transactions {
                 writer.config.retry
             }
         };
-        self.retry_at = Some(writer.now + backoff.delay(self.failures, writer.jitter.next()));
+        let delay = backoff.delay(self.failures, writer.jitter.next());
+        self.retry_at = Some(writer.now + delay);
         self.failures = self.failures.saturating_add(1);
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use kafka_types::ErrorCode;
 
-use super::{Active, Evidence, Feed, Step, Transactions};
+use super::{Evidence, Feed, Step, Transactions};
 use crate::machine::Effect;
 use crate::machine::writer::Writer;
 use crate::{AbortCause, FatalError, RetriedError, TransactionError, TransientCause};
@@ -25,7 +25,10 @@ impl Transactions {
         let active = self.active.as_ref()?;
         let is_excused = || match active.watch {
             Some(_) => self.throttled_until(writer).is_some(),
-            None => (writer.queues.iter()).any(|queue| writer.retries_end(queue).is_some()),
+            None => writer
+                .queues
+                .iter()
+                .any(|queue| writer.retries_end(queue).is_some()),
         };
         if self.step == Step::Drain {
             return active.started.checked_add(self.config.timeout);
@@ -34,17 +37,21 @@ impl Transactions {
         if !is_timed || (self.step == Step::Route && is_excused()) {
             return None;
         }
+        if active.feed == Feed::Unused {
+            return None;
+        }
         let limit = match active.rejection() {
             Some(_) if self.step == Step::Route => Duration::ZERO,
             Some(_) => SEARCH_TIME.min(self.config.timeout / 2),
             None => self.config.timeout,
         };
-        (active.started.checked_add(limit)).filter(|_| active.feed != Feed::Unused)
+        active.started.checked_add(limit)
     }
 
     /// Until when a quota keeps the records of an isolating transaction from being sent.
     pub(super) fn throttled_until(&self, writer: &Writer) -> Option<Instant> {
-        (self.active.as_ref()?.watch.as_ref()?).throttled_until(writer)
+        let watch = self.active.as_ref()?.watch.as_ref()?;
+        watch.throttled_until(writer)
     }
 
     fn fatal(&self) -> Option<&(FatalError, Instant)> {
@@ -74,25 +81,33 @@ impl Transactions {
         }
         let deadline = self.deadline(writer);
         let is_due = deadline.is_some_and(|deadline| deadline <= writer.now);
-        if let Some((error, _)) = self.fatal().filter(|_| is_due).cloned() {
+        if is_due && let Some((error, _)) = self.fatal().cloned() {
             return self.stop_permanently(writer, error);
         }
         let timed_out = is_due.then(|| self.timeout_cause(writer));
-        let is_running = |active: &&mut Active| self.step.is_running() && active.error.is_none();
-        let Some(active) = self.active.as_mut().filter(is_running) else {
+        let Some(active) = &mut self.active else {
             return;
         };
+        if !self.step.is_running() || active.error.is_some() {
+            return;
+        }
+        // A throttle that lasts until the deadline leaves no time for the remaining writes.
         let is_throttled = deadline.is_some() && throttled_until >= deadline;
-        let watch = active.watch.as_mut();
-        let watch = watch.filter(|watch| is_due || (!is_throttled && watch.should_end(writer)));
-        let unavailable = watch.and_then(|watch| watch.blame(writer));
+        let mut unavailable = None;
+        if let Some(watch) = &mut active.watch
+            && (is_due || (!is_throttled && watch.should_end(writer)))
+        {
+            unavailable = watch.blame(writer);
+        }
         let throttled = is_throttled.then_some(TransientCause::Throttled {
             timeout: self.config.timeout,
             throttle_time: active.report.throttle_time,
         });
         let cause = timed_out.or(throttled).or(unavailable);
         // If a topic has been missing for too long, the failure of its records comes first.
-        if let Some(cause) = cause.filter(|_| writer.results.events.is_empty()) {
+        if let Some(cause) = cause
+            && writer.results.events.is_empty()
+        {
             let error = TransactionError::Aborted(AbortCause::Transient(cause));
             self.fail(writer, error);
         }
@@ -107,18 +122,26 @@ impl Transactions {
             }
             _ => self.last_error.clone().map(RetriedError::Coordinator),
         };
-        own.or_else(|| writer.last_error().cloned().map(RetriedError::Produce))
-            .or_else(|| {
-                let (_, time) = writer.throttle().filter(|_| self.step.is_running())?;
-                Some(RetriedError::Throttled(time))
-            })
+        if own.is_some() {
+            return own;
+        }
+        if let Some(error) = writer.last_error() {
+            return Some(RetriedError::Produce(error.clone()));
+        }
+        if !self.step.is_running() {
+            return None;
+        }
+        let (_, time) = writer.throttle()?;
+        Some(RetriedError::Throttled(time))
     }
 
     /// A transaction that only waited for its predecessor's markers is not too large, as a caller may conclude from a timeout.
     fn timeout_cause(&self, writer: &Writer) -> TransientCause {
         let timeout = self.config.timeout;
-        let throttle_time =
-            (self.active.as_ref()).map_or(Duration::ZERO, |it| it.report.throttle_time);
+        let throttle_time = self
+            .active
+            .as_ref()
+            .map_or(Duration::ZERO, |active| active.report.throttle_time);
         let last = self.retried_error(writer);
         let has_failure = !matches!(last, None | Some(RetriedError::Throttled(_)));
         match self.active.as_ref().map(|active| &active.evidence) {

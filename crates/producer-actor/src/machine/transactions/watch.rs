@@ -40,7 +40,8 @@ impl Watch {
     pub(super) fn end(self, writer: &mut Writer, started: Instant, report: &mut WriteReport) {
         writer.suspects.clear();
         report.unavailable = self.blamed.into_values().collect();
-        (report.total_time, report.timeout) = (writer.now - started, self.timeout);
+        report.total_time = writer.now - started;
+        report.timeout = self.timeout;
         report.rejected.sort_by_key(|failure| failure.index);
         report.unwritten.sort_unstable();
     }
@@ -53,20 +54,28 @@ impl Watch {
         settled: &Settled,
         report: &mut WriteReport,
     ) -> bool {
-        if let Some(since) = self.writing_since.take_if(|_| !writer.has_records()) {
+        if !writer.has_records()
+            && let Some(since) = self.writing_since.take()
+        {
             report.write_time = Some(writer.now - since);
-            report.throttle_left = writer.throttle().map_or(since, |it| it.0) - writer.now;
+            report.throttle_left = match writer.throttle() {
+                Some((until, _)) => until - writer.now,
+                None => Duration::ZERO,
+            };
         }
         let indices = settled.runs.iter().flat_map(|run| run.indices.iter());
         match settled.cause() {
             None => {}
             Some(Cause::Write(error)) if writer.is_rejection(error) => {
-                (report.rejected).extend(indices.map(|at| SendFailure::new(at, *error.clone())));
+                report
+                    .rejected
+                    .extend(indices.map(|at| SendFailure::new(at, *error.clone())));
                 // The caller then collects the further records for such a topic. A steady stream of them would abort every transaction.
                 if error.unwritable_topic().is_some() {
                     let mut found = unavailable(writer, &settled.to);
                     found.error = Some(*error.clone());
-                    self.blamed.extend([by_destination(found)]);
+                    let (to, found) = by_destination(found);
+                    self.blamed.insert(to, found);
                 }
                 return true;
             }
@@ -77,7 +86,8 @@ impl Watch {
 
     /// Until when a quota keeps records from being sent.
     pub(super) fn throttled_until(&self, writer: &Writer) -> Option<Instant> {
-        let leaders = pending(writer).filter_map(|it| writer.brokers.get(&writer.leader(it)?));
+        let leaders =
+            pending(writer).filter_map(|queue| writer.brokers.get(&writer.leader(queue)?));
         let throttles = leaders.filter_map(|broker| broker.throttle(writer.now));
         throttles.map(|(until, _)| until).max()
     }
@@ -85,16 +95,22 @@ impl Watch {
     /// Whether a request that the queue waits for has had no response for half of the transaction timeout.
     fn is_silent(&self, writer: &Writer, queue: &Queue) -> bool {
         writer.brokers.iter().any(|(node, broker)| {
-            let mut served = broker.in_flight.iter().flat_map(|request| &request.batches);
-            (broker.busy_since()).is_some_and(|since| writer.now - since >= self.timeout / 2)
-                && (writer.leader(queue) == Some(*node)
-                    || served.any(|(id, _)| writer.queues[*id].destination == queue.destination))
+            let is_overdue = broker
+                .busy_since()
+                .is_some_and(|since| writer.now - since >= self.timeout / 2);
+            if !is_overdue {
+                return false;
+            }
+            let mut in_flight = broker.in_flight.iter().flat_map(|request| &request.batches);
+            writer.leader(queue) == Some(*node)
+                || in_flight.any(|(id, _)| writer.queues[*id].destination == queue.destination)
         })
     }
 
     /// Whether partitions have failed for so long that the transaction should end without waiting for its timeout.
     pub(super) fn should_end(&self, writer: &Writer) -> bool {
-        let (mut should_end, longest) = (false, LONGEST_FAILURE.min(self.timeout / 5));
+        let mut should_end = false;
+        let longest = LONGEST_FAILURE.min(self.timeout / 5);
         let is_writing = self.writing_since.is_some();
         for queue in pending(writer) {
             let is_suspect = writer.suspects.contains_key(&queue.destination);
@@ -105,9 +121,11 @@ impl Watch {
                 None if is_suspect && is_writing => return false,
                 // If the data can name any topic, each transaction could otherwise wait for another missing one.
                 Some(failing) if matches!(queue.state, State::BackingOff(_)) => {
-                    (writer.policy_of(queue)).is_some_and(|it| it != UnwritableTopic::Fail)
-                        || is_suspect
-                        || (queue.failures > 1 && writer.now - failing.since >= longest)
+                    let is_unwritable = writer
+                        .policy_of(queue)
+                        .is_some_and(|policy| policy != UnwritableTopic::Fail);
+                    let has_lasted = queue.failures > 1 && writer.now - failing.since >= longest;
+                    is_unwritable || is_suspect || has_lasted
                 }
                 _ => false,
             };
@@ -118,19 +136,27 @@ impl Watch {
     /// Reports the partitions that are failing or silent, and returns the first. The records for a topic fail if it has been
     /// missing for longer than the delivery timeout, over all transactions, unless they wait for it.
     pub(super) fn blame(&mut self, writer: &mut Writer) -> Option<TransientCause> {
-        let (mut first, limit) = (None, writer.config.delivery_timeout);
-        let is_blamed = |it: &Queue| it.failing.is_some() || self.is_silent(writer, it);
-        for id in (writer.queues).select(|it| it.oldest().is_some() && is_blamed(it)) {
+        let mut first = None;
+        let limit = writer.config.delivery_timeout;
+        let is_blamed = |queue: &Queue| queue.failing.is_some() || self.is_silent(writer, queue);
+        let blamed = writer
+            .queues
+            .select(|queue| queue.oldest().is_some() && is_blamed(queue));
+        for id in blamed {
             let queue = &writer.queues[id];
             let (to, mut found) = by_destination(unavailable(writer, &queue.destination));
             let earlier = writer.suspects.get(&to);
-            let earlier_since = earlier.and_then(|it| it.ambiguous_since);
+            let earlier_since = earlier.and_then(|suspect| suspect.ambiguous_since);
+            let earlier_failures = earlier.map_or(0, |suspect| suspect.failures);
             found.error = queue.last_error().cloned();
-            found.failures = (earlier.map_or(0, |it| it.failures)).saturating_add(queue.failures);
+            found.failures = earlier_failures.saturating_add(queue.failures);
             found.ambiguous_since = queue
                 .ambiguous_since()
-                .map(|it| earlier_since.unwrap_or(it));
-            if (found.ambiguous_since).is_some_and(|since| writer.now - since >= limit)
+                .map(|since| earlier_since.unwrap_or(since));
+            let has_lasted = found
+                .ambiguous_since
+                .is_some_and(|since| writer.now - since >= limit);
+            if has_lasted
                 && writer.retries_end(queue).is_some()
                 && let Some(error) = &found.error
             {

@@ -47,10 +47,13 @@ impl Writer {
         precedence: Precedence,
         promise: impl FnOnce(CallId) -> Promise,
     ) -> Result<(Receipt, Option<Instant>), Cause> {
-        let (size, limits) = (record.size(), self.config.intake);
-        let within = |size, limit, key| match size > limit {
-            true => Err(Cause::TooLarge { size, limit, key }),
-            false => Ok(()),
+        let size = record.size();
+        let limits = self.config.intake;
+        let within = |size, limit, key| {
+            if size > limit {
+                return Err(Cause::TooLarge { size, limit, key });
+            }
+            Ok(())
         };
         let largest = self.config.max_request_size.min(MAX_REQUEST_BYTES);
         within(HEADER_BYTES + size, largest, "max.request.size")?;
@@ -65,7 +68,8 @@ impl Writer {
         };
         let mut entry = Entry::new(*record, self.open_sets.end, 0, (self.now, self.wall));
         let (id, limit) = self.place(record, size);
-        let (queue, run) = (&self.queues[id], &mut entry.run);
+        let queue = &self.queues[id];
+        let run = &mut entry.run;
         let batch = queue.open_for(size, limit);
         let continued = batch
             .and_then(|batch| batch.runs().back())
@@ -74,7 +78,8 @@ impl Writer {
         if !self.fits(queue.memory(), cost, reserved) {
             self.is_full = true;
             if let Some(topic) = self.cluster.topics.get_mut(record.topic)
-                && (topic.count())
+                && topic
+                    .count()
                     .is_some_and(|count| record.placement.partition(record.key, count).is_none())
             {
                 topic.spread.take_back(size);
@@ -82,13 +87,16 @@ impl Writer {
             return Err(Cause::Full);
         }
 
-        let promise = match continued.and_then(|last| Some((last, last.receipts.as_ref()?))) {
+        let continued = continued.and_then(|last| Some((last, last.receipts.as_ref()?)));
+        let promise = match continued {
             Some((last, promise)) => {
-                (run.set, run.indices) = (last.set, Indices::single(last.indices.last() + 1));
+                run.set = last.set;
+                run.indices = Indices::single(last.indices.last() + 1);
                 promise
             }
             None => {
-                (self.open_sets.end.0, run.ends_set) = (run.set.0 + 1, true);
+                self.open_sets.end = CallId(run.set.0 + 1);
+                run.ends_set = true;
                 run.receipts.insert(Arc::new(promise(run.set)))
             }
         };
@@ -110,9 +118,10 @@ impl Writer {
         let (queue, due) = self.admit_unbounded(entry);
         // The topic's other partitions may be acknowledging batches while this one fails.
         let is_healthy = queue.is_some_and(|id| self.queues[id].failing.is_none());
-        let prospect = match is_healthy && self.cluster.is_accepting(record.topic) {
-            true => Prospect::Good,
-            false => Prospect::Doubtful,
+        let prospect = if is_healthy && self.cluster.is_accepting(record.topic) {
+            Prospect::Good
+        } else {
+            Prospect::Doubtful
         };
         AdmittedOutput { due, prospect }
     }
@@ -123,17 +132,28 @@ impl Writer {
         let before = queue.next().map(|batch| batch.is_closed);
         self.held += queue.push(&mut self.pool, entry, limit);
         let has_changed = queue.next().map(|batch| batch.is_closed) != before;
-        has_changed.then(|| self.attention(&self.queues[id]))?
+        if !has_changed {
+            return None;
+        }
+        self.attention(&self.queues[id])
     }
 
     /// When a queue needs the machine, after its next batch has been opened or closed.
     fn attention(&self, queue: &Queue) -> Option<Instant> {
-        let request = match self.leader(queue).filter(|_| self.may_write(queue)) {
+        let request = if self.results.pending == 1 {
             // The first record starts a transaction's timeout.
-            _ if self.results.pending == 1 => Some(self.now),
-            Some(node) if self.has_batch(queue, node) => self.due(node, [queue].into_iter()),
-            Some(_) => None,
-            None => queue.is_ready().then_some(self.now),
+            Some(self.now)
+        } else if let Some(node) = self.leader(queue)
+            && self.may_write(queue)
+        {
+            if self.has_batch(queue, node) {
+                self.due(node, [queue].into_iter())
+            } else {
+                None
+            }
+        } else {
+            // The queue needs a Metadata request or AddPartitionsToTxn first.
+            queue.is_ready().then_some(self.now)
         };
         actor_kit::earlier(request, self.expiry(queue))
     }
@@ -150,7 +170,9 @@ impl Writer {
             self.admit_unbounded(Entry::new(record, set, index, (self.now, self.wall)));
             index += 1;
         };
-        messages.iter().map(Message::view).for_each(&mut admit);
+        for message in messages {
+            admit(message.view());
+        }
         PackedMessages::visit(packed, admit);
     }
 
@@ -169,7 +191,8 @@ impl Writer {
         let to = Destination::new(entry.record.topic, None);
         let mut batch = Batch::without_records(entry.ticket);
         let runs = vec![entry.run];
-        (self.results).failed(&to, &mut batch, runs, Outcome::NotWritten, &(&error).into());
+        self.results
+            .failed(&to, &mut batch, runs, Outcome::NotWritten, &(&error).into());
         (None, Some(self.now))
     }
 
@@ -180,13 +203,18 @@ impl Writer {
 
     /// The size limit of the next batch there.
     pub(super) fn batch_limit(&self, to: &Destination) -> usize {
-        let topic = to.partition.and(self.cluster.topics.get(&to.topic));
+        if to.partition.is_none() {
+            return UNPLACED_BATCH_BYTES;
+        }
+        let topic = self.cluster.topics.get(&to.topic);
         topic.map_or(UNPLACED_BATCH_BYTES, |topic| topic.batch_size)
     }
 
     /// The record's queue, and the size limit of its batch.
     fn place(&mut self, record: &View<'_>, size: usize) -> (QueueId, usize) {
-        let (name, now, unused) = (record.topic, self.now, self.open_sets.end);
+        let name = record.topic;
+        let now = self.now;
+        let unused = self.open_sets.end;
         let topic = self.cluster.topics.get_mut(name);
         let Some((count, topic)) = topic.and_then(|topic| Some((topic.count()?, topic))) else {
             return (self.queues.open(name, None, unused), UNPLACED_BATCH_BYTES);
@@ -197,18 +225,24 @@ impl Writer {
             let queue = self.queues.find(name, partition).map(|id| &self.queues[id]);
             let broker = leader.and_then(|node| self.brokers.get(&node));
             if queue.is_some_and(|queue| queue.failing.is_some())
-                || (self.suspects).contains_key(&Destination::new(name, Some(partition)))
+                || self
+                    .suspects
+                    .contains_key(&Destination::new(name, Some(partition)))
             {
                 return Standing::Failing;
             }
             if leader.is_none()
-                || broker.is_some_and(|it| it.is_unavailable(now, self.config.request_timeout))
+                || broker
+                    .is_some_and(|broker| broker.is_unavailable(now, self.config.request_timeout))
             {
                 return Standing::Unavailable;
             }
             let is_late = |since: Instant, usual: Duration| now > since + 2 * usual + LATENCY_NOISE;
-            let is_silent = |it: &Broker| {
-                (it.busy_since()).is_some_and(|since| is_late(since, it.latency.unwrap_or(fastest)))
+            let is_silent = |broker: &Broker| {
+                let usual = broker.latency.unwrap_or(fastest);
+                broker
+                    .busy_since()
+                    .is_some_and(|since| is_late(since, usual))
             };
             let is_behind = |run: &Run| is_late(run.admitted + self.config.intake.linger, fastest);
             if broker.is_some_and(is_silent) {
@@ -219,9 +253,14 @@ impl Writer {
                 Standing::Prompt
             }
         };
-        let partition = record.placement.partition(record.key, count);
-        let partition = partition.or_else(|| Some(topic.spread(now, size, latency, standing)));
-        (self.queues.open(name, partition, unused), topic.batch_size)
+        let partition = match record.placement.partition(record.key, count) {
+            Some(partition) => partition,
+            None => topic.spread(now, size, latency, standing),
+        };
+        (
+            self.queues.open(name, Some(partition), unused),
+            topic.batch_size,
+        )
     }
 
     /// Ends the linger of an application's records so far, so that later ones form new sets. Returns the ids of the sets that this ends.
@@ -233,6 +272,9 @@ impl Writer {
     /// All of an application's sets before this one have their results.
     pub(crate) fn resolved(&self) -> CallId {
         let oldest = self.queues.iter().filter_map(Queue::oldest);
-        (oldest.map(|run| run.set).min()).unwrap_or(self.open_sets.end)
+        oldest
+            .map(|run| run.set)
+            .min()
+            .unwrap_or(self.open_sets.end)
     }
 }

@@ -17,9 +17,10 @@ impl Writer {
     /// `None` if the error does not report an unwritable topic.
     pub(super) fn policy_for(&self, error: &ProduceError) -> Option<UnwritableTopic> {
         let topic = error.unwritable_topic()?;
-        Some(match self.config.awaited_topics.contains(topic) {
-            true => UnwritableTopic::Wait,
-            false => self.config.unwritable_topic,
+        Some(if self.config.awaited_topics.contains(topic) {
+            UnwritableTopic::Wait
+        } else {
+            self.config.unwritable_topic
         })
     }
 
@@ -37,17 +38,19 @@ impl Writer {
     pub(in crate::machine) fn is_retried(&self, error: &ProduceError) -> bool {
         match (self.policy_for(error), error) {
             (Some(UnwritableTopic::Wait), _) => true,
-            (Some(UnwritableTopic::Reject), ProduceError::UnknownTopic { topic }) => {
-                (self.missing_topics.get(topic)).is_none_or(|until| *until <= self.now)
-            }
+            (Some(UnwritableTopic::Reject), ProduceError::UnknownTopic { topic }) => self
+                .missing_topics
+                .get(topic)
+                .is_none_or(|until| *until <= self.now),
             _ => error.is_transient(),
         }
     }
 
     pub(in crate::machine) fn retry_or_fail(&mut self, id: QueueId, error: ProduceError) {
-        match self.is_retried(&error) {
-            true => self.back_off(id, error),
-            false => self.fail_queue(id, &error),
+        if self.is_retried(&error) {
+            self.back_off(id, error);
+        } else {
+            self.fail_queue(id, &error);
         }
     }
 
@@ -58,7 +61,8 @@ impl Writer {
 
     pub(super) fn back_off(&mut self, id: QueueId, error: ProduceError) {
         let backoff = self.backoff(self.queues[id].failures);
-        let (queue, now) = (&mut self.queues[id], self.now);
+        let queue = &mut self.queues[id];
+        let now = self.now;
         self.cluster.replace_leader(&queue.destination, None);
         self.results.events.push(Event::Retried);
         queue.state = State::BackingOff(now + backoff);
@@ -67,8 +71,12 @@ impl Writer {
         if earlier.is_none() {
             self.effects.push(Effect::Retrying(error.clone()));
         }
-        let same = (earlier.as_ref()).filter(|it| it.last.rejection() == error.rejection());
-        let ambiguous_since = same.and_then(|it| it.ambiguous_since).unwrap_or(now);
+        let same_error = earlier
+            .as_ref()
+            .filter(|earlier| earlier.last.rejection() == error.rejection());
+        let ambiguous_since = same_error
+            .and_then(|earlier| earlier.ambiguous_since)
+            .unwrap_or(now);
         queue.failing = Some(Failing {
             since: earlier.map_or(now, |earlier| earlier.since),
             ambiguous_since: error.is_ambiguous().then_some(ambiguous_since),
@@ -78,11 +86,17 @@ impl Writer {
 
     /// Fails all records of a queue that has no request in flight.
     pub(in crate::machine) fn fail_queue(&mut self, id: QueueId, error: &ProduceError) {
-        if let (true, ProduceError::UnknownTopic { topic }) = (self.is_rejection(error), error) {
-            let memory = (self.config.metadata_max_age).max(self.config.delivery_timeout);
+        if let ProduceError::UnknownTopic { topic } = error
+            && self.is_rejection(error)
+        {
+            let memory = self
+                .config
+                .metadata_max_age
+                .max(self.config.delivery_timeout);
             self.missing_topics.retain(|_, until| self.now < *until);
-            let until = self.now.checked_add(memory);
-            (self.missing_topics).extend(until.map(|until| (Arc::clone(topic), until)));
+            if let Some(until) = self.now.checked_add(memory) {
+                self.missing_topics.insert(Arc::clone(topic), until);
+            }
         }
         self.queues[id].state = State::Ready;
         self.fail(id, &error.into(), |batch, _| batch.take_all());

@@ -51,18 +51,24 @@ impl Writer {
 
     /// The first request goes to `leader`, whose connection is open.
     pub(super) fn request_producer_id(&mut self, leader: NodeId) {
-        let (requests, brokers) = (&mut self.id_requests, &self.cluster.brokers);
-        if requests.failover() > Some(self.now) {
+        let requests = &mut self.id_requests;
+        let brokers = &self.cluster.brokers;
+        if requests.failover().is_some_and(|until| self.now < until) {
             return;
         }
-        let next = (requests.latest).map_or(leader, |(node, _)| NodeId(node.0.wrapping_add(1)));
+        let next = requests
+            .latest
+            .map_or(leader, |(node, _)| NodeId(node.0.wrapping_add(1)));
         let first = requests.denier.take().unwrap_or(next);
-        let mut turns = brokers.range(first..).chain(brokers.range(..first));
-        if let Some((&node, _)) = turns.find(|(node, _)| !requests.in_flight.contains(node)) {
-            requests.in_flight.insert(node);
-            requests.latest = Some((node, self.now + self.lookups.failover_time()));
-            let peer = self.cluster.peer(node);
-            (self.effects).extend(peer.map(|peer| Effect::RequestProducerId(node, peer)));
+        let mut candidates = brokers.range(first..).chain(brokers.range(..first));
+        let Some((&node, _)) = candidates.find(|(node, _)| !requests.in_flight.contains(node))
+        else {
+            return;
+        };
+        requests.in_flight.insert(node);
+        requests.latest = Some((node, self.now + self.lookups.failover_time()));
+        if let Some(peer) = self.cluster.peer(node) {
+            self.effects.push(Effect::RequestProducerId(node, peer));
         }
     }
 
@@ -76,15 +82,17 @@ impl Writer {
             return;
         }
         let is_needed = self.config.intake.needs_idempotence;
-        let is_waiting = |it: &Queue| it.is_ready() && self.lacks_producer_id(it);
+        let is_waiting = |queue: &Queue| queue.is_ready() && self.lacks_producer_id(queue);
         let waiting = self.queues.select(is_waiting);
         let code = match response {
             Ok(Ok(producer)) => {
                 self.identity.mode = Mode::Idempotent(Some(producer));
                 self.id_requests.unexplained = 0;
                 self.identity.refusals.producer_id_assigned();
-                let idle = self.queues.select(|queue| !queue.pipeline.is_in_flight());
-                return idle.iter().for_each(|id| self.withdraw_plain_retry(*id));
+                for id in self.queues.select(|queue| !queue.pipeline.is_in_flight()) {
+                    self.withdraw_plain_retry(id);
+                }
+                return;
             }
             Ok(Err(code)) => code,
             Err(WireError::UnsupportedVersion { .. }) if !is_needed => {
@@ -92,10 +100,11 @@ impl Writer {
             }
             Err(error) => return self.lookup_failed(&waiting, &error),
         };
-        self.id_requests.unexplained += u32::from(code.is_unexplained());
-        let is_transient = match code.is_unexplained() {
-            true => self.id_requests.unexplained <= PRODUCER_ID_RETRIES,
-            false => code.is_retriable(),
+        let is_transient = if code.is_unexplained() {
+            self.id_requests.unexplained += 1;
+            self.id_requests.unexplained <= PRODUCER_ID_RETRIES
+        } else {
+            code.is_retriable()
         };
         if !is_transient && !is_needed {
             self.id_requests.denier = (!code.is_unexplained()).then_some(node);
@@ -105,9 +114,10 @@ impl Writer {
         for id in waiting {
             let topic = &self.queues[id].destination.topic;
             let error = |reason| ProduceError::from_code(topic, code, Some(reason));
-            match is_transient {
-                true => self.back_off(id, error("InitProducerId failed")),
-                false => self.fail_queue(id, &error(remedy)),
+            if is_transient {
+                self.back_off(id, error("InitProducerId failed"));
+            } else {
+                self.fail_queue(id, &error(remedy));
             }
         }
     }
@@ -122,9 +132,11 @@ impl Writer {
     /// Dissolves a batch in doubt that has no sequence number, if its refusal has ended. The broker could not recognize its retry.
     pub(super) fn withdraw_plain_retry(&mut self, id: QueueId) {
         let queue = &self.queues[id];
-        if self.identity.mode != Mode::Plain
+        let first = queue.pipeline.first();
+        let has_plain_retry = first.is_some_and(|sent| sent.producer().is_none());
+        if has_plain_retry
+            && self.identity.mode != Mode::Plain
             && !self.identity.refusals.concern(&queue.destination.topic)
-            && (queue.pipeline.first()).is_some_and(|it| it.producer().is_none())
             && let Some(error) = queue.last_error().cloned()
         {
             self.dissolve(id, &error);

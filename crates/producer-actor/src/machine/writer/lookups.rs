@@ -16,6 +16,7 @@ use crate::{Outcome, Placement, ProduceError, UnwritableTopic};
 
 /// After this time without a Metadata response, another broker is tried too. It doubles each time, for the sake of slow links.
 const FAILOVER: Duration = Duration::from_secs(1);
+const MAX_FAILOVER_DOUBLINGS: u32 = 6;
 
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
@@ -50,7 +51,9 @@ impl Lookups {
     }
 
     fn awaits(&self, peer: &Peer) -> bool {
-        (self.in_flight.values()).any(|(address, _)| *address == peer.address)
+        self.in_flight
+            .values()
+            .any(|(address, _)| *address == peer.address)
     }
 }
 
@@ -58,7 +61,8 @@ impl Writer {
     /// Refreshes the old topics that have records, and forgets those that have had none for `metadata.max.age.ms`. No refresh may
     /// recreate such a topic after its deletion.
     pub(super) fn expire_topics(&mut self) {
-        let (now, max_age) = (self.now, self.config.metadata_max_age);
+        let now = self.now;
+        let max_age = self.config.metadata_max_age;
         self.cluster.topics.retain(|name, topic| {
             let has_records = self.queues.has_topic(name);
             if has_records && now - topic.updated > max_age {
@@ -75,7 +79,8 @@ impl Writer {
     pub(super) fn request_metadata(&mut self) {
         let waiting = self.queues.select(|queue| match queue.state {
             State::Ready => queue.is_ready() && self.leader(queue).is_none(),
-            state => state == State::AwaitingMetadata,
+            State::AwaitingMetadata => true,
+            State::BackingOff(_) => false,
         });
         let due = waiting
             .iter()
@@ -91,17 +96,26 @@ impl Writer {
             Some(_) => self.cluster.next_peer(&self.config.bootstrap, is_free),
         };
         let Some(peer) = peer else { return };
-        let (id, lookups) = (self.request_id(), &mut self.lookups);
+        let id = self.request_id();
+        let lookups = &mut self.lookups;
         lookups.refreshing.append(&mut lookups.stale);
         let mut topics = lookups.refreshing.clone();
         for id in waiting {
             self.queues[id].state = State::AwaitingMetadata;
             topics.insert(Arc::clone(&self.queues[id].destination.topic));
         }
-        lookups.failovers = lookups.current.map_or(0, |_| lookups.failovers + 1);
-        let timeout = lookups.failover_time() * (1 << lookups.failovers.min(6));
-        lookups.current = Some((id, self.now + timeout.max(2 * lookups.late_response)));
-        (lookups.in_flight).insert(id, (peer.address.clone(), self.now));
+        if lookups.current.is_some() {
+            lookups.failovers += 1;
+        } else {
+            lookups.failovers = 0;
+        }
+        let doublings = lookups.failovers.min(MAX_FAILOVER_DOUBLINGS);
+        let timeout = lookups.failover_time() * (1 << doublings);
+        let timeout = timeout.max(2 * lookups.late_response);
+        lookups.current = Some((id, self.now + timeout));
+        lookups
+            .in_flight
+            .insert(id, (peer.address.clone(), self.now));
         self.effects.push(Effect::RequestMetadata(id, peer, topics));
     }
 
@@ -117,10 +131,17 @@ impl Writer {
 
     /// The broker for the next lookup. One that seems silent is chosen only if there is no other.
     pub(in crate::machine) fn next_peer(&mut self) -> Option<Peer> {
-        let silent = (self.brokers.iter())
-            .filter(|(_, it)| it.busy_since().is_some_and(|at| self.now - at > FAILOVER))
+        let silent = self
+            .brokers
+            .iter()
+            .filter(|(_, broker)| {
+                broker
+                    .busy_since()
+                    .is_some_and(|at| self.now - at > FAILOVER)
+            })
             .filter_map(|(node, _)| self.cluster.brokers.get(node).cloned());
-        let (silent, bootstrap) = (BTreeSet::from_iter(silent), &self.config.bootstrap);
+        let silent = BTreeSet::from_iter(silent);
+        let bootstrap = &self.config.bootstrap;
         let is_free = |peer: &Peer| !self.lookups.awaits(peer) && !silent.contains(&peer.address);
         let responsive = self.cluster.next_peer(bootstrap, is_free);
         responsive.or_else(|| self.cluster.next_peer(bootstrap, |_| true))
@@ -136,36 +157,42 @@ impl Writer {
         let broker = self.brokers.entry(node).or_default();
         let since = broker.connecting_since.take().unwrap_or(self.now);
         let Err(source) = result else {
-            return self.lookups.round_trip.observe(self.now - since);
+            self.lookups.round_trip.observe(self.now - since);
+            return;
         };
         broker.failed_at = Some(self.now);
-        let is_its = |it: &Queue| !it.pipeline.is_in_flight() && self.leader(it) == Some(node);
-        for id in self.queues.select(is_its) {
+        let needs_broker =
+            |queue: &Queue| !queue.pipeline.is_in_flight() && self.leader(queue) == Some(node);
+        for id in self.queues.select(needs_broker) {
             let queue = &self.queues[id];
             // A queue that is backing off then joins the next lookup, instead of opening another connection at its own time.
             self.cluster.replace_leader(&queue.destination, None);
             if queue.is_ready() {
-                self.retry_or_fail(
-                    id,
-                    ProduceError::from_wire(&queue.destination.topic, &source),
-                );
+                let error = ProduceError::from_wire(&queue.destination.topic, &source);
+                self.retry_or_fail(id, error);
             }
         }
     }
 
     pub(crate) fn metadata_received(&mut self, id: RequestId, response: Wire<Metadata>) {
         let lookups = &mut self.lookups;
-        if let (Some((_, sent)), Ok(_)) = (lookups.in_flight.remove(&id), &response) {
+        let request = lookups.in_flight.remove(&id);
+        if let Some((_, sent)) = request
+            && response.is_ok()
+        {
             lookups.round_trip.observe(self.now - sent);
             if self.cluster.awaits_lookup() {
                 lookups.late_response = self.now - sent;
             }
         }
-        if lookups.current.take_if(|(it, _)| *it == id).is_none() {
+        let is_current = lookups.current.is_some_and(|(current, _)| current == id);
+        if !is_current {
             return;
         }
+        lookups.current = None;
         lookups.refreshing.clear();
-        (lookups.ended, lookups.jitter) = (Some(self.now), self.jitter.next());
+        lookups.ended = Some(self.now);
+        lookups.jitter = self.jitter.next();
         let waiting = self.queues.select(|it| it.state == State::AwaitingMetadata);
         let Metadata { brokers, topics } = match response {
             Ok(metadata) => metadata,
@@ -184,12 +211,13 @@ impl Writer {
             }
         }
         for id in waiting {
-            let (queue, to) = (&self.queues[id], &self.queues[id].destination);
+            let queue = &self.queues[id];
+            let to = &queue.destination;
+            if self.leader(queue).is_some() || queue.is_empty() {
+                self.queues[id].state = State::Ready;
+                continue;
+            }
             let code = match (topics.get(&to.topic), self.missing_partition(queue)) {
-                _ if self.leader(queue).is_some() || queue.is_empty() => {
-                    self.queues[id].state = State::Ready;
-                    continue;
-                }
                 (Some(Err(code)), _) => *code,
                 (_, Some(error)) if queue.pipeline.is_empty() => {
                     self.back_off(id, error);
@@ -203,32 +231,31 @@ impl Writer {
     }
 
     pub(in crate::machine) fn forget_topic(&mut self, topic: &str) {
-        let forgotten = self.cluster.topics.remove_entry(topic);
-        (self.effects).extend(forgotten.map(|(name, _)| Effect::Repartitioned(name)));
+        if let Some((name, _)) = self.cluster.topics.remove_entry(topic) {
+            self.effects.push(Effect::Repartitioned(name));
+        }
     }
 
     /// The error for a partition that its topic does not have.
-    fn missing_partition(
-        &self,
-        Queue {
-            destination: to, ..
-        }: &Queue,
-    ) -> Option<ProduceError> {
-        let (topic, partition) = (Arc::clone(&to.topic), to.partition?);
+    fn missing_partition(&self, queue: &Queue) -> Option<ProduceError> {
+        let to = &queue.destination;
+        let topic = Arc::clone(&to.topic);
+        let partition = to.partition?;
         let is_missing = self.cluster.topics.contains_key(&topic) && !self.cluster.has(to);
         is_missing.then_some(ProduceError::UnknownPartition { topic, partition })
     }
 
     pub(super) fn lookup_failed(&mut self, waiting: &[QueueId], source: &WireError) {
         for id in waiting.iter().copied() {
-            let (queue, to) = (&self.queues[id], &self.queues[id].destination);
+            let queue = &self.queues[id];
+            let to = &queue.destination;
             let error = ProduceError::from_wire(&to.topic, source);
             let earlier = self.suspects.get(to).map_or(0, |suspect| suspect.failures);
-            match error.is_transient()
-                || !self.tried_all_peers(queue.failures.saturating_add(earlier))
-            {
-                true => self.back_off(id, error),
-                false => self.fail_queue(id, &error),
+            let failures = queue.failures.saturating_add(earlier);
+            if error.is_transient() || !self.tried_all_peers(failures) {
+                self.back_off(id, error);
+            } else {
+                self.fail_queue(id, &error);
             }
         }
     }
@@ -241,8 +268,10 @@ impl Writer {
         if count.is_none() {
             self.identity.refusals.invalidate(topic);
         }
-        let (batch_size, random) = (self.config.batch_size, self.jitter.next());
-        (self.cluster).set_leaders(self.now, topic, leaders, batch_size, random);
+        let batch_size = self.config.batch_size;
+        let random = self.jitter.next();
+        self.cluster
+            .set_leaders(self.now, topic, leaders, batch_size, random);
         if self.cluster.count(topic) != count {
             self.effects.push(Effect::Repartitioned(Arc::clone(topic)));
         }
@@ -272,7 +301,8 @@ impl Writer {
             }
         }
         // The remaining records have named their partition. As in Java, an application's wait for it to appear (KAFKA-6833).
-        let (now, max_block) = (self.now, self.config.intake.max_block);
+        let now = self.now;
+        let max_block = self.config.intake.max_block;
         let is_final = |run: &Run| !run.is_at_most_once() || now - run.admitted >= max_block;
         for id in strays(self) {
             if let Some(error) = self.missing_partition(&self.queues[id]) {
@@ -284,7 +314,8 @@ impl Writer {
     /// Fails an application's records that would follow later ones if they moved to another partition.
     fn fail_overtaken(&mut self, id: QueueId) {
         let to = &self.queues[id].destination;
-        let (is_placed, trailing) = (to.partition.is_some(), self.queues.first_trailing_set(to));
+        let is_placed = to.partition.is_some();
+        let trailing = self.queues.first_trailing_set(to);
         let reason =
             "the topic has fewer partitions than when the record was admitted; send it again";
         let error = ProduceError::Rejected {

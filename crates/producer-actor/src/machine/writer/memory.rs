@@ -81,10 +81,8 @@ impl Writer {
             (false, _) => self.queues.get(to),
         };
         let batch = queue.and_then(|it| it.open_for(size, self.batch_limit(&it.destination)));
-        let (own, cost) = (
-            queue.map_or(0, Queue::memory),
-            Batch::cost(batch, size, true),
-        );
+        let own = queue.map_or(0, Queue::memory);
+        let cost = Batch::cost(batch, size, true);
         if self.fits(own, cost, reserved) {
             return Room::Free(cost);
         }
@@ -123,19 +121,30 @@ impl Writer {
 
     /// Whether a queue has records that are not being written.
     fn is_stalled(&self, queue: &Queue) -> bool {
-        let Some(leader) = self.leader(queue).filter(|_| queue.failing.is_none()) else {
-            return !queue.is_empty();
+        let leader = match self.leader(queue) {
+            Some(leader) if queue.failing.is_none() => leader,
+            _ => return !queue.is_empty(),
         };
-        self.brokers.get(&leader).is_some_and(|broker| {
-            (broker.throttle(self.now)).is_some_and(|(_, time)| time >= SILENCE)
-                || (broker.silent_since()).is_some_and(|since| self.now - since >= SILENCE)
-        })
+        let Some(broker) = self.brokers.get(&leader) else {
+            return false;
+        };
+        let is_throttled = broker
+            .throttle(self.now)
+            .is_some_and(|(_, time)| time >= SILENCE);
+        let is_silent = broker
+            .silent_since()
+            .is_some_and(|since| self.now - since >= SILENCE);
+        is_throttled || is_silent
     }
 
     /// The memory of the stalled queues.
     fn stalled(&mut self) -> usize {
+        if let Some(stalled) = self.stalled {
+            return stalled;
+        }
         let queues = self.queues.iter().filter(|queue| self.is_stalled(queue));
-        let stalled = (self.stalled).unwrap_or_else(|| queues.map(Queue::memory).sum());
-        *self.stalled.insert(stalled)
+        let stalled = queues.map(Queue::memory).sum();
+        self.stalled = Some(stalled);
+        stalled
     }
 }

@@ -43,9 +43,13 @@ impl Writer {
         let Some(first) = self.queues[id].pipeline.first() else {
             return;
         };
-        let remedy = (self.queues[id].pipeline.substitute())
-            .and_then(|_| remedy_for_substitute(&rejection.error))
-            .unwrap_or_else(|| self.remedy(first, &rejection));
+        let remedy = if self.queues[id].pipeline.substitute().is_some()
+            && let Some(remedy) = remedy_for_substitute(&rejection.error)
+        {
+            remedy
+        } else {
+            self.remedy(first, &rejection)
+        };
         let batch = first.batch();
         let failed = Failed {
             queue: id,
@@ -61,7 +65,8 @@ impl Writer {
     }
 
     fn remedy(&self, first: &Sent, rejection: &Rejection) -> Remedy {
-        let (batch, error) = (first.batch(), &rejection.error);
+        let batch = first.batch();
+        let error = &rejection.error;
         if error.is_caused_by_record() {
             return match batch.len() {
                 _ if !rejection.records.is_empty() => Remedy::OmitInvalid,
@@ -102,7 +107,8 @@ impl Writer {
     }
 
     fn apply(&mut self, remedy: Remedy, failed: &Failed, rejection: Rejection) {
-        let (id, error) = (failed.queue, rejection.error);
+        let id = failed.queue;
+        let error = rejection.error;
         match remedy {
             Remedy::OmitInvalid => self.divide(failed, usize::MAX, &error),
             Remedy::Halve => {
@@ -128,7 +134,8 @@ impl Writer {
                 self.back_off(id, error);
             }
             Remedy::OmitSequences(code) => {
-                self.refused(Some(Arc::clone(&self.queues[id].destination.topic)), code);
+                let topic = Arc::clone(&self.queues[id].destination.topic);
+                self.refused(Some(topic), code);
                 self.dissolve(id, &error);
             }
             Remedy::RuleOutSubstitute => self.queues[id].pipeline.rule_out_substitute(),
@@ -143,16 +150,19 @@ impl Writer {
             Remedy::Retry => {
                 self.totals.retried += failed.records as u64;
                 let to = &self.queues[id].destination;
-                match self.cluster.replace_leader(to, rejection.leader) {
-                    true => self.results.events.push(Event::Retried),
-                    false => self.back_off(id, error),
+                let has_new_leader = self.cluster.replace_leader(to, rejection.leader);
+                if has_new_leader {
+                    self.results.events.push(Event::Retried);
+                } else {
+                    self.back_off(id, error);
                 }
             }
             Remedy::FailPartition => self.fail_queue(id, &error),
             Remedy::FailBatch => {
                 self.fail_batch(failed, &error);
                 if let ProduceError::Connection { .. } = error {
-                    (self.cluster).replace_leader(&self.queues[id].destination, None);
+                    self.cluster
+                        .replace_leader(&self.queues[id].destination, None);
                 }
                 self.dissolve(id, &error);
                 self.queues[id].pipeline.renew_epoch();
@@ -166,10 +176,11 @@ impl Writer {
         if let Some(in_doubt) = pipeline.first() {
             // A closed connection proves nothing about the records, so it is no reason to omit any from a batch in doubt.
             let may_divide = error.is_caused_by_record() || !in_doubt.batch().has_gaps();
-            if may_divide
-                && (pipeline.divide_first(&mut self.pool, usize::MAX, first_records)).is_ok()
-            {
-                return;
+            if may_divide {
+                let divided = pipeline.divide_first(&mut self.pool, usize::MAX, first_records);
+                if divided.is_ok() {
+                    return;
+                }
             }
             self.dissolve(failed.queue, error);
         }
@@ -179,9 +190,10 @@ impl Writer {
     fn fail_batch(&mut self, failed: &Failed, error: &ProduceError) {
         self.queues[failed.queue].reset_failures();
         self.fail(failed.queue, &error.into(), |batch, _| {
-            match batch.id() == failed.batch {
-                true => batch.take_all(),
-                false => Vec::new(),
+            if batch.id() == failed.batch {
+                batch.take_all()
+            } else {
+                Vec::new()
             }
         });
     }
@@ -199,9 +211,10 @@ impl Writer {
         let reason = Some("a later batch was written first");
         let error = ProduceError::from_code(&queue.destination.topic, code, reason);
         self.fail(id, &(&error).into(), |batch, _| {
-            match overtaken.contains(&batch.id()) {
-                true => batch.take_where(Run::is_at_most_once),
-                false => Vec::new(),
+            if overtaken.contains(&batch.id()) {
+                batch.take_where(Run::is_at_most_once)
+            } else {
+                Vec::new()
             }
         });
         self.dissolve(id, cause);
@@ -212,9 +225,10 @@ impl Writer {
     fn fail_larger_records(&mut self, id: QueueId, size: usize, error: &ProduceError) {
         self.queues[id].rebuild_above(&mut self.pool, size - 1);
         self.fail(id, &error.into(), |batch, outcome| {
-            match outcome == Outcome::NotWritten && batch.size() >= size {
-                true => batch.take_all(),
-                false => Vec::new(),
+            if outcome == Outcome::NotWritten && batch.size() >= size {
+                batch.take_all()
+            } else {
+                Vec::new()
             }
         });
     }

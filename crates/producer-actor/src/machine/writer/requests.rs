@@ -21,11 +21,16 @@ impl Writer {
     pub(in crate::machine) fn send_requests(&mut self, is_open: &dyn Fn(&Address) -> bool) {
         self.tidy();
         let is_suspect = |queue: &Queue| self.suspects.contains_key(&queue.destination);
-        let is_testing = (self.queues.iter()).any(|it| is_suspect(it) && it.oldest().is_some());
+        let has_pending_suspect = self
+            .queues
+            .iter()
+            .any(|queue| is_suspect(queue) && queue.oldest().is_some());
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-        for (id, queue) in self.queues.ids().map(|id| (id, &self.queues[id])) {
-            if let Some(node) = self.leader(queue).filter(|it| self.has_batch(queue, *it))
-                && (!is_testing || is_suspect(queue))
+        for id in self.queues.ids() {
+            let queue = &self.queues[id];
+            if let Some(node) = self.leader(queue)
+                && self.has_batch(queue, node)
+                && (!has_pending_suspect || is_suspect(queue))
             {
                 by_leader.entry(node).or_default().push(id);
             }
@@ -48,8 +53,8 @@ impl Writer {
             }
             // A later batch can be written only after the earlier ones, so they are abandoned together.
             let pipeline = &queue.pipeline;
-            let is_abandoned =
-                !pipeline.is_in_flight() && pipeline.iter().all(|it| it.batch().runs().is_empty());
+            let is_abandoned = !pipeline.is_in_flight()
+                && pipeline.iter().all(|sent| sent.batch().runs().is_empty());
             if is_abandoned || queue.pipeline.omit_withdrawn(&mut self.pool).is_err() {
                 queue.requeue(Pipeline::release_all);
             }
@@ -60,8 +65,12 @@ impl Writer {
         });
         self.expire_topics();
         // The pool is part of the memory, and goes when the last topic has been idle for `metadata.max.age.ms`.
-        let free = self.config.intake.memory.saturating_sub(self.held);
-        (self.pool).limit(free * usize::from(!self.cluster.topics.is_empty()));
+        if self.cluster.topics.is_empty() {
+            self.pool.limit(0);
+        } else {
+            let free = self.config.intake.memory.saturating_sub(self.held);
+            self.pool.limit(free);
+        }
     }
 
     /// Whether the queue's next batch may go to `leader`.
@@ -69,10 +78,8 @@ impl Writer {
         if queue.state != State::Ready || queue.next().is_none() {
             return false;
         }
-        let (pipeline, mode) = (
-            &queue.pipeline,
-            self.identity.mode_for(&queue.destination.topic),
-        );
+        let pipeline = &queue.pipeline;
+        let mode = self.identity.mode_for(&queue.destination.topic);
         let may_send = match pipeline.lack(mode) {
             Some(Lack::Transaction | Lack::Epoch) => false,
             _ if pipeline.is_in_flight() => pipeline.accepts_more(self.now, mode, leader),
@@ -90,8 +97,11 @@ impl Writer {
         node: NodeId,
         queues: impl Iterator<Item = &'a Queue>,
     ) -> Option<Instant> {
-        let (config, now) = (&self.config, self.now);
-        let (mut bytes, mut backlog, mut lingers_until) = (0, Backlog::Small, None);
+        let config = &self.config;
+        let now = self.now;
+        let mut bytes = 0;
+        let mut backlog = Backlog::Small;
+        let mut lingers_until = None;
         for batch in queues.filter_map(Queue::next) {
             bytes += batch.size();
             if batch.is_closed || (self.is_full && bytes >= config.batch_size) {
@@ -99,76 +109,110 @@ impl Writer {
             } else if backlog == Backlog::Small && bytes >= config.batch_size {
                 backlog = Backlog::Large;
             }
-            let first = batch.runs().front().filter(|_| !batch.is_closed);
-            let first = first.filter(|run| self.open_sets.contains(&run.set));
-            let end = first.map_or(now, |run| run.admitted + config.intake.linger);
+            // Only an open batch lingers, and only until a flush or a lack of memory closes its first set.
+            let end = if !batch.is_closed
+                && let Some(first) = batch.runs().front()
+                && self.open_sets.contains(&first.set)
+            {
+                first.admitted + config.intake.linger
+            } else {
+                now
+            };
             lingers_until = earlier(lingers_until, Some(end));
         }
         let Some(broker) = self.brokers.get(&node) else {
             return lingers_until;
         };
         let in_flight = self.brokers.values().flat_map(|broker| &broker.in_flight);
-        let most = match self.identity.mode {
-            _ if in_flight.map(|it| it.bytes).sum::<usize>() >= config.max_in_flight_bytes => 1,
+        let bytes_in_flight: usize = in_flight.map(|request| request.bytes).sum();
+        let max_requests = match self.identity.mode {
+            _ if bytes_in_flight >= config.max_in_flight_bytes => 1,
             Mode::Plain | Mode::Idempotent(None) => 1,
             _ => config.max_in_flight.clamp(1, MAX_IN_FLIGHT),
         };
-        let timeout = config.transactions.as_ref().map(|it| it.timeout);
-        let timeout = timeout.unwrap_or(config.request_timeout);
+        if broker.in_flight.len() >= max_requests {
+            return None;
+        }
+        let timeout = match &config.transactions {
+            Some(transactions) => transactions.timeout,
+            None => config.request_timeout,
+        };
         let due = broker.due(now, backlog, self.lookups.round_trip.shortest(), timeout)?;
-        Some(due.max(lingers_until?)).filter(|_| broker.in_flight.len() < most)
+        Some(due.max(lingers_until?))
     }
 
     /// Sends the broker a Produce request if one is due, or else requests what that needs first. Returns whether it has sent one.
     fn serve(&mut self, node: NodeId, ids: &[QueueId], is_open: &dyn Fn(&Address) -> bool) -> bool {
         let due = self.due(node, ids.iter().map(|id| &self.queues[*id]));
-        let lacks_id = (ids.iter()).any(|id| self.lacks_producer_id(&self.queues[*id]));
-        let (Some(peer), broker) = (self.cluster.peer(node), self.brokers.entry(node)) else {
+        let lacks_id = ids
+            .iter()
+            .any(|id| self.lacks_producer_id(&self.queues[*id]));
+        let Some(peer) = self.cluster.peer(node) else {
             return false;
         };
-        let broker = broker.or_default();
+        let broker = self.brokers.entry(node).or_default();
         if due.is_none_or(|due| self.now < due) {
             self.next_request = earlier(self.next_request, due);
-        } else if !is_open(&peer.address) {
+            return false;
+        }
+        if !is_open(&peer.address) {
+            // The requests on a closed connection must report their failures before another one is opened.
             if broker.in_flight.is_empty() {
                 broker.connecting_since = Some(self.now);
                 self.effects.push(Effect::Connect(node, peer));
             }
-        } else if lacks_id {
-            self.request_producer_id(node);
-        } else {
-            let limit = broker.request_limit().min(self.config.max_request_size);
-            let (ids, bytes) = self.choose(node, ids, limit.min(MAX_REQUEST_BYTES));
-            if ids.is_empty() {
-                return false;
-            }
-            let mut lists = (Vec::with_capacity(ids.len()), Vec::with_capacity(ids.len()));
-            lists.extend(ids.into_iter().filter_map(|id| self.transmit(id)));
-            let (named, batches) = lists;
-            self.totals.batches += batches.len() as u64;
-            self.totals.batch_bytes += bytes as u64;
-            let request = InFlight {
-                id: self.request_id(),
-                batches: named,
-                sent: self.now,
-                bytes,
-                response: None,
-            };
-            let protocol = self.identity.protocol();
-            (self.effects).push(Effect::Produce(request.id, node, peer, batches, protocol));
-            (self.brokers.entry(node).or_default().in_flight).push_back(request);
-            return true;
+            return false;
         }
-        false
+        if lacks_id {
+            self.request_producer_id(node);
+            return false;
+        }
+        let limit = broker.request_limit().min(self.config.max_request_size);
+        let (ids, bytes) = self.choose(node, ids, limit.min(MAX_REQUEST_BYTES));
+        if ids.is_empty() {
+            return false;
+        }
+        let mut batch_ids = Vec::with_capacity(ids.len());
+        let mut batches = Vec::with_capacity(ids.len());
+        for id in ids {
+            if let Some((batch_id, batch)) = self.transmit(id) {
+                batch_ids.push(batch_id);
+                batches.push(batch);
+            }
+        }
+        self.totals.batches += batches.len() as u64;
+        self.totals.batch_bytes += bytes as u64;
+        let request = InFlight {
+            id: self.request_id(),
+            batches: batch_ids,
+            sent: self.now,
+            bytes,
+            response: None,
+        };
+        let protocol = self.identity.protocol();
+        self.effects
+            .push(Effect::Produce(request.id, node, peer, batches, protocol));
+        let broker = self.brokers.entry(node).or_default();
+        broker.in_flight.push_back(request);
+        true
     }
 
     /// The queues whose next batches form a request, and its size. It is empty if their batches must be compressed first.
     /// As in Java, the partitions take turns, so that none waits for the others' backlog (KAFKA-13834).
     fn choose(&mut self, node: NodeId, ids: &[QueueId], limit: usize) -> (Vec<QueueId>, usize) {
-        let turn = self.brokers.get(&node).and_then(|it| it.next_turn.as_ref());
-        let first = ids.partition_point(|id| Some(&self.queues[*id].destination) < turn);
-        let (mut chosen, mut bytes, codec) = (Vec::new(), 0, self.config.compression);
-        let (mut omitted, mut uncompressed) = (None, Vec::new());
+        let start = self
+            .brokers
+            .get(&node)
+            .and_then(|broker| broker.next_turn.as_ref());
+        let first = match start {
+            Some(start) => ids.partition_point(|id| self.queues[*id].destination < *start),
+            None => 0,
+        };
+        let mut chosen = Vec::new();
+        let mut bytes = 0;
+        let codec = self.config.compression;
+        let mut omitted = None;
+        let mut uncompressed = Vec::new();
         for id in ids[first..].iter().chain(&ids[..first]).copied() {
             let Some(batch) = self.prepare(id, limit) else {
                 continue;
@@ -186,7 +230,9 @@ impl Writer {
         // One compression precedes each request. Otherwise retries, which are compressed already, could fill every request.
         if !uncompressed.is_empty() && (chosen.is_empty() || !broker.has_compressed) {
             broker.has_compressed = true;
-            (uncompressed.into_iter()).for_each(|(id, batch)| self.compress(id, batch));
+            for (id, batch) in uncompressed {
+                self.compress(id, batch);
+            }
             return (Vec::new(), 0);
         }
         broker.has_compressed = false;
@@ -198,7 +244,8 @@ impl Writer {
 
     fn compress(&mut self, queue: QueueId, batch: BatchId) {
         if let Some((_, records)) = self.queues[queue].change(batch, Batch::share) {
-            (self.effects).push(Effect::Compress(CompressionJob { queue, batch }, records));
+            self.effects
+                .push(Effect::Compress(CompressionJob { queue, batch }, records));
         }
     }
 
@@ -206,18 +253,25 @@ impl Writer {
     /// a part of a batch in doubt that exceeds the request limit, or each such part would cost another connection.
     fn prepare(&mut self, id: QueueId, request_limit: usize) -> Option<&Batch> {
         let queue = &mut self.queues[id];
-        let (to, batch) = (&queue.destination, queue.next()?);
+        let to = &queue.destination;
+        let batch = queue.next()?;
         let topic_limit = self.cluster.topics.get(&to.topic)?.batch_size;
-        let most = self.suspects.get(to).map_or(usize::MAX, |_| 1);
+        // A suspect is tested with a single record.
+        let max_records = if self.suspects.contains_key(to) {
+            1
+        } else {
+            usize::MAX
+        };
         let is_too_large = batch.uncompressed_size() > topic_limit
             || batch.size() > request_limit
-            || batch.len() > most;
+            || batch.len() > max_records;
         let limit = topic_limit.min(request_limit);
         // A rebuild splits by the uncompressed size. It would return the same batch if only the compressed one is too large.
         let has_outgrown = batch.size() > request_limit && batch.uncompressed_size() <= limit;
-        let first = match has_outgrown {
-            true => most.min(batch.len().div_ceil(2)),
-            false => most,
+        let first = if has_outgrown {
+            max_records.min(batch.len().div_ceil(2))
+        } else {
+            max_records
         };
         if queue.pipeline.next_retry().is_none() {
             if batch.has_gaps() || (is_too_large && batch.len() > 1) {
@@ -232,7 +286,8 @@ impl Writer {
     fn transmit(&mut self, id: QueueId) -> Option<((QueueId, BatchId), Outgoing)> {
         let queue = &mut self.queues[id];
         let to = &queue.destination;
-        let (partition, mode) = (to.topic_partition()?, self.identity.mode_for(&to.topic));
+        let partition = to.topic_partition()?;
+        let mode = self.identity.mode_for(&to.topic);
         let topic = self.cluster.topics.get_mut(&to.topic)?;
         topic.spread.end_turn(to.index());
         let Transmission {

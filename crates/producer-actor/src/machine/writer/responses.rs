@@ -6,7 +6,7 @@ use kafka_types::{ErrorCode, NodeId};
 use kafka_wire::WireError;
 
 use super::{Event, Writer};
-use crate::machine::batch::{Batch, BatchId, Run};
+use crate::machine::batch::{BatchId, Run};
 use crate::machine::brokers::InFlight;
 use crate::machine::pipeline::Pipeline;
 use crate::machine::queue::QueueId;
@@ -23,8 +23,12 @@ impl Writer {
         if let Some(request) = requests.iter_mut().find(|request| request.id == id) {
             request.response = Some(response);
         }
-        let ended = requests.iter().take_while(|it| it.response.is_some());
-        for mut request in Vec::from_iter(requests.drain(..ended.count())) {
+        // The pipelines rely on the order of the requests, so a response waits for those of all earlier requests.
+        let ended = requests
+            .iter()
+            .take_while(|request| request.response.is_some())
+            .count();
+        for mut request in Vec::from_iter(requests.drain(..ended)) {
             match request.response.take() {
                 Some(Ok(produced)) => self.responded(node, &request, produced),
                 Some(Err(source)) => self.lost(node, &request, &source),
@@ -48,11 +52,15 @@ impl Writer {
         self.totals.responses += 1;
         self.totals.latency += self.now - request.sent;
         self.totals.throttle_time += produced.throttle;
-        (self.results.events).push(Event::Responded(produced.throttle));
+        self.results
+            .events
+            .push(Event::Responded(produced.throttle));
         let mut has_written = false;
         for &(id, batch) in &request.batches {
             let to = &self.queues[id].destination;
-            let result = (to.topic_partition()).and_then(|key| produced.partitions.remove(&key));
+            let result = to
+                .topic_partition()
+                .and_then(|key| produced.partitions.remove(&key));
             let result = result.unwrap_or_else(|| {
                 let code = ErrorCode::UNKNOWN_SERVER_ERROR;
                 let reason = Some("the response omits the partition");
@@ -66,7 +74,9 @@ impl Writer {
                 Err(rejection) => self.attempt_failed(id, batch, rejection),
             }
         }
-        (self.results.events).extend(has_written.then_some(Event::Acknowledged));
+        if has_written {
+            self.results.events.push(Event::Acknowledged);
+        }
     }
 
     fn lost(&mut self, node: NodeId, request: &InFlight, source: &WireError) {
@@ -75,23 +85,25 @@ impl Writer {
             self.cluster.avoid(peer);
         }
         let broker = self.brokers.entry(node).or_default();
-        let is_evidence = broker.failed(self.now, request, source) && request.batches.len() == 1;
+        let may_be_too_large = broker.failed(self.now, request, source);
+        let is_evidence = may_be_too_large && request.batches.len() == 1;
         for &(id, batch) in &request.batches {
             let queue = &mut self.queues[id];
-            let is_proof = |(batch, closes): (&Batch, u32)| {
-                let may_repeat = batch.len() > 1 && !batch.runs().iter().any(Run::is_at_most_once);
-                may_repeat || closes >= CLOSES_BEFORE_SPLIT
-            };
-            let is_too_large =
-                is_evidence && queue.pipeline.count_close(batch).is_some_and(is_proof);
-            let (topic, source) = (Arc::clone(&queue.destination.topic), source.clone());
-            let error = match is_too_large {
-                true => ProduceError::RequestTooLarge {
+            let mut is_too_large = false;
+            if is_evidence && let Some((sent, closes)) = queue.pipeline.count_close(batch) {
+                let may_repeat = sent.len() > 1 && !sent.runs().iter().any(Run::is_at_most_once);
+                is_too_large = may_repeat || closes >= CLOSES_BEFORE_SPLIT;
+            }
+            let topic = Arc::clone(&queue.destination.topic);
+            let source = source.clone();
+            let error = if is_too_large {
+                ProduceError::RequestTooLarge {
                     topic,
                     bytes: request.bytes,
                     source,
-                },
-                false => ProduceError::Connection { topic, source },
+                }
+            } else {
+                ProduceError::Connection { topic, source }
             };
             self.attempt_failed(id, batch, Rejection::of(error));
         }
@@ -103,7 +115,8 @@ impl Writer {
         let Some((mut batch, producer)) = queue.pipeline.acknowledged(batch, node, self.now) else {
             return false;
         };
-        let (to, has_written) = (&queue.destination, !batch.runs().is_empty());
+        let to = &queue.destination;
+        let has_written = !batch.runs().is_empty();
         self.results.written(to, &mut batch, first);
         batch.recycle(&mut self.pool);
         if producer.is_some() {
@@ -121,11 +134,13 @@ impl Writer {
     /// Fails the records that the response names as invalid. The others wait for the end of the round.
     fn attempt_failed(&mut self, id: QueueId, batch: BatchId, mut rejection: Box<Rejection>) {
         let queue = &mut self.queues[id];
-        let (to, pipeline) = (&queue.destination, &mut queue.pipeline);
+        let to = &queue.destination;
+        let pipeline = &mut queue.pipeline;
         let records = pipeline.get(batch).map_or(0, |sent| sent.batch().len());
         rejection.records.retain(|position, _| *position < records);
         let named = rejection.records.clone();
-        if (pipeline.failed(batch, rejection)).is_some_and(|sent| sent.producer().is_none()) {
+        let sent = pipeline.failed(batch, rejection);
+        if sent.is_some_and(|sent| sent.producer().is_none()) {
             self.identity.refusals.invalidate(&to.topic);
         }
         if !named.is_empty() {
@@ -137,7 +152,8 @@ impl Writer {
                 invalid.separate();
                 for (run, copied) in runs.iter().zip(invalid.take_all()) {
                     let cause = (&named[&run.position]).into();
-                    (self.results).failed(to, &mut invalid, vec![copied], outcome, &cause);
+                    self.results
+                        .failed(to, &mut invalid, vec![copied], outcome, &cause);
                 }
             });
         }

@@ -50,7 +50,8 @@ impl Settled {
 
     /// Whether the records have failed by themselves, and were not withdrawn.
     pub(crate) fn has_failed(&self) -> bool {
-        (self.cause()).is_some_and(|cause| !matches!(cause, Cause::Aborted))
+        self.cause()
+            .is_some_and(|cause| !matches!(cause, Cause::Aborted))
     }
 }
 
@@ -78,7 +79,8 @@ impl Results {
         cause: &Cause,
     ) {
         let mut promises = runs.iter().flat_map(|run| &run.receipts);
-        let records = (promises.any(|promise| promise.has_receipts())).then(|| batch.encoded());
+        let has_receipts = promises.any(|promise| promise.has_receipts());
+        let records = has_receipts.then(|| batch.encoded());
         let failure = Failure::new(&to.topic, cause.clone(), outcome);
         self.settle(to, batch, runs, Err((failure, records)));
     }
@@ -95,7 +97,9 @@ impl Results {
         }
         self.pending -= runs.iter().map(Run::count).sum::<usize>();
         let mut tickets = Vec::new();
-        (runs.iter()).for_each(|run| tickets.extend_from_slice(batch.tickets(run)));
+        for run in &runs {
+            tickets.extend_from_slice(batch.tickets(run));
+        }
         self.events.push(Event::Settled(Settled {
             runs,
             tickets,
@@ -153,7 +157,10 @@ impl Writer {
     /// When the queue's ambiguous error, such as a missing topic, becomes final. If idempotence is off, any error does so for a list or an output.
     /// A request in flight runs to its own timeout, because the broker may be about to acknowledge it.
     pub(in crate::machine) fn retries_end(&self, queue: &Queue) -> Option<Instant> {
-        let oldest = queue.oldest().filter(|_| !queue.pipeline.is_in_flight())?;
+        if queue.pipeline.is_in_flight() {
+            return None;
+        }
+        let oldest = queue.oldest()?;
         let since = match self.policy_of(queue) {
             Some(UnwritableTopic::Wait) => return None,
             _ if self.identity.mode == Mode::Plain && !oldest.is_at_most_once() => oldest.admitted,
@@ -165,13 +172,14 @@ impl Writer {
 
     pub(in crate::machine) fn expire(&mut self) {
         self.fail_spent_epochs();
-        let (now, timeout) = (self.now, self.config.delivery_timeout);
+        let now = self.now;
+        let timeout = self.config.delivery_timeout;
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
         for id in self.queues.select(|queue| is_due(self.expiry(queue))) {
             let deadline = self.config.intake.deadline.unwrap_or_default();
             let cause = Cause::Expired(self.queues[id].last_error().cloned().map(Box::new));
-            self.fail(id, &cause, |it, _| {
-                it.take_while(|run| now - run.admitted >= deadline)
+            self.fail(id, &cause, |batch, _| {
+                batch.take_while(|run| now - run.admitted >= deadline)
             });
         }
         for id in self.queues.select(|queue| is_due(self.retries_end(queue))) {
@@ -184,9 +192,10 @@ impl Writer {
                 },
             };
             let is_old = |run: &Run| now - run.admitted >= timeout;
-            match self.is_rejection(&error) {
-                true => self.fail_queue(id, &error),
-                false => self.fail(id, &(&error).into(), |batch, _| batch.take_while(is_old)),
+            if self.is_rejection(&error) {
+                self.fail_queue(id, &error);
+            } else {
+                self.fail(id, &(&error).into(), |batch, _| batch.take_while(is_old));
             }
         }
     }
