@@ -104,7 +104,9 @@ impl ShareActor {
         for effect in self.machine.handle(now(), input) {
             self.perform(effect, ctx);
         }
-        complete(self.commit.take_if(|_| self.machine.is_settled()));
+        if self.commit.is_some() && self.machine.is_settled() {
+            complete(self.commit.take());
+        }
         if self.machine.is_closed() {
             complete(self.close.take());
             self.vital.stopped();
@@ -200,10 +202,8 @@ impl ShareActor {
         request: impl AsyncFnOnce(&Link, &ShareConfig) -> Result<GroupResponse, WireError> + 'static,
     ) {
         self.coordinator.retain(|address| *address == peer.address);
-        let (link, config) = (
-            self.coordinator.link(peer, &self.options),
-            Arc::clone(&self.config),
-        );
+        let link = self.coordinator.link(peer, &self.options);
+        let config = Arc::clone(&self.config);
         self.coordinator.keep(now(), link.clone());
         let response = wrap_future::<_, Self>(async move { request(&link, &config).await });
         ctx.spawn(response.map(|response, actor, ctx| actor.run(Input::Group(response), ctx)));
@@ -211,7 +211,8 @@ impl ShareActor {
 
     fn connect(&mut self, node: NodeId, peer: Peer, ctx: &mut Context<Self>) {
         self.connections += 1;
-        let (connection, actor) = (self.connections, ctx.address());
+        let connection = self.connections;
+        let actor = ctx.address();
         let leader = Leader {
             peer,
             config: Arc::clone(&self.config),
@@ -294,20 +295,15 @@ struct FromLeader {
 impl Handler<FromLeader> for ShareActor {
     type Result = ();
 
-    fn handle(
-        &mut self,
-        FromLeader {
+    fn handle(&mut self, message: FromLeader, ctx: &mut Context<Self>) {
+        let FromLeader {
             node,
             connection,
             event,
-        }: FromLeader,
-        ctx: &mut Context<Self>,
-    ) {
-        if self
-            .leaders
-            .get(&node)
-            .is_some_and(|leader| leader.connection == connection)
-        {
+        } = message;
+        // An event of an earlier connection to this broker may still be in the mailbox.
+        let leader = self.leaders.get(&node);
+        if leader.is_some_and(|leader| leader.connection == connection) {
             self.run(Input::Link(node, event), ctx);
         }
     }

@@ -150,7 +150,8 @@ impl ShareMachine {
     }
 
     pub(crate) fn handle(&mut self, now: Instant, input: Input) -> Vec<Effect> {
-        (self.cx.now, self.cx.wake_at) = (now, None);
+        self.cx.now = now;
+        self.cx.wake_at = None;
         self.cx.traffic.messages += 1;
         let reroutes = matches!(input, Input::Subscribe(_) | Input::Metadata(_));
         self.apply(input);
@@ -159,7 +160,8 @@ impl ShareMachine {
             self.member
                 .advance(should_be_member, &self.cluster, &mut self.cx);
         }
-        if std::mem::take(&mut self.member.is_reassigned) || reroutes {
+        let is_reassigned = std::mem::take(&mut self.member.is_reassigned);
+        if is_reassigned || reroutes {
             self.reroute();
         }
         self.advance_sessions();
@@ -172,12 +174,11 @@ impl ShareMachine {
 
     fn apply(&mut self, input: Input) {
         let cx = &mut self.cx;
-        if self.poll.is_some()
-            || matches!(
-                input,
-                Input::Subscribe(_) | Input::Poll(..) | Input::Acknowledge(_)
-            )
-        {
+        let is_activity = matches!(
+            input,
+            Input::Subscribe(_) | Input::Poll(..) | Input::Acknowledge(_)
+        );
+        if is_activity || self.poll.is_some() {
             self.active_at = Some(cx.now);
         }
         match input {
@@ -192,10 +193,11 @@ impl ShareMachine {
             }
             Input::Acknowledge(acknowledgements) => self.acknowledge(acknowledgements),
             Input::Exclude(partitions) => self.routes.exclude(partitions),
-            Input::Interrupt => self
-                .poll
-                .iter_mut()
-                .for_each(|poll| poll.is_interrupted = true),
+            Input::Interrupt => {
+                if let Some(poll) = &mut self.poll {
+                    poll.is_interrupted = true;
+                }
+            }
             Input::Close(timeout) => {
                 let timeout = timeout.min(LONGEST_CLOSE);
                 self.closes_at = Some(cx.now + timeout);
@@ -221,18 +223,18 @@ impl ShareMachine {
 
     /// Queues each acknowledgement on the session that acquired its records, even after a leader change.
     fn acknowledge(&mut self, acknowledgements: Acknowledgements) {
-        let (mut not_held, mut unsupported) = (Vec::new(), Vec::new());
+        let mut not_held = Vec::new();
+        let mut unsupported = Vec::new();
         for each in acknowledgements.0 {
-            let session = self.sessions.get_mut(&each.acquisition.node);
-            match session.map(|session| {
-                (
-                    session.can_renew(),
-                    session.ledgers.get_mut(&each.acquisition.key),
-                )
-            }) {
-                Some((false, Some(_))) if each.is_renewal() => unsupported.push(each),
-                Some((_, Some(ledger))) => ledger.acknowledge(each, &mut not_held),
-                _ => not_held.push(each),
+            let Some(session) = self.sessions.get_mut(&each.acquisition.node) else {
+                not_held.push(each);
+                continue;
+            };
+            let can_renew = session.can_renew();
+            match session.ledgers.get_mut(&each.acquisition.key) {
+                Some(_) if each.is_renewal() && !can_renew => unsupported.push(each),
+                Some(ledger) => ledger.acknowledge(each, &mut not_held),
+                None => not_held.push(each),
             }
         }
         not_held.sort_by_key(|each| each.acquisition.key);
@@ -253,11 +255,10 @@ impl ShareMachine {
             return false;
         }
         let cx = &mut self.cx;
-        if self
-            .active_at
-            .take_if(|at| cx.is_due(*at + cx.config.max_poll_interval))
-            .is_some()
+        if let Some(active_at) = self.active_at
+            && cx.is_due(active_at + cx.config.max_poll_interval)
         {
+            self.active_at = None;
             cx.effects.push(Effect::PollIntervalExceeded);
         }
         self.active_at.is_some()
@@ -283,7 +284,8 @@ impl ShareMachine {
     }
 
     fn advance_sessions(&mut self) {
-        let (cx, is_closing) = (&mut self.cx, self.closes_at.is_some());
+        let cx = &mut self.cx;
+        let is_closing = self.closes_at.is_some();
         let is_overdue = self.closes_at.is_some_and(|at| cx.is_due(at));
         if !is_closing {
             let changes = self.routes.advance(&self.cluster, cx);
@@ -322,40 +324,43 @@ impl ShareMachine {
     }
 
     fn serve_poll(&mut self) {
-        let (Some(poll), cx) = (&mut self.poll, &mut self.cx) else {
+        let Some(poll) = &mut self.poll else {
             return;
         };
+        let cx = &mut self.cx;
         let has_result = cx.emitted > poll.demand.received || poll.is_interrupted;
         let is_expired = cx.is_due(poll.demand.deadline);
-        if !(has_result || is_expired && poll.has_fetched) {
-            poll.has_fetched |= round::start(&mut self.sessions, &poll.demand, cx);
+        let needs_round = !has_result && (!is_expired || !poll.has_fetched);
+        if needs_round && round::start(&mut self.sessions, &poll.demand, cx) {
+            poll.has_fetched = true;
         }
         // One error stands for all that are due. They follow the round's start, so that they cannot starve the healthy partitions.
         let sessions = self.sessions.values_mut().map(|session| &mut session.retry);
         let retries = [&mut self.member.retry].into_iter().chain(sessions);
-        if let Some(error) = retries
+        let errors = retries
             .filter_map(Retry::take_report)
-            .chain(self.routes.take_reports())
-            .min_by_key(|error| error.is_retriable())
-        {
+            .chain(self.routes.take_reports());
+        // `false` sorts first, so an error that needs an operator is preferred.
+        if let Some(error) = errors.min_by_key(|error| error.is_retriable()) {
             poll.is_interrupted = true;
             cx.effects.push(Effect::Emit(Event::Failed(error)));
         }
         // Acknowledgements in flight delay the first round, but must not prevent it.
         let awaits_round = !has_result && !poll.has_fetched && poll.demand.limits.max_records > 0;
-        let is_in_round = self.sessions.values().any(|session| {
+        let awaits_response = self.sessions.values().any(|session| {
             (awaits_round || session.is_fetching()) && round::awaits(&poll.demand, session, cx)
-        }) && !cx.is_due(poll.demand.deadline + round::GRACE);
-        if self.closes_at.is_some()
-            || (!is_in_round && (has_result || is_expired || poll.is_interrupted))
-        {
+        });
+        let is_in_round = awaits_response && !cx.is_due(poll.demand.deadline + round::GRACE);
+        let may_end = has_result || is_expired || poll.is_interrupted;
+        if self.closes_at.is_some() || (may_end && !is_in_round) {
             self.poll = None;
             cx.effects.push(Effect::PollDone);
         }
     }
 
     pub(crate) fn report(&self, now: Instant) -> ShareReport {
-        let (member, config) = (&self.member, &self.cx.config);
+        let member = &self.member;
+        let config = &self.cx.config;
         let ledgers = self
             .sessions
             .values()

@@ -166,19 +166,20 @@ impl Acknowledgements {
         offsets: Range<i64>,
         kind: Option<AcknowledgeType>,
     ) {
-        if !offsets.is_empty()
-            && !self
-                .0
-                .last_mut()
-                .is_some_and(|last| last.absorb(acquisition, &offsets, kind))
-        {
-            self.0.push(Acknowledgement {
-                acquisition: Arc::clone(acquisition),
-                offsets,
-                kind,
-                expires_at: None,
-            });
+        if offsets.is_empty() {
+            return;
         }
+        if let Some(last) = self.0.last_mut()
+            && last.absorb(acquisition, &offsets, kind)
+        {
+            return;
+        }
+        self.0.push(Acknowledgement {
+            acquisition: Arc::clone(acquisition),
+            offsets,
+            kind,
+            expires_at: None,
+        });
     }
 
     /// Moves all of `other` to the end.

@@ -72,12 +72,12 @@ impl Leader {
         request: &ShareRequest,
         report: &impl Fn(LinkEvent),
     ) -> Result<ShareResponse, WireError> {
-        let (api, peer) = (request.api(), || self.peer.clone());
-        let (what, max_wait) = request
-            .fetch
-            .map_or(("ShareAcknowledge", Duration::ZERO), |limits| {
-                ("ShareFetch", limits.max_wait)
-            });
+        let api = request.api();
+        let peer = || self.peer.clone();
+        let (what, max_wait) = match request.fetch {
+            Some(limits) => ("ShareFetch", limits.max_wait),
+            None => ("ShareAcknowledge", Duration::ZERO),
+        };
         let after = self.config.request_timeout + max_wait;
         let timed_out = |_| WireError::Timeout {
             peer: peer(),
@@ -128,7 +128,8 @@ impl Leader {
             writer.flush().await?;
             connection.authenticate_at = authenticator.finish(reader, writer).await?;
         }
-        let (api, peer) = (request.api(), || self.peer.clone());
+        let api = request.api();
+        let peer = || self.peer.clone();
         let correlation_id = connection.next_correlation_id;
         connection.next_correlation_id = correlation_id.checked_add(1).unwrap_or(0);
         let header = RequestHeader {

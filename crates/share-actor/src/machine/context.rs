@@ -85,12 +85,9 @@ impl Context {
     }
 
     pub(super) fn refresh_metadata(&mut self, avoid: Option<NodeId>) {
-        if !self
-            .effects
-            .iter()
-            .rev()
-            .any(|effect| matches!(effect, Effect::RefreshMetadata(node) if *node == avoid))
-        {
+        let is_same =
+            |effect: &Effect| matches!(effect, Effect::RefreshMetadata(node) if *node == avoid);
+        if !self.effects.iter().rev().any(is_same) {
             self.effects.push(Effect::RefreshMetadata(avoid));
         }
     }
@@ -129,7 +126,8 @@ impl Context {
                 count(total, range);
             }
             if !offsets.is_empty() {
-                let (partition, result) = (run[0].acquisition.partition.clone(), result.clone());
+                let partition = run[0].acquisition.partition.clone();
+                let result = result.clone();
                 self.effects
                     .push(Effect::Emit(Event::Acknowledged(Acknowledged {
                         partition,

@@ -111,9 +111,9 @@ impl Ledger {
 
     pub(super) fn held(&self) -> u64 {
         let mut total = 0;
-        self.locks
-            .values()
-            .for_each(|lock| count(&mut total, &lock.offsets));
+        for lock in self.locks.values() {
+            count(&mut total, &lock.offsets);
+        }
         total
     }
 
@@ -213,19 +213,28 @@ impl Ledger {
     }
 
     pub(super) fn expire(&mut self, cx: &mut Context) {
-        if !self.has_renewals() {
-            let expired: Vec<_> = self
-                .locks
-                .extract_if(.., |_, lock| cx.is_due(lock.expires_at))
-                .collect();
-            expired.into_iter().for_each(|(_, lock)| lock.lose(cx));
+        // A pending renewal may still extend the locks.
+        if self.has_renewals() {
+            return;
+        }
+        let expired: Vec<_> = self
+            .locks
+            .extract_if(.., |_, lock| cx.is_due(lock.expires_at))
+            .collect();
+        for (_, lock) in expired {
+            lock.lose(cx);
         }
     }
 
     /// See [`Acquisition::take_reminder`].
     pub(super) fn remind(&mut self, timeout: Duration, cx: &mut Context) {
-        self.reminded_at = (!self.locks.is_empty()).then(|| self.reminded_at.unwrap_or(cx.now));
+        if self.locks.is_empty() {
+            self.reminded_at = None;
+            return;
+        }
+        self.reminded_at.get_or_insert(cx.now);
         let interval = (timeout / REMINDERS_PER_LOCK).max(Duration::from_millis(1));
+        // After a reminder, the second test of the condition sets the timer for the next one.
         while self.reminded_at.is_some_and(|at| cx.is_due(at + interval)) {
             self.reminded_at = Some(cx.now);
             cx.effects.extend(
@@ -261,7 +270,8 @@ impl Ledger {
     /// Takes the ranges for a request, ascending and disjoint. Renewals go first and alone: they must precede the final
     /// acknowledgement of their record, and a group may forbid them.
     pub(super) fn send(&mut self) -> Vec<AcknowledgementBatch> {
-        let (renews, limit) = (self.has_renewals(), self.limit.unwrap_or(usize::MAX));
+        let renews = self.has_renewals();
+        let limit = self.limit.unwrap_or(usize::MAX);
         self.queued.sort_by_key(|queued| queued.offsets.start);
         self.queued
             .dedup_by(|next, first| first.absorb(&next.acquisition, &next.offsets, next.kind));
@@ -287,12 +297,14 @@ impl Ledger {
             if is_retriable(code) {
                 return self.retry(sent, code, cx);
             }
-            (self.failures, self.retry_at) = (0, None);
+            self.failures = 0;
+            self.retry_at = None;
         }
         if code == ErrorCode::INVALID_RECORD_STATE && sent.len() > 1 {
             // The broker applied none of them. Halving finds the ranges that are still valid.
             self.limit = Some(sent.len() / 2);
-            return self.queued.append(&mut sent);
+            self.queued.append(&mut sent);
+            return;
         }
         if !code.is_ok() {
             return cx.complete(&sent, &Err(AcknowledgeError::Rejected(code)));
@@ -323,6 +335,8 @@ impl Ledger {
     pub(super) fn lose(mut self, error: &AcknowledgeError, cx: &mut Context) {
         self.sent.append(&mut self.queued);
         cx.complete(&self.sent, &Err(error.clone()));
-        self.locks.into_values().for_each(|lock| lock.lose(cx));
+        for lock in self.locks.into_values() {
+            lock.lose(cx);
+        }
     }
 }

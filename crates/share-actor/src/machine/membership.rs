@@ -77,8 +77,11 @@ impl Membership {
         cluster: &ClusterSnapshot,
         cx: &mut Context,
     ) {
-        self.leaves_until
-            .take_if(|until| should_be_member || cx.is_due(*until));
+        if let Some(until) = self.leaves_until
+            && (should_be_member || cx.is_due(until))
+        {
+            self.leaves_until = None;
+        }
         if self.in_flight.is_some() {
             return;
         }
@@ -87,8 +90,10 @@ impl Membership {
         } else {
             self.leave(cluster, cx)
         };
-        self.in_flight = request.is_some().then_some(cx.now);
-        cx.effects.extend(request);
+        if let Some(request) = request {
+            self.in_flight = Some(cx.now);
+            cx.effects.push(request);
+        }
     }
 
     fn stay(&mut self, cluster: &ClusterSnapshot, cx: &mut Context) -> Option<Effect> {
@@ -101,22 +106,20 @@ impl Membership {
         let is_due = self
             .last_heartbeat
             .is_none_or(|at| cx.is_due(at + self.interval));
-        is_due.then(|| {
-            Effect::Heartbeat(
-                coordinator.clone(),
-                Heartbeat {
-                    epoch: self.epoch,
-                    topics: self.topics.clone(),
-                },
-            )
-        })
+        if !is_due {
+            return None;
+        }
+        let heartbeat = Heartbeat {
+            epoch: self.epoch,
+            topics: self.topics.clone(),
+        };
+        Some(Effect::Heartbeat(coordinator.clone(), heartbeat))
     }
 
     fn find_coordinator(&mut self, cluster: &ClusterSnapshot) -> Option<Effect> {
-        let (node, address) = cluster
-            .brokers
-            .iter()
-            .nth(self.lookups.checked_rem(cluster.brokers.len())?)?;
+        // Each lookup goes to the next broker, which gets past one that is down.
+        let index = self.lookups.checked_rem(cluster.brokers.len())?;
+        let (node, address) = cluster.brokers.iter().nth(index)?;
         self.lookups += 1;
         Some(Effect::FindCoordinator(Peer {
             node: Some(node.0),

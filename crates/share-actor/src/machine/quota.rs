@@ -91,7 +91,10 @@ impl Quota {
         limits.max_bytes = limits.max_bytes.min(bytes.max(1));
         match slowdown.probe {
             Some(Probe::NoRecord) => *limits = FetchLimits::default(),
-            Some(Probe::OneRecord) => (limits.max_records, limits.is_exact) = (1, true),
+            Some(Probe::OneRecord) => {
+                limits.max_records = 1;
+                limits.is_exact = true;
+            }
             None => {}
         }
     }
@@ -105,10 +108,11 @@ impl Quota {
         }
         self.slowdown.take_if(|slowdown| slowdown.has_ended(now));
         if let Some(slowdown) = &mut self.slowdown {
-            slowdown.probe = slowdown
-                .probe
-                .filter(|_| bytes == 0)
-                .map(|_| Probe::OneRecord);
+            // The probes end with the first response that has records.
+            slowdown.probe = match slowdown.probe {
+                Some(_) if bytes == 0 => Some(Probe::OneRecord),
+                _ => None,
+            };
             // A response that passed fits into a window, however low the estimate is.
             let seconds = (bytes as f64 / slowdown.rate(now)).min(slowdown.backoff.as_secs_f64());
             slowdown.next_fetch = slowdown

@@ -82,7 +82,9 @@ impl Relapses {
             Phase::Recovered | Phase::Relapsed => LASTING,
         };
         let is_recent = worked_until < streak.last_failure() + RECENT;
-        (is_recent && *count >= FAILURES && streak.lasted() >= lasting)
-            .then(|| (streak.cause().clone(), streak.lasted()))
+        if !is_recent || *count < FAILURES || streak.lasted() < lasting {
+            return None;
+        }
+        Some((streak.cause().clone(), streak.lasted()))
     }
 }

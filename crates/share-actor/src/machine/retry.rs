@@ -82,7 +82,11 @@ impl Retry {
 
     pub(super) fn take_report(&mut self) -> Option<ShareError> {
         let outage = self.outage.as_mut()?;
-        std::mem::take(&mut outage.is_reportable).then(|| outage.streak.cause().clone())
+        if !outage.is_reportable {
+            return None;
+        }
+        outage.is_reportable = false;
+        Some(outage.streak.cause().clone())
     }
 
     pub(super) fn failure(&self) -> Option<(ShareError, Duration)> {

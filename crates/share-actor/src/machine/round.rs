@@ -50,7 +50,8 @@ impl Pace {
         } else {
             Duration::ZERO
         };
-        (self.has_records, self.fetched_at) = (has_records, Some(now));
+        self.has_records = has_records;
+        self.fetched_at = Some(now);
     }
 
     pub(super) fn is_due(&self, cx: &mut Context) -> bool {
@@ -79,11 +80,16 @@ pub(super) fn start(
         return false;
     }
     let mut limits = demand.limits;
-    limits.max_wait = (limits.max_wait).min(demand.deadline.saturating_duration_since(cx.now));
+    limits.max_wait = limits
+        .max_wait
+        .min(demand.deadline.saturating_duration_since(cx.now));
     if demand.idle_leaders == IdleLeaders::Watched {
         limits = watch_idle_leaders(sessions, limits, cx);
     }
-    limits.max_records > 0 && start_round(sessions, limits, cx)
+    if limits.max_records == 0 {
+        return false;
+    }
+    start_round(sessions, limits, cx)
 }
 
 /// Returns what all open watches leave of the limits.
@@ -97,7 +103,9 @@ fn watch_idle_leaders(
     watch.max_records = 1;
     watch.max_bytes /= leaders.max(1) as u64;
     // A backlog needs all the room that watches would keep idle.
-    let has_backlog = (sessions.values()).any(|it| it.pace.has_backlog && it.can_fetch(cx));
+    let has_backlog = sessions
+        .values()
+        .any(|session| session.pace.has_backlog && session.can_fetch(cx));
     let may_watch =
         (2..=limits.max_records).contains(&leaders) && !has_backlog && !watch.max_wait.is_zero();
     for session in sessions.values_mut() {
@@ -147,14 +155,16 @@ fn start_round(
     let has_promising = ready.iter().any(|session| session.pace.is_promising());
     let is_probed = |session: &Session| has_promising && !session.pace.is_promising();
     let probes = ready.iter().filter(|session| is_probed(session)).count();
-    let (mut records, mut leaders) = (limits.max_records - probes, ready.len() - probes);
+    let mut records = limits.max_records - probes;
+    let mut leaders = ready.len() - probes;
     limits.max_bytes /= ready.len() as u64;
     let mut has_turn = false;
     for session in ready {
         limits.max_records = 1;
         if !is_probed(session) {
             limits.max_records = records.div_ceil(leaders);
-            (records, leaders) = (records - limits.max_records, leaders - 1);
+            records -= limits.max_records;
+            leaders -= 1;
         }
         session.fetch(limits, Purpose::Round, cx);
         session.pace.turn = cx.traffic.fetch_requests;

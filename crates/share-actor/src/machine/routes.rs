@@ -44,7 +44,7 @@ struct Placement {
 
 impl Placement {
     fn session(self) -> Option<NodeId> {
-        self.leader.filter(|_| self.is_fetchable)
+        if self.is_fetchable { self.leader } else { None }
     }
 }
 
@@ -78,9 +78,11 @@ impl Index {
         if let Some(at) = former.backoff {
             self.backoffs.remove(&(at, key));
         }
-        self.backoffs.extend(next.backoff.map(|at| (at, key)));
-        if let Some(Entry::Occupied(mut leader)) =
-            former.leader.map(|node| self.leaders.entry(node))
+        if let Some(at) = next.backoff {
+            self.backoffs.insert((at, key));
+        }
+        if let Some(node) = former.leader
+            && let Entry::Occupied(mut leader) = self.leaders.entry(node)
         {
             leader.get_mut().partitions -= 1;
             leader.get_mut().failing.remove(&key);
@@ -91,14 +93,18 @@ impl Index {
         if let Some(node) = next.leader {
             let leader = self.leaders.entry(node).or_default();
             leader.partitions += 1;
-            leader
-                .failing
-                .extend(route.retry.is_failing().then_some(key));
+            if route.retry.is_failing() {
+                leader.failing.insert(key);
+            }
         }
         if former.session() != next.session() {
-            let add = |node| (node, Change::Add(key, route.name.clone()));
-            (self.changes).extend(former.session().map(|node| (node, Change::Remove(key))));
-            self.changes.extend(next.session().map(add));
+            if let Some(node) = former.session() {
+                self.changes.push((node, Change::Remove(key)));
+            }
+            if let Some(node) = next.session() {
+                self.changes
+                    .push((node, Change::Add(key, route.name.clone())));
+            }
         }
     }
 }
@@ -106,9 +112,10 @@ impl Index {
 impl Route {
     /// The lack of a leader ends with the metadata. Under a quota, the next ShareFetch can be a minute later.
     pub(super) fn failure(&self) -> Option<(ShareError, Duration)> {
-        match self.has_lacked_leader && self.placement.leader.is_some() {
-            true => None,
-            false => self.retry.failure(),
+        if self.has_lacked_leader && self.placement.leader.is_some() {
+            None
+        } else {
+            self.retry.failure()
         }
     }
 
@@ -132,7 +139,8 @@ impl Route {
         if leader != self.leader {
             self.retry.skip_backoff();
         }
-        (self.leader, self.leader_epoch) = (leader, epoch);
+        self.leader = leader;
+        self.leader_epoch = epoch;
     }
 }
 
@@ -312,13 +320,12 @@ impl Routes {
         response: Option<&PartitionResponse>,
         cx: &mut Context,
     ) {
-        let Some(route) = self
-            .all
-            .get_mut(&key)
-            .filter(|route| route.leader == Some(node))
-        else {
+        let Some(route) = self.all.get_mut(&key) else {
             return;
         };
+        if route.leader != Some(node) {
+            return;
+        }
         self.changed.insert(key);
         route.has_lacked_leader = false;
         let Some(failed) = response.filter(|response| !response.fetch_error.is_ok()) else {

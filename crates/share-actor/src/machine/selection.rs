@@ -49,20 +49,23 @@ impl Selection {
     /// Whether the next ShareFetch reads the partition, unless it is a turn of others.
     pub(super) fn wants(&self, key: &PartitionKey) -> bool {
         self.added.contains_key(key)
-            || self.offered.contains_key(key) && !self.removed.contains(key)
+            || (self.offered.contains_key(key) && !self.removed.contains(key))
     }
 
     /// The name of a partition that the broker has in the session.
     pub(super) fn requested(&self, key: &PartitionKey) -> Option<&TopicPartition> {
-        let is_known = self.is_established && !self.left_out.contains(key);
-        self.offered.get(key).filter(|_| is_known)
+        if !self.is_established || self.left_out.contains(key) {
+            return None;
+        }
+        self.offered.get(key)
     }
 
     /// The number of partitions that the broker has in the session.
     pub(super) fn requested_count(&self) -> usize {
-        match self.is_established {
-            true => self.offered.len() - self.left_out.len(),
-            false => 0,
+        if self.is_established {
+            self.offered.len() - self.left_out.len()
+        } else {
+            0
         }
     }
 
@@ -101,9 +104,11 @@ impl Selection {
             let others = self.offered.keys().filter(|key| Some(**key) != self.bulky);
             self.left_out = others.copied().collect();
         }
-        if std::mem::replace(&mut self.is_established, true) {
+        if self.is_established {
             request.forgotten.extend(self.left_out.difference(&absent));
         } else {
+            // The request opens a new session, so it lists all its partitions and has none to forget.
+            self.is_established = true;
             request.forgotten.clear();
             absent = self.offered.keys().copied().collect();
         }
@@ -124,7 +129,7 @@ impl Selection {
         if !self.is_established {
             return;
         }
-        if self.is_alone || bulky.is_some() && !is_full {
+        if self.is_alone || (bulky.is_some() && !is_full) {
             self.bulky = bulky;
         } else if is_full {
             // Another partition has a backlog too, for which turns would be too rare.
@@ -137,9 +142,10 @@ impl Selection {
             self.turns.served_all_but(&self.left_out, now);
         }
         if self.is_turn() && !self.is_alone {
-            match is_full {
-                true => self.turns.ended_full(now),
-                false => self.turns.ended_with_room(now),
+            if is_full {
+                self.turns.ended_full(now);
+            } else {
+                self.turns.ended_with_room(now);
             }
         }
     }

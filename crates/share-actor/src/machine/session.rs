@@ -31,6 +31,8 @@ const DEFAULT_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Takes a third of the default lock at 100 kB/s.
 const FIRST_LINK_LIMIT: u64 = 1 << 20;
+/// A response should take at most this fraction of a lock's duration, which leaves most of it to the application.
+const LOCK_TO_READ_TIME: u32 = 6;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -192,7 +194,8 @@ impl Session {
         });
         match self.state {
             State::Disconnected if self.is_needed && self.retry.is_due(cx) => {
-                (self.state, self.started) = (State::Connecting, cx.now);
+                self.state = State::Connecting;
+                self.started = cx.now;
                 cx.effects.push(Effect::Connect(self.node, self.peer()));
             }
             State::Idle if !self.is_needed && self.ledgers.is_empty() && self.epoch != OPEN => {
@@ -244,15 +247,12 @@ impl Session {
         if self.selection.is_turn() {
             limits.max_wait = Duration::ZERO;
             // An acknowledgement adds its partition to the session, unless the same request forgets it.
-            let ready = self
-                .ledgers
-                .iter()
-                .filter(|(_, ledger)| self.epoch != OPEN && ledger.can_send(cx));
-            request.forgotten.extend(
-                ready
-                    .map(|(key, _)| *key)
-                    .filter(|key| self.selection.requested(key).is_none()),
-            );
+            for (key, ledger) in &self.ledgers {
+                let is_acknowledged = self.epoch != OPEN && ledger.can_send(cx);
+                if is_acknowledged && self.selection.requested(key).is_none() {
+                    request.forgotten.insert(*key);
+                }
+            }
         }
         request.fetch = Some(limits);
         self.send(request, purpose, cx);
@@ -261,21 +261,20 @@ impl Session {
     fn send(&mut self, mut request: ShareRequest, purpose: Purpose, cx: &mut Context) {
         request.epoch = self.epoch;
         if self.epoch != OPEN {
-            let ready = self
-                .ledgers
-                .iter_mut()
-                .filter(|(_, ledger)| ledger.can_send(cx));
-            request
-                .partitions
-                .extend(ready.map(|(key, ledger)| (*key, ledger.send())));
+            for (key, ledger) in &mut self.ledgers {
+                if ledger.can_send(cx) {
+                    request.partitions.insert(*key, ledger.send());
+                }
+            }
         }
-        self.state = request
-            .fetch
-            .map_or(State::Acknowledging, |FetchLimits { max_wait, .. }| {
-                State::Fetching { max_wait, purpose }
-            });
+        self.state = match request.fetch {
+            Some(FetchLimits { max_wait, .. }) => State::Fetching { max_wait, purpose },
+            None => State::Acknowledging,
+        };
         self.started = cx.now;
-        cx.traffic.fetch_requests += u64::from(self.is_fetching());
+        if self.is_fetching() {
+            cx.traffic.fetch_requests += 1;
+        }
         cx.effects.push(Effect::Send(self.node, request));
     }
 
@@ -283,7 +282,8 @@ impl Session {
         if version < RENEWAL_SINCE && version != self.version {
             cx.effects.push(Effect::OldBroker(self.peer()));
         }
-        (self.state, self.version) = (State::Idle, version);
+        self.state = State::Idle;
+        self.version = version;
         cx.traffic.connections += 1;
         if !self.has_request_failed {
             self.retry.end_outage();
@@ -319,7 +319,9 @@ impl Session {
     }
 
     fn reset(&mut self, cx: &mut Context) {
-        cx.traffic.sessions_lost += u64::from(self.epoch > OPEN);
+        if self.epoch > OPEN {
+            cx.traffic.sessions_lost += 1;
+        }
         self.epoch = OPEN;
         self.selection.reset();
     }
@@ -376,7 +378,9 @@ impl Session {
             let is_requested = |key: &_| self.selection.requested(key).is_some();
             routes.fetched(self.node, is_requested, &partitions, cx);
             if !is_throttled {
-                let served = (partitions.values()).filter(|found| !found.acquired.is_empty());
+                let served = partitions
+                    .values()
+                    .filter(|found| !found.acquired.is_empty());
                 let ranges = served.clone().flat_map(|found| &found.acquired);
                 let sizes = ranges.map(|range| range.offsets.end.abs_diff(range.offsets.start));
                 let is_full = sizes.fold(0, u64::saturating_add) >= self.limits.max_records as u64;
@@ -390,22 +394,21 @@ impl Session {
                 if purpose == Purpose::Round && (is_full || bulky.is_some()) {
                     self.selection.turns.measured(cx.now - self.started);
                 }
-                (self.selection).responded(
+                self.selection.responded(
                     served.map(|found| found.key),
                     is_full,
                     bulky.map(|found| found.key),
                     cx.now,
                 );
             }
-            let bytes: u64 = partitions
-                .into_values()
-                .map(|partition| self.acquire(partition, cx))
-                .sum();
+            let mut bytes = 0;
+            for partition in partitions.into_values() {
+                bytes += self.acquire(partition, cx);
+            }
             if !is_throttled {
                 self.quota.passed(bytes, cx.now);
-                // Most of the time of a lock is left to the application.
                 self.link_limit
-                    .observe(bytes, read_time, self.lock_timeout / 6);
+                    .observe(bytes, read_time, self.lock_timeout / LOCK_TO_READ_TIME);
             }
             if bytes > 0 || !self.selection.is_turn() {
                 self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
@@ -445,11 +448,10 @@ impl Session {
             fetch_error,
             ..
         } = response;
-        let Some(name) = self
-            .selection
-            .requested(&key)
-            .filter(|_| fetch_error.is_ok() && !ranges.is_empty())
-        else {
+        if !fetch_error.is_ok() || ranges.is_empty() {
+            return 0;
+        }
+        let Some(name) = self.selection.requested(&key) else {
             return 0;
         };
         let acquisition = Arc::new(Acquisition {
@@ -467,9 +469,12 @@ impl Session {
             }
         }
         let bytes = records.len() as u64;
-        // The locks began between request and response. The second term covers a long poll that exceeds their duration.
-        let deliver_by = (self.started + self.lock_timeout).max(cx.now + self.lock_timeout / 2);
-        let deliver_by = Some(deliver_by).filter(|_| !(cx.config.renews_locks && self.can_renew()));
+        let deliver_by = if cx.config.renews_locks && self.can_renew() {
+            None
+        } else {
+            // The locks began between request and response. The second term covers a long poll that exceeds their duration.
+            Some((self.started + self.lock_timeout).max(cx.now + self.lock_timeout / 2))
+        };
         cx.emitted += 1;
         cx.effects.push(Effect::Emit(Event::Fetched(Fetched {
             acquisition,

@@ -57,8 +57,13 @@ impl Turns {
     }
 
     fn since(&self, key: &PartitionKey) -> Option<Instant> {
-        let of_rest = || self.rest_since.filter(|_| !self.served.contains(key));
-        self.waiting.get(key).copied().or_else(of_rest)
+        if let Some(since) = self.waiting.get(key) {
+            return Some(*since);
+        }
+        if self.served.contains(key) {
+            return None;
+        }
+        self.rest_since
     }
 
     fn wait(&mut self, key: PartitionKey, since: Instant) {
@@ -76,7 +81,9 @@ impl Turns {
     pub(super) fn enter(&mut self, key: PartitionKey, now: Instant) {
         match self.absent.remove(&key) {
             Some(since) if now < since + MEMORY => self.wait(key, since),
-            _ if self.rest_since.is_some() => _ = self.served.insert(key),
+            _ if self.rest_since.is_some() => {
+                self.served.insert(key);
+            }
             _ => {}
         }
     }
@@ -101,7 +108,11 @@ impl Turns {
     /// Since when the rest has waited, unless it is empty.
     fn rest_of(&self, offered: &Partitions) -> Option<Instant> {
         let exceptions = self.waiting.len() + self.served.len();
-        self.rest_since.filter(|_| exceptions < offered.len())
+        if exceptions < offered.len() {
+            self.rest_since
+        } else {
+            None
+        }
     }
 
     /// If a turn is due, it is for the partitions that began to wait before this time. Later ones could displace the longest waiting.
@@ -144,7 +155,9 @@ impl Turns {
 
     /// A response had room left, so it has passed over none of its request's partitions.
     pub(super) fn served_all_but(&mut self, left_out: &BTreeSet<PartitionKey>, now: Instant) {
-        let others = (left_out.iter()).filter_map(|key| Some((*key, self.since(key)?)));
+        let others = left_out
+            .iter()
+            .filter_map(|key| Some((*key, self.since(key)?)));
         let others = Vec::from_iter(others);
         self.rest_since = None;
         self.waiting.clear();
@@ -157,7 +170,9 @@ impl Turns {
         self.sweep(now);
         let times = others.iter().map(|(_, since)| since);
         if let Some(&first) = times.chain(self.absent.values()).min() {
-            self.absent.values_mut().for_each(|since| *since = first);
+            for since in self.absent.values_mut() {
+                *since = first;
+            }
             for (key, _) in others {
                 self.wait(key, first);
             }
