@@ -30,17 +30,25 @@ use crate::{Cause, ProducerConfig, RetriedError, SendFailure, Verdict, codec};
 pub struct ProducerActor {
     pub(crate) shared: Arc<Shared>,
     pub(crate) config: ProducerConfig,
-    /// The receivers of results. Any of them may have been dropped.
+    /// The replies to the pending `send_all` calls, transactions and commits in doubt. Any caller
+    /// may have dropped its receiver.
     sends: BTreeMap<CallId, oneshot::Sender<Result<(), SendFailure>>>,
     transactions: BTreeMap<CallId, oneshot::Sender<Concluded>>,
     verdicts: BTreeMap<CallId, oneshot::Sender<Verdict>>,
+    /// The application's `begin` that waits until its transaction takes records.
     opening: Option<(CallId, oneshot::Sender<()>)>,
     pub(crate) retried_error: watch::Sender<Option<RetriedError>>,
     /// The transactions whose commit has begun. A close waits for them.
     committing: BTreeSet<CallId>,
+    /// When the actor stops, even if records or a commit are still pending. It is set once a close
+    /// has begun.
     close_at: Option<Instant>,
+    /// The connections for Produce and Metadata requests, and for InitProducerId without a
+    /// transactional id.
     leaders: Pool,
-    /// A broker serves a connection's requests one at a time, so a stalled Produce request would delay the abort.
+    /// The connections to the coordinators. They are separate from `leaders`, because a broker
+    /// serves a connection's requests one at a time, so a stalled Produce request would delay the
+    /// abort.
     coordinators: Pool,
     /// Serves the calls that write no records.
     admin: Rc<ClusterClient>,
@@ -81,7 +89,8 @@ impl ProducerActor {
         self
     }
 
-    /// Lists do not have the deadline of an application's records, and go to the cluster of their consumer.
+    /// Adapts the actor to the callers of [`Producer`](crate::Producer). Their records have no
+    /// `delivery.timeout.ms`, and their consumer checks the cluster's id.
     pub(crate) fn for_lists(mut self) -> Self {
         self.config.intake.deadline = None;
         self.cluster_check = None;
@@ -94,10 +103,13 @@ impl ProducerActor {
         self.update(ctx, |_| {});
     }
 
-    /// Passes `input` to the machine and advances it, under one lock, so that no sender sees the state in between.
+    /// Passes `input` to the machine and advances it, under one lock, so that no sender sees the
+    /// state in between. It then performs the effects, publishes the state and sets the timer.
     fn update(&mut self, ctx: &mut Context<Self>, input: impl FnOnce(&mut Intake)) {
         let is_overdue = self.close_at.is_some_and(|at| at <= now());
         let mut input = Some(input);
+        // Batches are compressed outside the lock, and the machine must then advance again to send
+        // them.
         let round = loop {
             let mut round = self.shared.with(|intake| {
                 if let Some(input) = input.take() {
@@ -184,7 +196,7 @@ impl ProducerActor {
                     machine.writer.connected(node, result);
                 });
             }
-            // `update` collects these.
+            // `update` takes these effects out, and compresses their batches together.
             Effect::Compress(..) => {}
             Effect::Produce(id, node, peer, batches, protocol) => {
                 let sent = match self.leaders.open(&peer.address) {
@@ -204,7 +216,7 @@ impl ProducerActor {
                 reply(self.transactions.remove(&id), (result, *report));
             }
             Effect::Decided(id, verdict) => reply(self.verdicts.remove(&id), verdict),
-            // The intake has handled these under the lock.
+            // `Intake::advance` has applied these effects under the lock.
             Effect::Settle(_) | Effect::Repartitioned(_) => {}
             Effect::Retrying(error) => {
                 warn!(%error, "produce attempt failed; retrying with backoff")
@@ -237,11 +249,14 @@ impl ProducerActor {
         self.call(ctx, |actor| &mut actor.coordinators, peer, request, deliver);
     }
 
+    /// Removes the reply to the pending `begin`, if that is the call `id`.
     fn take_opening(&mut self, id: CallId) -> Option<oneshot::Sender<()>> {
         let (_, opened) = self.opening.take_if(|(waiting, _)| *waiting == id)?;
         Some(opened)
     }
 
+    /// Runs `request` on the connection to `peer` in `pool`, which it opens if necessary. `deliver`
+    /// passes the result to the machine.
     fn call<T: 'static>(
         &mut self,
         ctx: &mut Context<Self>,

@@ -73,7 +73,8 @@ fn by_topic<'a, T>(
         .map(|(name, entries)| (topic_name(name), entries))
 }
 
-/// The time for which a request waits behind batches that advance does not count against its `timeout`.
+/// Sends a request in the highest version that both sides support. The time for which it waits
+/// behind batches that advance does not count against its `timeout`.
 pub(crate) async fn call<R: Request<Response: Send + 'static>>(
     client: &ControlClient,
     (api, ours): (ApiKey, VersionRange),
@@ -84,6 +85,7 @@ pub(crate) async fn call<R: Request<Response: Send + 'static>>(
     client.pipeline(version, &request, timeout).await
 }
 
+/// Requests the brokers and the leaders of `topics`. `check` receives the cluster's id.
 pub(crate) async fn metadata(
     client: &ControlClient,
     topics: &BTreeSet<Arc<str>>,
@@ -142,7 +144,8 @@ fn leaders(topic: &MetadataResponseTopic) -> Result<Leaders, ErrorCode> {
     })
 }
 
-/// Requests a producer id without a transactional id. The inner error is the response's.
+/// Requests a producer id without a transactional id. The inner error is the error code in the
+/// broker's response.
 pub(crate) async fn producer_id(
     client: &ControlClient,
     timeout: Duration,
@@ -171,7 +174,8 @@ const fn valid_id(error_code: i16, id: i64, epoch: i16) -> Result<ProducerId, Er
     }
 }
 
-/// Queues the request before it returns, so that requests keep their order.
+/// Sends a Produce request. It is queued on the connection before this function returns, so that
+/// requests keep their order.
 pub(crate) fn produce(
     client: &ControlClient,
     batches: Vec<Outgoing>,
@@ -214,6 +218,8 @@ fn produced(response: ProduceResponse, version: i16) -> Produced {
     }
 }
 
+/// Converts one partition's response into the place of its batch's first record, or into the
+/// rejection of the batch.
 fn result_of(
     topic: &Arc<str>,
     response: &PartitionProduceResponse,
@@ -229,6 +235,7 @@ fn result_of(
             let offset = (response.base_offset >= 0).then_some(response.base_offset);
             return Ok(written(offset));
         }
+        // An earlier attempt is in the log, but the broker no longer knows its offset.
         ErrorCode::DUPLICATE_SEQUENCE_NUMBER => return Ok(written(None)),
         // The partition may have left the broker after the append. If the topic is missing, the next lookup shows that.
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if version < KAFKA_2_4 => (

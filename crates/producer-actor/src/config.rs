@@ -58,12 +58,13 @@ pub struct ProducerConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnwritableTopic {
-    /// Their call fails. A transaction fails with [`FatalError::Produce`](crate::FatalError::Produce).
+    /// The call that has sent the records fails. A transaction fails with
+    /// [`FatalError::Produce`](crate::FatalError::Produce).
     Fail,
     /// Like `Fail`, but an [isolating](crate::Producer::transact_isolating) transaction reports them as
     /// [rejected](crate::WriteReport::rejected). Once a topic counts as missing, further records for it fail after one lookup.
     Reject,
-    /// They are retried without a deadline, like those for a partition without a leader.
+    /// The records are retried without a deadline, like those for a partition without a leader.
     Wait,
 }
 
@@ -104,6 +105,7 @@ impl ProducerConfig {
     }
 }
 
+/// The settings for an application's records.
 #[derive(Debug, Clone, Copy)]
 #[doc(hidden)]
 pub struct IntakeConfig {
@@ -132,8 +134,9 @@ impl ProducerConfig {
         }
     }
 
-    /// For how long a request on a leader's connection may make no progress. By the deadline, all its records have expired, and
-    /// waiting longer would only fail later records on a connection that may be dead.
+    /// For how long a request on a leader's connection may make no progress. After
+    /// `delivery.timeout.ms`, all its records have expired, and waiting longer would only fail
+    /// later records on a connection that may be dead.
     pub(crate) fn silence_limit(&self) -> Duration {
         let deadline = self.intake.deadline.unwrap_or(Duration::MAX);
         self.request_timeout
@@ -157,7 +160,8 @@ pub struct TransactionConfig {
     pub id: Arc<str>,
     /// `transaction.timeout.ms`.
     pub timeout: Duration,
-    /// No other instance can have the id. A newer epoch is then the result of a timeout or of a delayed request, never of a takeover.
+    /// Whether no other instance can have the id. A newer epoch is then the result of a timeout or
+    /// of a delayed request, never of a takeover.
     pub is_exclusive: bool,
 }
 

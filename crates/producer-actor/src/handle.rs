@@ -197,6 +197,7 @@ pub(crate) fn or_closed(ended: Option<Concluded>) -> Concluded {
     ended.unwrap_or((Err(closed), WriteReport::default()))
 }
 
+/// Cancels a call when its future is dropped.
 struct CancelOnDrop<'a>(&'a Addr<ProducerActor>, CallId);
 
 impl Drop for CancelOnDrop<'_> {

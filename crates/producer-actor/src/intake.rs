@@ -27,9 +27,11 @@ const WALL_CLOCK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What the senders and the actor share.
 pub(crate) struct Shared {
-    /// With the latest reading of the wall clock, and its time.
+    /// The intake, with the latest reading of the wall clock: when it was read, and the time since
+    /// 1970 then.
     intake: Mutex<(machine::Intake, (Instant, Duration))>,
-    /// All sets before this one have their results.
+    /// The first set of an application's records that may still lack a result. A flush waits for
+    /// this to pass its records.
     pub(crate) resolved: watch::Sender<CallId>,
 }
 
@@ -90,7 +92,7 @@ impl Shared {
     }
 }
 
-/// It omits the records, and takes no lock.
+/// The output omits the records, and needs no lock.
 impl std::fmt::Debug for Shared {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Shared").finish_non_exhaustive()

@@ -1,7 +1,8 @@
 //! The producer's state machine. It has no clock and does no I/O.
 //!
-//! The [`Writer`] batches and retries records, and gives each one result. [`Lists`] and [`Transactions`] wait for sets of those
-//! results, and the latter also drives the coordinators.
+//! The [`Writer`] batches and retries records, and gives each one result. A *set* is the records
+//! that one caller waits for. [`Lists`] waits for the sets of `send_all` calls. [`Transactions`]
+//! waits for the records of a transaction, and sends the requests to the coordinators.
 //!
 //! # Inputs
 //!
@@ -122,13 +123,14 @@ pub(crate) enum Effect {
     CompleteSend(CallId, Result<(), SendFailure>),
     /// An open transaction takes records from now on.
     Opened(CallId),
-    /// The report describes the writes only of an isolating transaction that has had its turn.
+    /// A transaction's result. The report describes the writes only for an isolating transaction
+    /// that has begun.
     CompleteTransaction(CallId, Result<(), TransactionError>, Box<WriteReport>),
     /// An application's transaction whose result was unknown has ended.
     Decided(CallId, Verdict),
     /// The first of a series of failures, for the log.
     Retrying(ProduceError),
-    /// The same for a coordinator.
+    /// The first of a series of failed requests to a coordinator, for the log.
     RetryingCoordinator(WireError),
     /// A transaction's first fatal error, for the log. The call's result follows the abort.
     Aborting(FatalError),
@@ -143,7 +145,8 @@ impl Effect {
     }
 }
 
-/// The report of a panic must not have the contents of records.
+/// The output has only the variant, because the report of a panic must not have the contents of
+/// records.
 impl std::fmt::Debug for Effect {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         std::mem::discriminant(self).fmt(f)
@@ -160,7 +163,8 @@ pub(crate) struct Metadata {
 /// A Produce response.
 #[derive(Debug)]
 pub(crate) struct Produced {
-    /// With the place of each batch's first record. Its timestamp is negative unless the broker has set it.
+    /// For each partition, the place of its batch's first record, or the rejection. The timestamp
+    /// is negative unless the broker has set it.
     pub(crate) partitions: BTreeMap<TopicPartition, Result<Written, Box<Rejection>>>,
     /// The addresses of the hinted leaders.
     pub(crate) brokers: BTreeMap<NodeId, Address>,
@@ -203,6 +207,7 @@ impl ProducerMachine {
         }
     }
 
+    /// Admits the records of a `send_all` call. A transactional producer rejects them.
     pub(crate) fn send(&mut self, id: CallId, messages: &[Message]) {
         if self.transactions.is_none() || messages.is_empty() {
             self.lists.add(&mut self.writer, id, messages);
@@ -216,7 +221,7 @@ impl ProducerMachine {
             .push(Effect::CompleteSend(id, Err(SendFailure::new(0, error))));
     }
 
-    /// Runs a job of the transactional producer, after those before it.
+    /// Queues a call of the transactional producer, which runs after those before it.
     pub(crate) fn begin(&mut self, id: CallId, job: Job) {
         let error = TransactionError::Fatal(FatalError::NotConfigured);
         match &mut self.transactions {
@@ -256,6 +261,8 @@ impl ProducerMachine {
     /// Returns what the shell must do. `is_open` says whether a broker has a connection.
     pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Vec<Effect> {
         self.writer.expire();
+        // A result can withdraw other records or let a transaction take a step, which causes
+        // further results. Requests are sent only when nothing changes.
         loop {
             self.dispatch();
             let writer = &mut self.writer;
@@ -271,7 +278,8 @@ impl ProducerMachine {
         }
     }
 
-    /// Passes the writer's events to those who wait for them.
+    /// Passes the writer's events to the transaction and the lists, and turns the results for
+    /// receipts and outputs into effects.
     fn dispatch(&mut self) {
         let writer = &mut self.writer;
         for event in std::mem::take(&mut writer.results.events) {
@@ -292,7 +300,8 @@ impl ProducerMachine {
         }
     }
 
-    /// Fails all records because the shell has stopped. Of the effects, it must still perform those that settle records.
+    /// Fails all records because the shell has stopped. The caller must still perform the
+    /// [`Effect::Settle`] among the returned effects.
     pub(crate) fn abandon(&mut self) -> Vec<Effect> {
         self.writer.fail_where(|_| true, &Cause::Closed);
         self.dispatch();

@@ -29,9 +29,9 @@ impl Written {
 /// What has happened to a record whose send has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// It is not in the log, and never will be. Sending it again causes no duplicate.
+    /// The record is not in the log, and never will be. Sending it again causes no duplicate.
     NotWritten,
-    /// It was transmitted, and may be in the log once.
+    /// The record was transmitted, and may be in the log once.
     Unknown,
 }
 
@@ -52,12 +52,13 @@ pub enum Cause {
         limit: usize,
         key: &'static str,
     },
-    /// With the latest error.
+    /// The record has reached `delivery.timeout.ms`. The value is the latest error.
     #[error("delivery.timeout.ms has passed{}", .0.as_ref().map_or(SLOW_LINK.into(), |last| format!("; last error: {last}")))]
     Expired(Option<Box<ProduceError>>),
     #[error("an attempt got no result, and its batch cannot be sent again unchanged: {0}")]
     InDoubt(Box<ProduceError>),
-    /// Its transaction has failed, or its list has ended.
+    /// The record was withdrawn, because its transaction has failed or its caller no longer waits
+    /// for it.
     #[error("its transaction was aborted or has failed; after a failure, commit returns the cause")]
     Aborted,
     #[error("the producer is closed")]
@@ -82,7 +83,7 @@ pub struct Failure {
     pub topic: Arc<str>,
     pub cause: Cause,
     pub outcome: Outcome,
-    /// Only a receipt returns it.
+    /// The failed record. It is set only in a failure that a receipt returns.
     pub record: Option<FailedRecord>,
 }
 

@@ -1,7 +1,8 @@
 //! Records that wait for a transaction, in one allocation.
 //!
-//! A handler's outputs are copied into it, so that the originals can be freed at once by the thread that allocated
-//! them. Freeing them on another thread, after the commit, would cost far more CPU time.
+//! A handler's outputs are copied into that allocation, so that the originals can be freed at once
+//! by the thread that allocated them. Freeing them on another thread, after the commit, would cost
+//! far more CPU time.
 
 use std::fmt;
 use std::sync::Arc;
@@ -107,7 +108,7 @@ impl PackedMessages {
     }
 }
 
-/// Unsigned LEB128.
+/// Appends a number as unsigned LEB128.
 fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
@@ -116,7 +117,7 @@ fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push(number as u8);
 }
 
-/// A null field has the length 0, and any other its length plus 1.
+/// Appends a field after its length plus 1, or only a 0 if it is null.
 fn put_field(bytes: &mut Vec<u8>, field: Option<&[u8]>) {
     put_number(bytes, field.map_or(0, |field| field.len() as u64 + 1));
     bytes.extend_from_slice(field.unwrap_or_default());

@@ -23,7 +23,7 @@ pub enum Partitioner {
 }
 
 impl Partitioner {
-    /// In the order of their declarations.
+    /// All partitioners, in the order of their declarations, so that a discriminant is an index.
     pub(crate) const ALL: [Self; 7] = [
         Self::Random,
         Self::Consistent,

@@ -34,7 +34,7 @@ pub struct WriteReport {
     /// Whether the transaction may have committed, although its result is an error.
     #[doc(hidden)]
     pub is_in_doubt: bool,
-    /// Meaningful only if it is in doubt.
+    /// What the coordinator has reported. It is meaningful only if the transaction is in doubt.
     #[doc(hidden)]
     pub verdict: Verdict,
 }
@@ -43,12 +43,13 @@ pub struct WriteReport {
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Verdict {
-    /// Its responses fit both outcomes.
+    /// The coordinator's responses fit both outcomes.
     #[default]
     Inconclusive,
-    /// It has confirmed the commit after the caller's deadline.
+    /// The coordinator has confirmed the commit after the caller's deadline.
     Committed,
-    /// It has aborted the transaction by itself. An earlier coordinator may still have written some commit markers.
+    /// The coordinator has aborted the transaction by itself. An earlier coordinator may still have
+    /// written some commit markers.
     Aborted,
 }
 
@@ -64,7 +65,8 @@ pub struct Unavailable {
     pub error: Option<ProduceError>,
     /// The consecutive failures, including those in earlier transactions.
     pub(crate) failures: u32,
-    /// Since when all of them have been ambiguous errors, such as a missing topic.
+    /// Since when all of the consecutive failures have been ambiguous errors, such as a missing
+    /// topic.
     pub(crate) ambiguous_since: Option<Instant>,
 }
 

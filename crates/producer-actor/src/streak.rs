@@ -24,7 +24,8 @@ impl<E> Streak<E> {
         }
     }
 
-    /// For how long it has lasted; `None` once it has ended. It grows only while `is_trying`, so a single failure stays brief.
+    /// For how long the streak has lasted; `None` once it has ended. It grows only while
+    /// `is_trying`, so a single failure stays brief.
     pub(crate) fn duration(&self, now: Instant, is_trying: bool) -> Option<Duration> {
         let end = if is_trying { now } else { self.latest };
         (now < self.latest + MEMORY).then(|| end - self.since)

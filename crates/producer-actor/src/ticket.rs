@@ -32,7 +32,8 @@ impl OutputResults {
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Prospect {
-    /// One of their topics has acknowledged no batch yet or has rejected its latest, or one of their partitions is being retried.
+    /// An output's topic has acknowledged no batch yet or has rejected its latest, or an output's
+    /// partition is being retried.
     Doubtful,
     Good,
 }

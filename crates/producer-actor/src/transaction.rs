@@ -17,7 +17,7 @@ use crate::{Message, PackedMessages, ProduceError, RetriedError, SendFailure, Un
 /// Records and input offsets that commit together. See [`Producer::transact`](crate::Producer::transact).
 pub struct Transaction {
     pub(crate) messages: Vec<Message>,
-    /// These follow `messages`.
+    /// A processor's outputs, which are written after `messages`.
     pub(crate) packed: Vec<PackedMessages>,
     pub(crate) member: Member,
     pub(crate) offsets: BTreeMap<TopicPartition, InputOffset>,
@@ -173,10 +173,10 @@ pub enum AbortCause {
     /// The group coordinator rejected the offsets of these partitions.
     #[error("TxnOffsetCommit failed for {}", list(.0))]
     Offsets(BTreeMap<TopicPartition, ErrorCode>),
-    /// The caller has [revoked](crate::Producer::revoke) it.
+    /// The caller has [revoked](crate::Producer::revoke) the transaction.
     #[error("input partitions were revoked before their offsets were accepted")]
     Revoked,
-    /// The application has aborted or dropped it, or has closed the producer.
+    /// The application has aborted or dropped the transaction, or has closed the producer.
     #[error("the application has ended it without a commit")]
     Requested,
     /// A record was not admitted or not acknowledged in time.
@@ -240,7 +240,7 @@ pub enum TransientCause {
     /// An [isolating](crate::Producer::transact_isolating) transaction needs this partition, and possibly other unavailable ones.
     #[error("{0}; the abort comes before transaction.timeout.ms so that other records can commit")]
     Unavailable(Box<Unavailable>),
-    /// The application's call to commit it has waited for too long.
+    /// The application's call of `commit` has waited for too long.
     #[error(
         "the commit made no progress for {} ms (max.block.ms){}",
         after.as_millis(),
@@ -293,7 +293,7 @@ pub enum FatalError {
     /// The producer has no [`TransactionConfig`](crate::TransactionConfig).
     #[error("the producer is not transactional; set transactional.id")]
     NotConfigured,
-    /// The offsets of its inputs cannot be committed, for this reason.
+    /// The offsets of the transaction's inputs cannot be committed, for this reason.
     #[error("the transaction failed: {0}")]
     Inputs(Arc<str>),
     /// Any other permanent failure of a request.

@@ -18,36 +18,42 @@ use crate::intake::machine::Intake;
 use crate::machine::{CallId, Ending, Job};
 use crate::{AbortCause, Message, SendFailure, TransactionError, Verdict, WriteReport};
 
-/// A close waits no longer, so that its deadline fits the clock.
+/// The longest timeout of a close. A longer one could overflow `Instant`.
 const LONGEST_CLOSE: Duration = Duration::from_secs(365 * 86_400);
 
 /// The result of a transaction.
 pub(crate) type Concluded = (Result<(), TransactionError>, WriteReport);
 
-/// Handle -> Producer.
+/// A message from a `Producer`, a `Sender` or an `OpenTransaction` to the actor.
 #[derive(actix::Message)]
 #[rtype(result = "()")]
 pub(crate) enum Command {
     /// A caller's thread has changed the machine.
     Wake,
+    /// Writes the records of one `send_all` call.
     Send(CallId, Vec<Message>, Reply<Result<(), SendFailure>>),
-    /// The caller has dropped its future.
+    /// The caller has dropped the future of this call.
     Cancel(CallId),
+    /// Queues a call of the transactional producer.
     Run(CallId, Job, Reply<Concluded>),
-    /// Begins an application's transaction, and reports when it takes records. It has the time of the call.
+    /// Begins an application's transaction. The fields are its id, the time at which `begin` was
+    /// called, the reply for when it takes records, and the reply for its result.
     Open(CallId, Instant, Reply<()>, Reply<Concluded>),
-    /// The task prepares and ends this transaction's commit. It receives a verdict only if the commit is in doubt.
+    /// Runs the task that prepares and ends this transaction's commit. The reply gets a verdict
+    /// only if the commit is in doubt.
     Commit(
         CallId,
         Pin<Box<dyn Future<Output = ()> + Send>>,
         Reply<Verdict>,
     ),
+    /// Commits or aborts an application's open transaction.
     End(CallId, Ending),
     /// The member is about to release input partitions.
     Revoke,
     Describe(Reply<Status>),
     CreateTopic(NewTopic, Reply<Result<bool, RequestError>>),
     CountPartitions(Arc<str>, Reply<Result<usize, RequestError>>),
+    /// Stops the actor when all records have their results, or after this time.
     Close(Duration),
 }
 
@@ -70,6 +76,7 @@ impl Handler<Command> for ProducerActor {
                 self.transactions.insert(id, reply);
                 self.update(ctx, |intake| intake.machine.begin(id, job));
             }
+            // A closing producer begins no transaction. Dropping the replies makes `begin` fail.
             Command::Open(..) if self.close_at.is_some() => {}
             Command::Open(id, called, opened, reply) => {
                 self.opening = Some((id, opened));
@@ -116,6 +123,7 @@ impl Handler<Command> for ProducerActor {
 }
 
 impl ProducerActor {
+    /// Runs a call of the admin client, with the brokers that the producer knows.
     fn administer<T: 'static>(
         &self,
         ctx: &mut Context<Self>,

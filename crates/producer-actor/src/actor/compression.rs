@@ -1,7 +1,7 @@
 //! Compresses the batches of one round of requests, on several threads if there is enough to do.
 //!
-//! The actor takes part, and waits for the others. The machine therefore sees the same inputs in the same order however many cores
-//! there are, and no thread outlives the call.
+//! The actor's thread compresses too, and waits for the other threads. The machine therefore sees
+//! the same inputs in the same order however many cores there are, and no thread outlives the call.
 
 use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,13 +12,15 @@ use bytes::Bytes;
 use record_batch::Compression;
 use record_batch::encode::compress_parts;
 
-/// The fastest codec takes about ten times as long for this as a thread takes to start.
+/// The least work that justifies another thread. The fastest codec takes about ten times as long
+/// for these bytes as a thread takes to start.
 const BYTES_PER_THREAD: usize = 512 << 10;
 
 /// Each thread needs a codec's context and two copies of a batch, outside `buffer.memory`.
 const MAX_THREADS: usize = 4;
 
-/// The lookup reads the process's cgroup from several files.
+/// The number of cores. It is cached, because the lookup reads the process's cgroup from several
+/// files.
 static CORES: LazyLock<usize> =
     LazyLock::new(|| thread::available_parallelism().map_or(1, NonZero::get));
 

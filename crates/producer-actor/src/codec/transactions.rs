@@ -25,6 +25,8 @@ const V2: i16 = 5;
 /// The version of InitProducerId that added epoch bumps (KIP-360), and of TxnOffsetCommit that added the member (KIP-447).
 const KAFKA_2_5: i16 = 3;
 
+/// Sends one request to a coordinator. An error code in the response is returned as
+/// [`Response::Error`].
 pub(crate) async fn coordinate(
     client: &ControlClient,
     Call {
@@ -184,6 +186,8 @@ const fn done(error_code: i16) -> Result<Response, ErrorCode> {
     }
 }
 
+/// The transaction protocol to use: version 2 if the cluster has finalized it and this broker
+/// supports its requests.
 fn protocol(client: &ControlClient) -> Protocol {
     let broker = client.versions();
     let has_requests = broker.choose(ApiKey::EndTxn, versions(V2, V2)).is_ok();

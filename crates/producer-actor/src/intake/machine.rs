@@ -26,32 +26,41 @@ pub(crate) struct Intake {
     waiters: Waiters,
     /// When the actor advances next, unless it is woken.
     alarm: Option<Instant>,
+    /// Whether a caller's thread must send the actor a message.
     call: ActorCall,
     counts: Counts,
     /// The topics whose latest result is a failure.
     failing: BTreeMap<Arc<str>, Streak<Failure>>,
     pub(super) unreported: Arc<Mutex<Unreported>>,
-    /// Once a transaction is ending, its own result reports its records' failures.
+    /// Whether failures are counted for the next flush. They are not while a transaction is ending,
+    /// because its own result reports them.
     tallies_failures: bool,
     /// The results that the processor has yet to take.
     output_results: OutputResults,
     /// Wakes the processor's task that waits for `output_results`.
     output_waker: Option<Waker>,
+    /// The tasks to wake once the lock has been released.
     pub(super) woken: Vec<Waker>,
 }
 
-/// Whether the actor knows that it has work here.
+/// The state of the message that wakes the actor. At most one is sent between two calls of
+/// [`Intake::advance`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ActorCall {
+    /// The actor's timer rings soon enough.
     Needless,
+    /// The current caller must send the message.
     Due,
+    /// The message has been sent.
     Made,
 }
 
 /// What the actor must do and publish after the machine has advanced.
 pub(crate) struct Round {
     pub(crate) effects: Vec<Effect>,
+    /// When the machine must advance again.
     pub(crate) next: Option<Instant>,
+    /// All of an application's sets before this one have their results.
     pub(crate) resolved: CallId,
     pub(crate) retried_error: Option<RetriedError>,
     /// There is no record without a result, and no transaction.
@@ -110,7 +119,8 @@ impl Intake {
         ended.end
     }
 
-    /// Returns the set that follows all records so far. The caller holds a mark there.
+    /// Returns the id of the first set after all records so far, and holds a mark there in
+    /// [`Unreported`]. The caller must release that mark.
     pub(super) fn begin_flush(&mut self) -> CallId {
         let end = self.hurry();
         lock(&self.unreported).hold(end)
@@ -122,6 +132,7 @@ impl Intake {
         self.hurry();
     }
 
+    /// Commits or aborts an application's transaction, whose records then no longer linger.
     pub(crate) fn end(&mut self, transaction: CallId, ending: Ending) {
         if self.machine.writer.config.transactions.is_some() {
             self.hurry();
@@ -130,18 +141,21 @@ impl Intake {
         self.machine.end(transaction, ending);
     }
 
+    /// Turns the counting of failures for a flush on or off, and discards those counted so far.
     fn tally_failures(&mut self, is_on: bool) {
         self.tallies_failures = is_on;
         lock(&self.unreported).clear();
     }
 
+    /// Notes that the machine must advance by `at`. The actor is woken only if its timer would ring
+    /// later.
     fn needs_actor(&mut self, at: Option<Instant>) {
         if earlier(self.alarm, at) != self.alarm {
             self.call = self.call.max(ActorCall::Due);
         }
     }
 
-    /// Whether the caller must wake the actor.
+    /// Whether the caller must wake the actor. It returns `true` only once until the actor has run.
     pub(crate) fn take_call(&mut self) -> bool {
         let is_due = self.call == ActorCall::Due;
         if is_due {
@@ -150,7 +164,8 @@ impl Intake {
         is_due
     }
 
-    /// Advances the machine, and serves those who wait for it.
+    /// Advances the machine, passes results to the receipts and the processor, and grants free
+    /// memory to waiting senders.
     pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Round {
         let effects = self.machine.advance(is_open);
         let effects = effects
@@ -189,7 +204,7 @@ impl Intake {
         writer.note_shortage()
     }
 
-    /// Returns the effect, unless it is only the intake's.
+    /// Applies an effect that concerns the intake. Returns it if the actor must perform it.
     fn apply(&mut self, effect: Effect) -> Option<Effect> {
         match effect {
             Effect::Settle(settled) if settled.tickets.is_empty() => self.settle(settled),
@@ -206,6 +221,7 @@ impl Intake {
         None
     }
 
+    /// Counts the results of an application's records, and passes them to their receipts.
     fn settle(&mut self, settled: Settled) {
         let Settled {
             runs, to, result, ..
@@ -250,7 +266,8 @@ impl Intake {
         }
         if !matches!(failure.cause, Cause::Aborted | Cause::Closed) {
             let earlier = self.failing.remove(&failure.topic);
-            // The data may name any number of topics.
+            // An application may write to any number of topics, so the ended streaks are removed
+            // whenever the map has doubled.
             if earlier.is_none() && self.failing.len().is_power_of_two() {
                 self.failing
                     .retain(|_, streak| streak.duration(now, false).is_some());

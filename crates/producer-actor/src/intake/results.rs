@@ -10,7 +10,7 @@ use super::lock;
 use crate::machine::{CallId, Indices};
 use crate::{Cause, FailedRecord, Failure, Outcome, Written};
 
-/// Failures that no receipt has returned.
+/// The failures of admitted records that no receipt has returned.
 #[derive(Debug, Clone, Default)]
 pub struct Tally {
     pub not_written: u64,
@@ -35,14 +35,18 @@ impl Tally {
     }
 }
 
-/// A point up to which some sender has reported, or at which a flush will end, with the failures from there to the next mark.
+/// A position among the sets: the point up to which a sender has reported failures, or at which a
+/// flush will end.
 #[derive(Default)]
 struct Mark {
+    /// The number of senders and flushes that need this position.
     holders: usize,
+    /// The failures in the sets from this mark to the next.
     tally: Tally,
 }
 
-/// Its size follows the number of senders and pending flushes, however many records fail.
+/// The failures that a flush may still have to report. They are summed between marks, so the size
+/// follows the number of senders and pending flushes, however many records fail.
 pub(crate) struct Unreported {
     marks: BTreeMap<CallId, Mark>,
     /// The furthest that any sender has reported. A new sender begins there.
@@ -63,12 +67,14 @@ impl Unreported {
         self.hold(self.frontier)
     }
 
-    /// `at` must be held already, or follow every set so far.
+    /// Adds a holder to the mark at `at`, and returns `at`. A tally cannot be divided, so `at` must
+    /// be held already, or follow every set so far.
     pub(super) fn hold(&mut self, at: CallId) -> CallId {
         self.marks.entry(at).or_default().holders += 1;
         at
     }
 
+    /// Removes a holder. A mark without holders is merged into the one before it.
     pub(super) fn release(&mut self, at: CallId) {
         let Some(mark) = self.marks.get_mut(&at) else {
             return;
@@ -127,6 +133,7 @@ impl Unreported {
         }
     }
 
+    /// Subtracts a failure that a receipt has returned, so that no flush reports it again.
     fn returned(&mut self, set: CallId, outcome: Outcome) {
         if let Some(tally) = self.tally_of(set) {
             let count = tally.count_of(outcome);
@@ -137,6 +144,7 @@ impl Unreported {
         }
     }
 
+    /// The tally of the last mark at or before `set`.
     fn tally_of(&mut self, set: CallId) -> Option<&mut Tally> {
         let (_, mark) = self.marks.range_mut(..=set).next_back()?;
         Some(&mut mark.tally)
@@ -151,15 +159,16 @@ struct Results {
     state: Mutex<State>,
 }
 
-/// The place of a run's first record; or else the run's failure, with that record.
+/// The result of a run: the place of its first record, or else its failure and its first record.
 type Stored = Result<Written, (Arc<Failure>, Option<FailedRecord>)>;
 
 #[derive(Default)]
 struct State {
     runs: Vec<(Indices, Stored)>,
-    /// By record, the only entry of `runs` that can have it. That is the first for the records beyond this list.
+    /// For each record, the index of the only entry of `runs` that can contain it. For the records
+    /// beyond the end of this list, that index is 0.
     entries: Vec<u32>,
-    /// By record.
+    /// For each record, the task that waits for its receipt.
     wakers: Vec<Option<Waker>>,
     /// No further result will come.
     is_final: bool,
@@ -215,6 +224,8 @@ impl Promise {
         Arc::strong_count(&self.0) > 1
     }
 
+    /// Stores the result of the records at `indices`, and adds the tasks that wait for them to
+    /// `woken`.
     pub(super) fn fulfil(&self, indices: Indices, result: Stored, woken: &mut Vec<Waker>) {
         if !self.has_receipts() {
             return;
@@ -252,8 +263,11 @@ impl Drop for Promise {
 /// The future of one record's result.
 pub struct Receipt {
     results: Arc<Results>,
+    /// The index of the record in its set.
     index: usize,
+    /// The record's own timestamp, which is reported unless the broker has set another.
     timestamp: i64,
+    /// Whether the failure has been returned, and subtracted from those that a flush reports.
     has_returned: bool,
 }
 

@@ -15,7 +15,8 @@ use crate::actor::commands::Command;
 use crate::machine::CallId;
 use crate::{Cause, ProducerActor, TransactionError, View};
 
-/// Dropping the last clone closes the producer in the background.
+/// The handle through which an application sends records. Dropping the last clone closes the
+/// producer in the background.
 pub struct Sender {
     pub(super) core: Arc<Core>,
     /// Up to where this clone's flushes have reported the failures.
@@ -25,14 +26,15 @@ pub struct Sender {
 pub(super) struct Core {
     pub(super) actor: Addr<ProducerActor>,
     pub(super) shared: Arc<Shared>,
-    /// Held by the open transaction. It counts the transactions.
+    /// Held by the open transaction, so that only one is open. The value counts the transactions,
+    /// and gives each its id.
     pub(super) turn: Arc<tokio::sync::Mutex<u64>>,
     /// The failure of a commit whose caller had stopped waiting. The next `begin` returns it.
     pub(super) late_failure: Arc<Mutex<Option<TransactionError>>>,
     linger_on_drop: Duration,
 }
 
-/// Holds a mark of the unreported failures.
+/// Holds a mark in [`Unreported`], and releases it when dropped.
 struct Cursor {
     at: Mutex<CallId>,
     unreported: Arc<Mutex<Unreported>>,
@@ -53,7 +55,7 @@ impl Drop for Cursor {
     }
 }
 
-/// A place in the line for memory.
+/// Removes a sender from its line for memory when its future is dropped.
 struct Place<'a> {
     core: &'a Core,
     ticket: Option<Ticket>,
@@ -116,6 +118,7 @@ impl Sender {
         &self.core.actor
     }
 
+    /// Admits the record if it has room now.
     pub fn try_enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
         self.core
             .with(|intake| intake.admit(record, Applicant::Impatient))
@@ -127,7 +130,8 @@ impl Sender {
             .with(|intake| intake.admit(record, Applicant::New))
     }
 
-    /// The record is admitted only in the poll that returns `Ok`.
+    /// Waits for memory, and admits the record. That happens only in the poll that returns `Ok`, so
+    /// dropping the future withdraws the record.
     pub async fn enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
         let mut guard = Place {
             core: &self.core,
@@ -151,6 +155,8 @@ impl Sender {
         self.report_after(Some(Shared::STOPPED))
     }
 
+    /// Waits for the results of all sets before `point`, or of all records so far. Returns the
+    /// failures since this handle's previous flush.
     fn report_after(&self, point: Option<CallId>) -> impl Future<Output = Tally> + Send + use<> {
         // The start is fixed now, so that another flush of this handle that ends first does not take the failures.
         let reported = Arc::clone(&self.reported);
@@ -174,27 +180,29 @@ impl Sender {
         self.resolved(Shared::STOPPED)
     }
 
+    /// Completes when all sets before `end` have their results.
     fn resolved(&self, end: CallId) -> impl Future<Output = ()> + Send + use<> {
         let mut resolved = self.core.shared.resolved.subscribe();
         // The channel closes only after the actor has stopped.
         async move { drop(resolved.wait_for(|resolved| *resolved >= end).await) }
     }
 
-    /// Fails if the actor has stopped.
+    /// Requests the producer's state. The receiver fails if the actor has stopped.
     pub fn status(&self) -> oneshot::Receiver<Status> {
         let (reply, status) = oneshot::channel();
         self.core.actor.do_send(Command::Describe(reply));
         status
     }
 
-    /// Fails if the actor has stopped. The result is `false` if the topic existed.
+    /// Creates a topic. The result is `false` if it existed, and the receiver fails if the actor
+    /// has stopped.
     pub fn create_topic(&self, topic: NewTopic) -> oneshot::Receiver<Result<bool, RequestError>> {
         let (reply, result) = oneshot::channel();
         self.core.actor.do_send(Command::CreateTopic(topic, reply));
         result
     }
 
-    /// Fails if the actor has stopped.
+    /// Requests a topic's partition count. The receiver fails if the actor has stopped.
     pub fn count_partitions(
         &self,
         topic: Arc<str>,

@@ -13,7 +13,8 @@ use crate::handle::or_closed;
 use crate::machine::{CallId, Ending};
 use crate::{AbortCause, InputOffset, Member, ProducerActor, TransactionError, Verdict};
 
-/// While it exists, the sender's records belong to it, and no other transaction begins. Dropping it aborts, unless a commit has begun.
+/// An application's transaction. While this handle exists, the sender's records belong to it, and
+/// no other transaction begins. Dropping it aborts, unless a commit has begun.
 pub struct OpenTransaction {
     actor: Addr<ProducerActor>,
     id: CallId,
@@ -24,6 +25,7 @@ pub struct OpenTransaction {
 }
 
 impl Sender {
+    /// Waits for the end of the previous transaction, and then until the new one takes records.
     pub async fn begin(&self) -> Result<OpenTransaction, TransactionError> {
         let called = actor_kit::now();
         let mut turn = Arc::clone(&self.core.turn).lock_owned().await;
@@ -43,6 +45,7 @@ impl Sender {
         };
         let opened = match has_opened.await {
             Ok(()) => Ok(()),
+            // The transaction has ended before it could open, and its result has the cause.
             Err(_) => transaction.result().await,
         };
         if let Some(error) = self.take_late_failure() {
@@ -70,23 +73,24 @@ impl OpenTransaction {
         actor.do_send(Command::Commit(id, Box::pin(task(self, verdict)), reply));
     }
 
+    /// Requests the commit, with the offsets of the transaction's inputs if it has any.
     pub fn commit(&self, inputs: Option<(Member, BTreeMap<TopicPartition, InputOffset>)>) {
         self.end(Ending::Commit(inputs));
     }
 
-    /// The first cause is the result.
+    /// Requests the abort. If the transaction has failed before, that first cause stays its result.
     pub fn abort(&self, cause: AbortCause) {
         self.end(Ending::Abort(cause));
     }
 
-    /// Call it once, after a commit or an abort.
+    /// Waits for the transaction's result. Call this once, after a commit or an abort.
     pub async fn result(&mut self) -> Result<(), TransactionError> {
         let (result, report) = or_closed((&mut self.result).await.ok());
         self.is_in_doubt = report.is_in_doubt;
         result
     }
 
-    /// Whether it may have committed, although its result is an error.
+    /// Whether the transaction may have committed, although its result is an error.
     pub const fn is_in_doubt(&self) -> bool {
         self.is_in_doubt
     }

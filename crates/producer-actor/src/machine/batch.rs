@@ -1,6 +1,10 @@
 //! A batch in wire format, and the callers that wait for its records.
 //!
 //! A record is encoded when it is appended. Each attempt adds only the header, so a retry sends the same bytes.
+//!
+//! A *set* is the records that one caller waits for: those of a `send_all` call or of a processor's
+//! transaction, or an application's consecutive records for one partition. A [`Run`] is the part of
+//! a set that is consecutive in one batch.
 
 mod encoded;
 mod indices;
@@ -53,7 +57,8 @@ pub(crate) struct Run {
     pub(super) placement: Placement,
     /// Whether the caller has set the timestamps.
     is_timestamped: bool,
-    /// Whether the set has no later record, which is known only until the run moves.
+    /// Whether this run has the last record of its set, so that another record may extend the set.
+    /// It is `false` once the run has been divided or moved to another batch.
     pub(super) ends_set: bool,
 }
 
@@ -62,7 +67,8 @@ impl Run {
         self.indices.len()
     }
 
-    /// An application's record is written at most once. Any other may be repeated, because its caller promises at-least-once delivery.
+    /// Whether these are an application's records, which are written at most once. Any other may be
+    /// repeated, because its caller promises at-least-once delivery.
     pub(super) const fn is_at_most_once(&self) -> bool {
         self.receipts.is_some()
     }
@@ -74,7 +80,7 @@ impl Run {
             && next.admitted < self.admitted + RUN_TIME
     }
 
-    /// The record after the first `skipped`.
+    /// A run of only the record that follows the first `skipped` ones.
     fn single(&self, skipped: usize) -> Self {
         Self {
             indices: Indices::single(self.indices.at(skipped)),
@@ -88,7 +94,7 @@ impl Run {
 
 /// A record that is to be appended to a batch.
 pub(super) struct Entry<'a> {
-    /// It always has a timestamp.
+    /// The record. Its timestamp is always set.
     pub(super) record: View<'a>,
     pub(super) run: Run,
     /// Set for a processor's output.
@@ -137,16 +143,19 @@ pub(super) struct Batch {
     id: BatchId,
     /// The records without a result, in order. The others stay in the bytes until the batch is rebuilt.
     runs: VecDeque<Run>,
-    /// One for each of a processor's outputs, so that they need no run each.
+    /// The ticket of each of a processor's outputs in this batch, so that an output needs no run of
+    /// its own.
     tickets: Vec<Ticket>,
+    /// Whether some records in the bytes have a result already, and so belong to no run.
     has_gaps: bool,
     chunks: Chunks,
     fields: BatchFields,
     uncompressed_bytes: usize,
+    /// The memory that is counted for this batch apart from the bytes of its records.
     overhead: usize,
-    /// These bytes, as the errors of its failed records share them.
+    /// The batch's bytes, once the errors of its failed records refer to them.
     shared_with_errors: Option<Arc<Encoded>>,
-    /// It takes no further record.
+    /// Whether the batch takes no further record.
     pub(super) is_closed: bool,
 }
 
@@ -179,7 +188,8 @@ impl Batch {
         self.fields.record_count as usize
     }
 
-    /// Whether some of those records have a result already.
+    /// Whether some records in the bytes have a result already, because they have expired or were
+    /// withdrawn or rejected.
     pub(super) const fn has_gaps(&self) -> bool {
         self.has_gaps
     }
@@ -192,7 +202,8 @@ impl Batch {
         HEADER_BYTES + self.uncompressed_bytes
     }
 
-    /// A compressed batch counts with its original size, which a rebuild or the return of its records needs again.
+    /// What the batch counts against `buffer.memory`. A compressed batch counts with its original
+    /// size, which a rebuild or the return of its records needs again.
     pub(super) fn memory(&self) -> usize {
         self.overhead + self.chunks.capacity().max(self.uncompressed_bytes)
     }
@@ -215,13 +226,16 @@ impl Batch {
         }
     }
 
-    /// Counts a run that one of its records will need in another batch, and returns its memory. Such a batch can fill only half
-    /// of `buffer.memory`, which leaves enough for the spare room in the lists.
+    /// Counts the memory of a run that one of this batch's records will need once it moves to its
+    /// partition, and returns that memory. A batch without a partition can fill only half of
+    /// `buffer.memory`, which leaves enough for the spare room in the lists.
     pub(super) const fn reserve_run(&mut self) -> usize {
         self.overhead += size_of::<Run>();
         size_of::<Run>()
     }
 
+    /// Encodes a record at the end of the batch. It extends the last run if possible, and otherwise
+    /// begins a new one.
     pub(super) fn push(&mut self, pool: &mut Pool, entry: Entry<'_>) {
         let record = entry.record;
         let mut run = entry.run;
@@ -326,6 +340,8 @@ impl Batch {
         self.runs = self.runs.drain(..).flat_map(parts).collect();
     }
 
+    /// Notes that `runs` have been removed, and returns them. A batch with gaps takes no further
+    /// record.
     const fn taken(&mut self, runs: Vec<Run>) -> Vec<Run> {
         if !runs.is_empty() {
             self.has_gaps = true;

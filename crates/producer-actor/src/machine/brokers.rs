@@ -17,12 +17,14 @@ const FIRST_LIMIT: usize = 4 << 20;
 /// A response within this time permits requests of [`GROWTH`] times its request's size.
 const PROMPT: Duration = Duration::from_secs(1);
 const GROWTH: usize = 4;
-/// No broker is assumed to have a lower limit on the size of a request.
+/// No broker is assumed to reject requests of this size or less.
 const LEAST_LIMIT: usize = 100_000;
-/// For how long requests stay smaller after a close. A broker that does have a limit closes a connection once in this time.
+/// For how long requests stay smaller after the broker has closed the connection at a large one. A
+/// broker that does have a limit closes a connection once in this time.
 const CAUTION: Duration = Duration::from_secs(60);
 
-/// Below this latency, the CPU time of more requests outweighs the shorter wait.
+/// The latency from which small requests are pipelined. Below it, the CPU time of more requests
+/// outweighs the shorter wait.
 const DISTANT: Duration = Duration::from_millis(5);
 
 /// A broker that needs this long for a write gets its next request after that time divided by [`GATHERING_DIVISOR`].
@@ -36,15 +38,16 @@ pub(super) struct InFlight {
     pub(super) batches: Vec<(QueueId, BatchId)>,
     pub(super) sent: Instant,
     pub(super) bytes: usize,
-    /// The shell may report it before that of an earlier request.
+    /// The result, while it waits for those of earlier requests. The shell may report results in
+    /// any order.
     pub(super) response: Option<Result<Produced, WireError>>,
 }
 
-/// What waits for a broker.
+/// How much data waits to be sent to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Backlog {
     Small,
-    /// Its open batches together are as large as a full one.
+    /// The open batches together are as large as a full one.
     Large,
     /// A batch takes no further record, or the memory has no room to let a large backlog grow.
     Closed,
@@ -58,27 +61,35 @@ pub(super) struct Broker {
     pub(super) failed_at: Option<Instant>,
     /// The end and the length of its latest throttle (KIP-219).
     throttle: Option<(Instant, Duration)>,
-    /// That of the latest response.
+    /// The time from the request to its response, for the latest response.
     pub(super) latency: Option<Duration>,
     responded_at: Option<Instant>,
+    /// Until when a small backlog waits for more records; see [`gather`](Self::gather).
     gathers_until: Option<Instant>,
-    /// The latest response that has released memory for waiting senders.
+    /// The time of the latest response that has released memory for waiting senders.
     pub(super) refilled_from: Option<Instant>,
     /// The latest partition for which a request had no room. The next request begins there.
     pub(super) next_turn: Option<Destination>,
     /// Whether batches have been compressed for its next request.
     pub(super) has_compressed: bool,
+    /// The size of the largest request to which the broker has responded.
     largest_accepted: usize,
+    /// The size limit of the next request; [`FIRST_LIMIT`] if there is none yet.
     limit: Option<usize>,
+    /// Until when the limit rises only to the size of a request that has succeeded; see
+    /// [`CAUTION`].
     cautious_until: Option<Instant>,
 }
 
 impl Broker {
-    /// Whether it has failed within `memory`, after which records without a key try it again, or throttles the producer.
+    /// Whether the broker throttles the producer, or has failed within the last `memory`. After
+    /// that time, records without a key try it again.
     pub(super) fn is_unavailable(&self, now: Instant, memory: Duration) -> bool {
         self.failed_at.is_some_and(|at| now < at + memory) || self.throttle(now).is_some()
     }
 
+    /// When the oldest request in flight was sent, or else when the pending connection attempt
+    /// began.
     pub(super) fn busy_since(&self) -> Option<Instant> {
         self.in_flight
             .front()
@@ -86,7 +97,8 @@ impl Broker {
             .or(self.connecting_since)
     }
 
-    /// Since when it has been busy without any response.
+    /// Since when the broker has had a request or a connection attempt pending, and has sent no
+    /// response.
     pub(super) fn silent_since(&self) -> Option<Instant> {
         let busy_since = self.busy_since()?;
         self.responded_at.max(Some(busy_since))
@@ -101,7 +113,8 @@ impl Broker {
         self.limit.unwrap_or(FIRST_LIMIT)
     }
 
-    /// When it should get its next request; `None` if that waits for a response. `timeout` is the time that a request may take.
+    /// When the broker should get its next request; `None` if that must wait for a response.
+    /// `round_trip` is the network's, and `timeout` is the time that a request may take.
     pub(super) fn due(
         &self,
         now: Instant,
@@ -155,8 +168,9 @@ impl Broker {
         self.spaced().filter(|at| now < *at)
     }
 
-    /// Lets the senders that a slow response has released join the records that already wait. Otherwise the two groups would take turns,
-    /// and each would wait for the other's write.
+    /// After a slow write, delays the next small request a little. The senders that the response
+    /// has released can then join the records that already wait. Otherwise the two groups would
+    /// alternate, and each would wait for the other's write.
     pub(super) fn gather(&mut self, now: Instant, round_trip: Duration) {
         let latency = self.latency.unwrap_or_default();
         let write_time = latency.saturating_sub(2 * round_trip);
@@ -167,6 +181,7 @@ impl Broker {
         };
     }
 
+    /// Notes a response, and adapts the size limit of requests to its latency.
     pub(super) fn responded(&mut self, now: Instant, request: &InFlight, throttle: Duration) {
         let latency = now - request.sent;
         self.failed_at = None;
@@ -186,8 +201,10 @@ impl Broker {
         self.limit = Some(limit);
     }
 
-    /// Returns whether the request's size may be the cause. A broker closes the connection at an oversized request, but also when it
-    /// stops. The next requests are therefore smaller for a while, which costs little if the size was not the cause.
+    /// Notes a request that got no response, and returns whether its size may be the cause. A
+    /// broker closes the connection at an oversized request, but also when it stops. The next
+    /// requests are therefore smaller for a while, which costs little if the size was not the
+    /// cause.
     pub(super) fn failed(&mut self, now: Instant, request: &InFlight, error: &WireError) -> bool {
         let is_close = matches!(
             error,

@@ -14,7 +14,7 @@ const STEP: usize = 4 << 10;
 const GROWING_BUFFERS: usize = 8;
 /// The size of the buffers of a small batch of outputs.
 const BLOCK: usize = 1 << 10;
-/// A batch up to this size would waste most of a block.
+/// A batch up to this size gets smaller buffers, because it would waste most of a block.
 const TINY: usize = BLOCK / 2;
 /// A batch grows in blocks up to this size.
 const SMALL: usize = 16 * BLOCK;
@@ -24,12 +24,14 @@ const SMALL: usize = 16 * BLOCK;
 pub(super) enum Growth {
     /// Each buffer is about as large as all before it, which takes the fewest.
     Doubling,
-    /// For a processor's outputs, whose spare room no budget counts, and which all threads of the application encode.
+    /// The buffers have one size, so that the pool can reuse them. This is for a processor's
+    /// outputs, whose spare room no budget counts, and which all threads of the application encode.
     Blocks,
 }
 
 impl Growth {
-    /// The size of the next buffer for the record at these bytes of its batch, which still lacks `lacking` bytes.
+    /// The size of the next buffer. `record` is the range of the batch's bytes that the current
+    /// record takes, and `lacking` of them have no buffer yet.
     fn next_size(self, record: &Range<usize>, lacking: usize) -> usize {
         match self {
             Self::Blocks if record.end <= TINY => record.start.max(lacking),
@@ -56,9 +58,11 @@ impl<const SIZE: usize> Idle<SIZE> {
 /// Supplies new batches with their ids and buffers.
 #[derive(Debug, Default)]
 pub(super) struct Pool {
-    /// The allocator would return these to the system, and the next batch would fault their pages in.
+    /// Idle buffers of large batches. The allocator would return them to the system, and the next
+    /// batch would fault their pages in.
     chunks: Idle<CHUNK>,
-    /// The allocator would keep these for the thread that has allocated them, so each thread that sends would add its own peak.
+    /// Idle buffers of small batches of outputs. The allocator would keep them for the thread that
+    /// has allocated them, so each thread that sends would add its own peak.
     blocks: Idle<BLOCK>,
     latest_id: BatchId,
 }
@@ -69,14 +73,15 @@ impl Pool {
         self.latest_id
     }
 
-    /// Keeps at most `bytes`.
+    /// Frees the idle buffers beyond a total of `bytes`.
     pub(super) fn limit(&mut self, bytes: usize) {
         self.chunks.limit(bytes);
         self.blocks.limit(bytes - self.chunks.bytes());
     }
 
     fn take(&mut self, capacity: usize) -> Vec<u8> {
-        // Outputs wait for their topic's metadata in large batches. Those chunks would stay beside the blocks of many partitions.
+        // A new block frees an idle chunk. Outputs wait for their topic's metadata in large
+        // batches, whose chunks would otherwise stay beside the blocks of many partitions.
         if capacity == BLOCK && self.blocks.0.is_empty() {
             self.chunks.0.pop();
         }
@@ -98,7 +103,8 @@ impl Pool {
     }
 }
 
-/// The buffers [grow with the batch](Growth), so that a thousand small batches take little memory.
+/// The bytes of one batch's records. The buffers [grow with the batch](Growth), so that a thousand
+/// small batches take little memory.
 #[derive(Default)]
 pub(super) struct Chunks {
     full: Vec<Bytes>,
@@ -112,7 +118,8 @@ impl Chunks {
         self.len
     }
 
-    /// It does not shrink with [`share`](Self::share), so a batch's memory stays what its queue has counted.
+    /// The size of all buffers as they were allocated. It does not shrink with
+    /// [`share`](Self::share), so a batch's memory stays what its queue has counted.
     pub(super) const fn capacity(&self) -> usize {
         self.capacity
     }
@@ -146,6 +153,7 @@ impl Chunks {
         }
     }
 
+    /// Appends a part that does not fit into the last buffer, and adds buffers as needed.
     #[cold]
     fn append_across(
         &mut self,
@@ -188,7 +196,8 @@ impl Chunks {
         full.chain([&*self.last]).collect()
     }
 
-    /// A buffer that a connection still writes is not reused (KAFKA-19012).
+    /// Returns the buffers to the pool. One that a connection still writes is not reused, because
+    /// another batch would overwrite bytes that have yet to be sent (KAFKA-19012).
     pub(super) fn recycle(self, pool: &mut Pool) {
         let unshared = self.full.into_iter().flat_map(Bytes::try_into_mut);
         for buffer in unshared.map(Vec::from).chain([self.last]) {
@@ -196,6 +205,7 @@ impl Chunks {
         }
     }
 
+    /// Moves the last buffer to the full ones, which can be shared.
     fn freeze(&mut self) {
         if !self.last.is_empty() {
             self.full.push(std::mem::take(&mut self.last).into());

@@ -10,11 +10,12 @@ use uuid::Uuid;
 use super::queue::Destination;
 use super::spread::{Spread, Standing};
 
+/// What a Metadata response states about a topic.
 #[derive(Debug)]
 pub(crate) struct Leaders {
-    /// Brokers before Kafka 2.8 have no topic ids.
+    /// The topic's id. Brokers before Kafka 2.8 have none.
     pub(crate) id: Option<Uuid>,
-    /// By partition, with the leader epoch.
+    /// The leader and the leader epoch of each partition.
     pub(crate) nodes: Vec<(Option<NodeId>, i32)>,
 }
 
@@ -23,14 +24,15 @@ pub(super) struct Topic {
     pub(super) id: Option<Uuid>,
     leaders: Vec<(Option<NodeId>, i32)>,
     distinct_leaders: BTreeSet<NodeId>,
-    /// When it was last looked up.
+    /// When the topic was last looked up.
     pub(super) updated: Instant,
-    /// When it last received a record.
+    /// When the topic last received a record.
     pub(super) used: Instant,
     /// The most bytes in a batch of several records. It shrinks when a broker rejects a batch as too large.
     pub(super) batch_size: usize,
     pub(super) spread: Spread,
-    /// Its latest batch was acknowledged. Metadata cannot show that, because a principal may have Describe without Write.
+    /// Whether the topic's latest batch was acknowledged. Metadata cannot show that writes succeed,
+    /// because a principal may have Describe without Write.
     is_accepting: bool,
 }
 
@@ -41,8 +43,9 @@ impl Topic {
             .filter(|count| *count > 0)
     }
 
-    /// The partition for a record of `bytes` without a key. `standing` gets a partition, its leader, and the shortest of the
-    /// latencies that `latency` returns for the topic's leaders.
+    /// Chooses the partition for a record of `bytes` without a key. `standing` rates a partition.
+    /// Its arguments are the partition, its leader, and the shortest of the latencies that
+    /// `latency` returns for the topic's leaders.
     pub(super) fn spread(
         &mut self,
         now: Instant,
@@ -171,6 +174,7 @@ impl Cluster {
         })
     }
 
+    /// The leader and the leader epoch of a partition that is known to exist.
     fn slot(&self, to: &Destination) -> Option<&(Option<NodeId>, i32)> {
         self.topics.get(&to.topic)?.leaders.get(to.index()?)
     }
@@ -196,18 +200,20 @@ impl Cluster {
         }
     }
 
-    /// The broker for the next lookup: the known ones take turns, which gets past one that is down or has stale metadata. As in
-    /// Java, the bootstrap servers follow only when none responds, because their addresses may belong to another cluster by now.
+    /// The broker for the next lookup. The known brokers are tried in rotation, which gets past one
+    /// that is down or has stale metadata. As in Java, the bootstrap servers follow only when none
+    /// responds, because their addresses may belong to another cluster by now.
     pub(super) fn next_peer(
         &mut self,
         bootstrap: &[Address],
         is_usable: impl Fn(&Peer) -> bool,
     ) -> Option<Peer> {
-        // A broker that is only busy has not been tried.
+        // A broker that `is_usable` rejects as busy does not count as tried.
         let has_tried_all = self.peers(&[]).all(|peer| self.unanswered.contains(&peer));
         if !has_tried_all && self.untried(&[], &is_usable).is_none() {
             self.avoided.clone_from(&self.unanswered);
-            // Retrying a dead broker would keep a busy one from its turn.
+            // If only brokers that have failed are free, the lookup waits. Retrying those would
+            // keep a busy one from ever being tried.
             self.untried(&[], &is_usable)?;
         }
         let bootstrap = if has_tried_all { bootstrap } else { &[] };
@@ -237,11 +243,13 @@ impl Cluster {
         self.avoided.retain(|peer| peer.node.is_some());
     }
 
+    /// The first usable peer that is not avoided.
     fn untried(&self, bootstrap: &[Address], is_usable: impl Fn(&Peer) -> bool) -> Option<Peer> {
         self.peers(bootstrap)
             .find(|peer| !self.avoided.contains(peer) && is_usable(peer))
     }
 
+    /// The known brokers, followed by `bootstrap`.
     pub(crate) fn peers<'a>(&'a self, bootstrap: &'a [Address]) -> impl Iterator<Item = Peer> {
         let known = self
             .brokers

@@ -30,12 +30,15 @@ impl Session {
     }
 }
 
+/// How batches are numbered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
+    /// Batches have no producer id and no sequence numbers.
     Plain,
-    /// With the producer id for partitions that have none yet.
+    /// The value is the producer id for the partitions that have none yet, once a broker has
+    /// assigned it.
     Idempotent(Option<ProducerId>),
-    /// With a session while batches may be sent.
+    /// The value is the session of the running transaction; `None` while no batch may be sent.
     Transactional(Option<Session>),
 }
 

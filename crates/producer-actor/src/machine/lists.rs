@@ -26,7 +26,8 @@ impl Lists {
         writer.enqueue(id, messages, &[]);
     }
 
-    /// Ends a list without a result.
+    /// Stops waiting for a list. Its records that have no result are withdrawn by the next
+    /// [`withdraw`](Self::withdraw).
     pub(super) fn end(&mut self, id: CallId) {
         let left = self.pending.remove(&id).unwrap_or(0);
         if left > 0 {

@@ -5,7 +5,11 @@
 //!
 //! 1. The counter advances at a batch's first transmission, as in Java.
 //! 2. It moves back only over batches that the broker has rejected before their append, in every transmission.
-//! 3. If any other batch leaves the pipeline without an acknowledgement, the epoch is spent.
+//! 3. If any other batch leaves the pipeline without an acknowledgement, the epoch is *spent*: it
+//!    numbers no further batch.
+//!
+//! A batch is *in doubt* if the broker may have appended it without the producer knowing, as after
+//! a lost response.
 //!
 //! [`search`] and [`withdrawn`] describe the two cases in which a batch is sent under the first number of another.
 //!
@@ -44,11 +48,13 @@ const PROOF_LIFETIME: Duration = Duration::from_secs(1);
 enum Fate {
     /// No attempt that has ended is in the log, or can still reach it.
     NotAppended,
-    /// Likewise, but a later batch is in the log. Only a broker that has lost the producer's state permits that.
+    /// No attempt of this batch is in the log, but a later batch is. Only a broker that has lost
+    /// the producer's state permits that.
     Overtaken,
     /// An attempt may have reached the log, or may still reach it.
     InDoubt,
-    /// That is true only of a larger batch that had these records.
+    /// The batch is a part of a larger one that is in doubt. No attempt of the part itself is in
+    /// the log.
     PartInDoubt,
 }
 
@@ -64,8 +70,9 @@ enum Attempt {
 #[derive(Debug)]
 pub(super) struct Sent {
     batch: Batch,
-    /// That of its first record; `None` without idempotence.
+    /// The sequence number of the batch's first record; `None` without idempotence.
     sequence: Option<Sequence>,
+    /// The id that the topic had at the batch's first transmission.
     topic_id: Option<Uuid>,
     fate: Fate,
     attempt: Attempt,
@@ -78,7 +85,7 @@ impl Sent {
         &self.batch
     }
 
-    /// The producer id and epoch in its header.
+    /// The producer id and epoch in the batch's header.
     pub(super) fn producer(&self) -> Option<ProducerId> {
         Some(self.sequence?.producer)
     }
@@ -87,7 +94,7 @@ impl Sent {
         matches!(self.fate, Fate::Overtaken)
     }
 
-    /// The outcome of its records, if they fail now.
+    /// The outcome of the batch's records, if they fail now.
     const fn outcome(&self) -> Outcome {
         match (self.fate, self.attempt) {
             (Fate::InDoubt | Fate::PartInDoubt, _) | (_, Attempt::InFlight) => Outcome::Unknown,
@@ -95,7 +102,7 @@ impl Sent {
         }
     }
 
-    /// The sequence after its last record.
+    /// The sequence number after the batch's last record.
     fn end(&self) -> Option<Sequence> {
         Some(self.sequence?.after(self.batch.len()))
     }
@@ -131,21 +138,27 @@ impl Transmission {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Numbering {
     counter: Counter,
-    /// The broker and the time of the latest acknowledgement in the counter's epoch, unless a failure has followed it.
+    /// The broker and the time of the latest acknowledgement in the counter's epoch, unless a
+    /// failure has followed it. That shows that the broker knows the producer, and so checks the
+    /// order of its batches.
     proof: Option<(NodeId, Instant)>,
 }
 
 #[derive(Debug)]
 pub(super) struct Pipeline {
-    /// In the order of their sequence numbers. Those whose attempt is due come last. Most partitions never have a second.
+    /// The batches in flight or in doubt, in the order of their sequence numbers. Those whose
+    /// attempt is due come last. Most partitions never have a second.
     sent: SmallVec<[Sent; 1]>,
     memory: usize,
     epochs: Epochs,
     numbering: Numbering,
     /// The first failure of the current round, which is that of the first batch.
     failure: Option<Box<Rejection>>,
+    /// Set while the producer finds out whether a batch in doubt is in the log, after it had to
+    /// divide that batch.
     search: Option<Box<Search>>,
-    /// Those of the first batch.
+    /// The copies that are sent in place of the first batch, because some of its outputs were
+    /// withdrawn.
     substitutes: Option<Box<Substitutes>>,
 }
 
@@ -211,7 +224,7 @@ impl Pipeline {
         Some(&first_due.batch)
     }
 
-    /// Why a new batch could not be numbered.
+    /// What is missing before a new batch can get sequence numbers, if anything.
     pub(super) fn lack(&self, mode: Mode) -> Option<Lack> {
         self.numbering.counter.next(mode).err()
     }
@@ -318,7 +331,8 @@ impl Pipeline {
         Some((written.batch, producer))
     }
 
-    /// Counts a close that the batch's size may have caused. Returns the batch, and its closes so far.
+    /// Notes that the broker has closed the connection, possibly because of this batch's size.
+    /// Returns the batch that was sent, and how often that has happened.
     pub(super) fn count_close(&mut self, id: BatchId) -> Option<(&Batch, u32)> {
         let index = self.index_of_attempt(id)?;
         self.sent[index].closes += 1;
@@ -326,7 +340,8 @@ impl Pipeline {
         Some((self.substitute().unwrap_or(&sent.batch), sent.closes))
     }
 
-    /// A substitute's attempt counts as that of the first batch.
+    /// The index in `sent` of the batch that was transmitted as `id`. A substitute's attempt counts
+    /// as that of the first batch.
     fn index_of_attempt(&self, id: BatchId) -> Option<usize> {
         if self.is_substitute(id) {
             Some(0)
@@ -340,6 +355,8 @@ impl Pipeline {
         let index = self.index_of_attempt(id)?;
         let sent = &mut self.sent[index];
         sent.attempt = Attempt::Failed;
+        // After a timeout or a lost leadership, the batch may be in the log although the attempt
+        // has failed.
         if !rejection.error.precedes_append() {
             sent.fate = Fate::InDoubt;
         }
@@ -376,8 +393,12 @@ impl Pipeline {
         }
         let is_rejected = |sent: &Sent| sent.fate == Fate::NotAppended;
         let kept = match self.epochs {
+            // Everything from the first rejected batch on leaves. If one of them is in doubt,
+            // `release_after` spends the epoch, and the broker then rejects its late copy.
             Epochs::Producer => self.sent.iter().take_while(|it| !is_rejected(it)).count(),
-            // A late copy of such a batch could follow the retry of the rejected one, and no new epoch would prevent that.
+            // A transaction keeps every batch up to the last one in doubt. A late copy of that
+            // batch could follow the retry of a rejected one, and the transaction can start no new
+            // epoch to prevent that.
             Epochs::Coordinator => {
                 let last_in_doubt = self.sent.iter().rposition(|it| !is_rejected(it));
                 last_in_doubt.map_or(0, |index| index + 1)
@@ -405,28 +426,39 @@ impl Pipeline {
         self.release_after(current.count())
     }
 
+    /// Between rounds, removes all batches but the first `kept`, and returns them in order. Their
+    /// sequence numbers are either given back to the counter or never used again, by rules 2 and 3
+    /// of this module.
     fn release_after(&mut self, kept: usize) -> Vec<Batch> {
+        // The broker may still append a batch in flight, so nothing is known about its numbers.
         assert!(!self.is_in_flight(), "a batch in flight keeps its numbers");
         if kept == 0 {
             self.substitutes = None;
             if self.search.is_some() {
-                // The search has not found out whether the divided batch is in the log. The broker would take other
-                // records under its numbers for a duplicate, so this epoch must number no further batch.
+                // The search has not found out whether the divided batch is in the log. The broker
+                // would take other records under its numbers for a duplicate, so this epoch must
+                // number no further batch.
                 self.search = None;
                 self.numbering.counter.spend();
             }
         }
         let mut batches = Vec::new();
-        // The last batch leaves first, because the counter can move back only over the numbers that it gave out last.
+        // The last batch leaves first, because the counter can move back only over the numbers that
+        // it gave out last.
         for sent in self.sent.drain(kept..).rev() {
             let counter = &mut self.numbering.counter;
             if let Some(first) = sent.sequence {
                 let end = first.after(sent.batch.len());
                 if sent.fate == Fate::NotAppended && *counter == Counter::Next(end) {
-                    // The broker has rejected every transmission, so it still expects `first`. It would reject any later number as out of order.
+                    // The broker has rejected every transmission, so its log has none of these
+                    // numbers and never will. The next batch must reuse them, because the broker
+                    // rejects a gap as out of order.
                     *counter = Counter::Next(first);
                 } else {
-                    // The broker may have this batch or a later one. If other records got these numbers, it would acknowledge them as a duplicate and drop them. If the numbers were skipped and it lacks the batch, it would reject the gap. Only a new epoch is right in both cases.
+                    // The broker may have this batch or a later one. If other records got these
+                    // numbers, it would acknowledge them as a duplicate and drop them. If the
+                    // numbers were skipped and it lacks the batch, it would reject the gap. Only a
+                    // new epoch is right in both cases.
                     counter.spend();
                 }
             }
@@ -444,7 +476,8 @@ impl Pipeline {
         }
     }
 
-    /// Lets `change` compress a batch or remove its runs. It also gets the outcome of the batch's records.
+    /// Lets `change` compress a batch or remove its runs. `change` also gets the outcome that the
+    /// batch's records would have if they failed now.
     pub(super) fn change<R>(
         &mut self,
         id: BatchId,

@@ -78,7 +78,7 @@ impl Queue {
         self.pipeline.is_empty() && self.unsent.is_empty()
     }
 
-    /// Whether it waits neither for a response nor for the end of a backoff.
+    /// Whether the queue waits for no Produce response, no metadata and no backoff.
     pub(super) fn is_ready(&self) -> bool {
         self.state == State::Ready && !self.pipeline.is_in_flight()
     }
@@ -154,7 +154,8 @@ impl Queue {
         std::mem::take(&mut self.unsent)
     }
 
-    /// Lets `change` close or compress a batch, if that still exists.
+    /// Lets `change` close or compress a batch, if that still exists, and updates the queue's
+    /// memory.
     pub(super) fn change<R>(
         &mut self,
         id: BatchId,
@@ -173,7 +174,8 @@ impl Queue {
         Some(result)
     }
 
-    /// Lets `take` remove runs from each batch, and drops the unsent batches that have none left. It also gets their outcome.
+    /// Lets `take` remove runs from each batch, and drops the unsent batches that have none left.
+    /// `take` also gets the outcome that the batch's records would have if they failed now.
     pub(super) fn take_runs(&mut self, mut take: impl FnMut(&mut Batch, Outcome)) {
         for (batch, outcome) in self.pipeline.batches_mut() {
             take(batch, outcome);
@@ -228,14 +230,15 @@ impl Queue {
     }
 }
 
-/// Identifies a queue until it is empty when the machine advances.
+/// Identifies a queue. The id becomes invalid when the machine advances and finds the queue empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct QueueId(usize);
 
 #[derive(Debug, Default)]
 struct Topic {
     ids: BTreeMap<Option<i32>, QueueId>,
-    /// The partition of the latest record, and its first set that no record of another partition has followed.
+    /// The partition of the topic's latest record, and the first set that was admitted since the
+    /// last record for another partition.
     latest: Option<(i32, CallId)>,
 }
 
@@ -244,7 +247,7 @@ pub(super) struct Queues {
     topics: BTreeMap<Arc<str>, Topic>,
     all: Slab<Queue>,
     epochs: Epochs,
-    /// Those of the partitions that have no queue at present.
+    /// The sequence counters of the partitions that have no queue at present.
     numberings: BTreeMap<Destination, Numbering>,
 }
 
@@ -258,7 +261,7 @@ impl Queues {
         }
     }
 
-    /// In the order of their destinations.
+    /// The ids of all queues, in the order of their destinations.
     pub(super) fn ids(&self) -> impl Iterator<Item = QueueId> {
         self.topics.values().flat_map(|it| it.ids.values().copied())
     }
@@ -298,7 +301,8 @@ impl Queues {
         self.topics.contains_key(topic)
     }
 
-    /// The queue to which a record is about to be appended, while `unused` is the first id that no set has.
+    /// Returns the queue to which a record is about to be appended, and creates it if necessary.
+    /// `unused` is the first id that no set has yet.
     pub(super) fn open(
         &mut self,
         name: &Arc<str>,
@@ -355,7 +359,8 @@ impl Queues {
     }
 }
 
-/// A slab's own output omits its entries.
+/// Lists the queues, which a slab's own output omits. The producer's explorer tells states apart by
+/// this output.
 impl std::fmt::Debug for Queues {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Queues")

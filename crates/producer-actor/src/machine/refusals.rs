@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use kafka_types::ErrorCode;
 
-/// A lasting refusal costs one round trip in this time.
+/// For how long a refusal is trusted. One that lasts costs a round trip in each such period.
 const VALIDITY: Duration = Duration::from_secs(10);
 
 /// A broker's refusal of idempotence. `Display` states the effect and the remedy.
@@ -43,7 +43,7 @@ impl fmt::Display for Refusal {
 #[derive(Debug)]
 struct Entry {
     refusal: Refusal,
-    /// `None` once it must be confirmed.
+    /// `None` once the refusal must be confirmed by another attempt with idempotence.
     valid_until: Option<Instant>,
 }
 
@@ -108,7 +108,8 @@ impl Refusals {
         self.of(topic).is_some()
     }
 
-    /// Whether the topic's next batch may be sent without another attempt.
+    /// Whether the topic's next batch may be sent without sequence numbers, and without another
+    /// attempt to use them.
     pub(super) fn are_valid_for(&self, topic: &str) -> bool {
         self.of(topic)
             .is_some_and(|entry| entry.valid_until.is_some())

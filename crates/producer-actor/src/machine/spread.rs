@@ -1,7 +1,8 @@
 //! Chooses the partitions of a topic's records without a key.
 //!
-//! They stick to one partition for a *turn*, so that they form large batches. As in Java (KIP-794), the partitions get equal numbers
-//! of bytes, and one that falls behind gets fewer. Equal numbers of turns would give the slowest broker the most (KAFKA-10888).
+//! Such records stick to one partition for a *turn*, so that they form large batches. As in Java
+//! (KIP-794), the partitions get equal numbers of bytes, and one that falls behind gets fewer.
+//! Equal numbers of turns would give the slowest broker the most (KAFKA-10888).
 //!
 //! Java changes the partition after every `batch.size` bytes. This producer's default is 60 times as large, so a slow
 //! stream would stay in one partition for minutes or hours.
@@ -9,28 +10,32 @@
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
-/// A lead halves in this time. Otherwise a slow stream would stay in one partition until that had made up for an earlier burst.
+/// Each partition's [lead](Spread::leads) halves in this time. Otherwise a slow stream would stay
+/// in one partition until that had made up for an earlier burst.
 const HALF_LIFE: Duration = Duration::from_secs(1);
 
 /// How well a partition would serve another record. The greatest is the best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Standing {
-    /// Its own latest attempt has failed.
+    /// The partition's own latest attempt has failed.
     Failing,
-    /// It has no leader, or its leader is failing or throttles the producer.
+    /// The partition has no leader, or its leader is failing or throttles the producer.
     Unavailable,
-    /// Its leader's response is overdue.
+    /// The leader's response is overdue.
     Silent,
-    /// Its oldest record has waited for much longer than the topic's fastest leader needs.
+    /// The partition's oldest record has waited for much longer than the topic's fastest leader
+    /// needs.
     Behind,
     Prompt,
 }
 
+/// Whether records still stick to the current partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Turn {
-    /// With the bytes that it has received.
+    /// The turn continues, and has placed this many bytes.
     Running(usize),
-    /// Likewise, but the partition's standing may have changed.
+    /// The turn has placed this many bytes, but the next record must check the partition's rank
+    /// again.
     Unconfirmed(usize),
     Ended,
 }
@@ -64,7 +69,8 @@ impl Spread {
         }
     }
 
-    /// Places a record of `bytes` in one of `count` partitions. The turn continues unless another partition has a better standing.
+    /// Places a record of `bytes` in one of `count` partitions. The turn continues unless another
+    /// partition has a better rank.
     pub(super) fn choose(
         &mut self,
         now: Instant,
@@ -108,7 +114,7 @@ impl Spread {
         }
     }
 
-    /// Among the partitions with the best standing, the next one with the fewest bytes.
+    /// Among the partitions with the best rank, the next one with the fewest bytes.
     fn best(&self, standing: impl Fn(usize) -> Standing) -> (usize, Standing) {
         let count = self.leads.len();
         let first = (self.current % count + 1) % count;
@@ -141,7 +147,7 @@ impl Spread {
         (self.current < self.leads.len()).then_some(self.current as i32)
     }
 
-    /// Makes the next record check the standing of its partition.
+    /// Makes the next record check the rank of its partition.
     pub(super) const fn doubt_turn(&mut self) {
         self.turn = match self.turn {
             Turn::Running(0) => Turn::Ended,
@@ -150,8 +156,9 @@ impl Spread {
         };
     }
 
-    /// Takes back the latest record, which has found no room. The next one tries another partition. If that has no room either, the
-    /// turn stays there until it is [doubted](Self::doubt_turn), so that rejections do not each cost a search.
+    /// Takes back the latest record, which has found no room. The next one tries another partition.
+    /// If that has no room either, the turn stays there until [`doubt_turn`](Self::doubt_turn) is
+    /// called, so that rejections do not each cost a search.
     pub(super) fn take_back(&mut self, bytes: usize) {
         if let Turn::Running(placed) = self.turn {
             self.leads[self.current] -= bytes;

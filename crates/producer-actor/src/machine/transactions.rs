@@ -46,6 +46,7 @@ use crate::{
     TransactionError, Unavailable, Verdict, WriteReport,
 };
 
+/// The steps are compared by their order, so the ones that can still commit come first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Idle,
@@ -78,12 +79,13 @@ impl Step {
     }
 }
 
-/// What a call needs.
+/// What a call of the transactional producer requests.
 #[derive(Debug)]
 pub(crate) enum Job {
-    /// Only the transactional id.
+    /// Only the acquisition of the transactional id.
     Session,
-    /// With the suspects of an isolating transaction.
+    /// A transaction whose records are all known. It is isolating if it has a list of suspects: the
+    /// partitions that were unavailable in earlier transactions.
     Whole(Transaction, Option<Vec<Unavailable>>),
     /// An application's transaction, with the time of the call.
     Open(Instant),
@@ -92,11 +94,13 @@ pub(crate) enum Job {
 /// How a transaction gets its records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Feed {
+    /// All records were known when the transaction began.
     List,
-    /// It is open, and has had no record. Its timeout has not begun.
+    /// An application's transaction is open, and has had no record. Its timeout has not begun.
     Unused,
+    /// An application's transaction has records, and takes more.
     Filling,
-    /// Its commit has been requested.
+    /// The application has requested the commit.
     Complete,
 }
 
@@ -105,15 +109,15 @@ enum Feed {
 struct Active {
     call: CallId,
     caller: Caller,
-    /// `None` without offsets.
+    /// The group member whose offsets the transaction commits; `None` without offsets.
     member: Option<Member>,
     feed: Feed,
     /// The offsets that the group coordinator has yet to accept, with one entry per request. The last is sent next.
     offsets: Vec<Arc<BTreeMap<TopicPartition, InputOffset>>>,
-    /// No later than the start of the coordinator's timeout.
+    /// The start of the transaction's timeout. It is no later than the start of the coordinator's.
     started: Instant,
     report: WriteReport,
-    /// Only an isolating transaction has one.
+    /// Finds the causes of a failure. Only an isolating transaction has one.
     watch: Option<Watch>,
     /// The first failure.
     error: Option<TransactionError>,
@@ -152,11 +156,11 @@ impl Active {
 struct Evidence {
     /// A write succeeded, so the transaction was open.
     opened: bool,
-    /// AddPartitionsToTxn or AddOffsetsToTxn may have opened it.
+    /// AddPartitionsToTxn or AddOffsetsToTxn may have opened the transaction.
     may_have_opened: bool,
     /// A request got no response, so it may still arrive.
     lost_response: bool,
-    /// That request was Produce or TxnOffsetCommit.
+    /// A Produce or TxnOffsetCommit request got no response, so it may still write.
     lost_write: bool,
     /// The latest AddPartitionsToTxn or AddOffsetsToTxn that succeeded. Protocol version 2 has neither.
     last_add: Option<Request>,
@@ -168,8 +172,9 @@ struct Evidence {
     is_commit_fenced: bool,
     /// What the responses say about a commit that has failed.
     verdict: Verdict,
-    /// This request met CONCURRENT_TRANSACTIONS.
+    /// The latest request that met CONCURRENT_TRANSACTIONS.
     blocked: Option<ApiKey>,
+    /// Whether the transaction has been in [`Step::Probe`], which is tried only once.
     has_probed: bool,
     /// The probed epoch may be a successor's. The coordinator would then give both instances the same next epoch, taking one
     /// request for a retry of the other, so the epoch is bumped twice.
@@ -231,6 +236,8 @@ impl Transactions {
         }
     }
 
+    /// Fails the waiting transactions, and the running one unless the group coordinator has
+    /// accepted its offsets.
     pub(super) fn revoke(&mut self, writer: &mut Writer) {
         let error = TransactionError::Aborted(AbortCause::Revoked);
         self.dismiss(writer, &error, |_, job| !matches!(job, Job::Session));
@@ -239,7 +246,7 @@ impl Transactions {
         }
     }
 
-    /// Fails the selected calls among those that wait for their turn.
+    /// Fails the selected calls among those that have not begun.
     fn dismiss(
         &mut self,
         writer: &mut Writer,
@@ -267,7 +274,9 @@ impl Transactions {
         earlier(next_step, blocked_until)
     }
 
-    /// Returns whether it has taken a step. Each step must follow all of the writer's events.
+    /// Applies the timeouts, and takes one step if possible. Returns whether it has taken one. No
+    /// step is taken while the writer has events that the transaction has not seen, because one of
+    /// them may be a failure.
     pub(super) fn advance(&mut self, writer: &mut Writer) -> bool {
         self.retry_at.take_if(|at| *at <= writer.now);
         self.follow_records(writer);
@@ -288,7 +297,8 @@ impl Transactions {
             writer.fail_where(|_| true, &Cause::Aborted);
             writer.identity.mode = Mode::Transactional(None);
             let error = match error {
-                // An EndTxn without a result may have committed, so the caller must not assume an abort.
+                // An EndTxn without a result may have committed, so the caller must not assume an
+                // abort.
                 TransactionError::Aborted(_) if active.evidence.may_have_committed => {
                     TransactionError::Unknown
                 }
@@ -308,6 +318,7 @@ impl Transactions {
         let has_begun = self.step > Step::Route && active.feed != Feed::Unused;
         let unannounced = writer.unannounced();
         let request = match self.step {
+            // The brokers know nothing of the transaction, so there is nothing to abort.
             _ if active.error.is_some() && !has_begun => {
                 self.finish(writer);
                 return true;
@@ -384,6 +395,8 @@ impl Transactions {
         false
     }
 
+    /// Acquires the transactional id if a call needs it, or else begins the next call. Returns
+    /// whether the state has changed.
     fn take_step_between_transactions(&mut self, writer: &mut Writer) -> bool {
         if self.step == Step::Init {
             if self.calls.is_empty() {
@@ -410,7 +423,8 @@ impl Transactions {
                 writer.effects.push(Effect::Opened(call));
                 return self.open(writer);
             }
-            // The group coordinator would accept these as the values of a consumer outside the group.
+            // The group coordinator would take these values for those of a consumer outside the
+            // group, and accept the offsets without checking the membership.
             (Job::Whole(whole, _), _) if is_outsider(&whole.member) => {
                 let cause = AbortCause::Membership(ErrorCode::UNKNOWN_MEMBER_ID);
                 Err(TransactionError::Aborted(cause))
@@ -432,6 +446,8 @@ impl Transactions {
         true
     }
 
+    /// The InitProducerId request. It names the current epoch, unless the coordinator has rejected
+    /// that.
     fn init(&self) -> Request {
         let current = match self.session {
             Some(session) if !self.is_epoch_stale => Some(session.producer),
@@ -440,7 +456,8 @@ impl Transactions {
         Request::Init(current, self.config.timeout)
     }
 
-    /// Returns `true`, for [`take_step`](Self::take_step).
+    /// Begins a step with a fresh backoff. Always returns `true`, which is the result of
+    /// [`take_step`](Self::take_step) after a change of step.
     fn enter(&mut self, step: Step) -> bool {
         self.step = step;
         self.failures = 0;
@@ -491,7 +508,8 @@ impl Transactions {
         self.enter(Step::Idle);
     }
 
-    /// Returns the current transaction's first error, or else `doubt`, unless its caller has a result already.
+    /// Sends the current transaction's result to its caller, unless that has one already. The
+    /// result is the first error, or else `doubt`, or else success.
     fn report(&mut self, writer: &mut Writer, doubt: Option<TransactionError>) {
         let Some(active) = &mut self.active else {
             return;

@@ -50,8 +50,9 @@ pub(crate) struct Writer {
     pub(super) effects: Vec<Effect>,
     /// The only partitions that a transaction may write, in protocol version 1.
     pub(super) announced: Option<BTreeSet<TopicPartition>>,
-    /// The partitions that were unavailable in an earlier transaction. They are written first, with one record, and leave this map
-    /// when they acknowledge it. A retry therefore holds back the last stable offset of no healthy partition.
+    /// The partitions that were unavailable in an earlier transaction. They are written first, with
+    /// one record, and leave this map when they acknowledge it. A transaction that fails again at
+    /// one of them therefore holds back the last stable offset of no healthy partition.
     pub(super) suspects: BTreeMap<Destination, Unavailable>,
     /// The failed outputs that the processor has not withdrawn yet. No batch is sent meanwhile: if the failure stops the processor,
     /// it must be able to withdraw the outputs that are ordered after it.
@@ -63,12 +64,14 @@ pub(crate) struct Writer {
     pub(super) results: Results,
     /// The memory of all batches. It is counted again before each round of requests.
     held: usize,
-    /// The part of it that is not being written, once a sender has needed to know since then.
+    /// The part of `held` that belongs to queues that are not being written. It is computed when a
+    /// waiting sender needs it, and reset when `held` is counted again.
     stalled: Option<usize>,
     /// Whether a record has found no room since the latest response.
     is_full: bool,
     pool: Pool,
-    /// The ids of an application's sets: those below the range take no further record and do not linger, and those above it are unused.
+    /// The ids of an application's sets that may still take records. The sets below the range take
+    /// none and do not linger, and the ids above it are unused.
     open_sets: std::ops::Range<CallId>,
     lookups: Lookups,
     id_requests: IdRequests,
@@ -134,6 +137,7 @@ impl Writer {
             .collect()
     }
 
+    /// Whether the queue's partition is in the transaction, where protocol version 1 requires that.
     fn may_write(&self, queue: &Queue) -> bool {
         let Some(announced) = &self.announced else {
             return true;
@@ -154,6 +158,7 @@ impl Writer {
         self.queues.iter().find_map(Queue::last_error)
     }
 
+    /// When the writer must advance again, at the latest.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         let now = self.now;
         let max_age = self.config.metadata_max_age;
@@ -172,6 +177,8 @@ impl Writer {
             self.lookups.due,
             self.id_requests.failover(),
         ];
+        // One of these times may have passed without any effect, and must then not keep the timer
+        // ringing.
         let optional = of_topics.chain(lookups).flatten().filter(|at| now < *at);
         let required = of_queues.chain(of_brokers).chain([self.next_request]);
         required.flatten().chain(optional).min()

@@ -9,6 +9,7 @@ use crate::machine::Settled;
 use crate::{Cause, Message, OutputResults, ProduceError, Prospect, Ticket};
 
 impl Intake {
+    /// Admits the outputs of one input record, and returns the worst of their prospects.
     pub(crate) fn write(&mut self, ticket: Ticket, outputs: &[Message]) -> Prospect {
         if self.is_closed {
             self.fail_outputs(vec![ticket; outputs.len()], &ProduceError::Closed);
@@ -28,6 +29,8 @@ impl Intake {
         self.needs_actor(Some(self.machine.writer.now));
     }
 
+    /// Moves the time from which no batch is sent, and wakes the actor if batches may be sent
+    /// again.
     pub(crate) fn write_until(&mut self, end: Instant) {
         let now = self.machine.writer.now;
         if self.machine.writer.window.set_end(end, now) {
@@ -49,7 +52,7 @@ impl Intake {
                 self.output_results.written.append(&mut settled.tickets);
                 self.woken.extend(self.output_waker.take());
             }
-            // The processor has withdrawn them.
+            // The processor has withdrawn these outputs, and expects no result.
             Err(Cause::Aborted) => {}
             Err(Cause::Write(error)) => self.fail_outputs(settled.tickets, &error),
             Err(_) => self.fail_outputs(settled.tickets, &ProduceError::Closed),

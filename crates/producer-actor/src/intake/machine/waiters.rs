@@ -34,13 +34,15 @@ const RECHECK: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ticket(u64);
 
-/// Who brings a record.
+/// How the sender of a record relates to the lines.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Applicant {
-    /// It cannot wait for a grant, so it passes the line if there is room for both.
+    /// A call that never waits. It cannot get a grant, so it passes the line if there is room for
+    /// both.
     Impatient,
-    /// It waits if its first attempt fails.
+    /// The first attempt of a call that joins the line if it finds no room.
     New,
+    /// A sender that is in a line.
     Waiting(Ticket),
 }
 
@@ -59,11 +61,12 @@ struct Waiter {
 #[derive(Default)]
 struct Line {
     present: BTreeSet<Ticket>,
-    /// Those that have not been polled since a grant lapsed.
+    /// The senders that have not been polled since a grant lapsed.
     absent: BTreeSet<Ticket>,
-    /// Those that a grant has woken after all earlier senders. They may pass the absent ones, also once that grant has lapsed.
+    /// The senders that a grant has woken after all earlier ones. They may pass the absent ones,
+    /// also once that grant has lapsed.
     passing: BTreeSet<Ticket>,
-    /// The size of all their records.
+    /// The size of the records of all senders in the line.
     bytes: usize,
     grant: Option<Grant>,
 }
@@ -101,7 +104,8 @@ impl Line {
 #[derive(Default)]
 pub(super) struct Waiters {
     all: BTreeMap<Ticket, Waiter>,
-    /// Those of all lines. An absent sender delays no other, so its time is checked only when it returns.
+    /// The present senders of all lines. An absent sender delays no other, so its time is checked
+    /// only when it returns.
     present: BTreeSet<Ticket>,
     lines: BTreeMap<LineId, Line>,
     /// The sum of the grants.
@@ -118,7 +122,8 @@ pub(super) struct Waiters {
 struct LineId {
     /// Records without a key wait for no partition, so that they can take any that has room.
     to: Destination,
-    /// Among several partitions they also have no order to keep. They then wait only behind records of a similar size.
+    /// Records without a key have no order to keep if the topic has several partitions. They then
+    /// wait only behind records of a similar size.
     size_class: u32,
 }
 
@@ -139,7 +144,7 @@ impl LineId {
         Self { to, size_class }
     }
 
-    /// It precedes the topic's other lines.
+    /// The id that sorts before those of the topic's other lines.
     fn first(topic: &Arc<str>) -> Self {
         Self {
             to: Destination::new(topic, None),
@@ -373,7 +378,8 @@ impl Waiters {
             line.end_grant(&mut self.reserved);
         }
         match (is_next, had_grant) {
-            // It has come to the front, or an earlier sender has returned and can have its grant.
+            // The sender has come to the front, or an earlier sender has returned and can have its
+            // grant.
             (true, false) | (false, true) => self.offer(&id, writer, woken),
             // The grant has not sufficed. Repeating that estimate at each release would keep the memory from the other lines.
             (true, true) => {
@@ -438,7 +444,7 @@ impl Intake {
 
     pub(in crate::intake) fn leave(&mut self, ticket: Ticket) {
         self.pass_on(ticket);
-        // Its grant may be what another line waits for.
+        // The sender's grant may be what another line waits for.
         if self.waiters.oldest().is_some() {
             self.needs_actor(Some(self.machine.writer.now));
         }

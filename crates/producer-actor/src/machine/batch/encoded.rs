@@ -36,7 +36,7 @@ pub(super) fn decode(fields: &BatchFields, parts: &[&[u8]]) -> DecodedBatch {
         .expect(VALID)
 }
 
-/// Copies that retain no batch.
+/// Copies a record's headers, so that they do not keep its batch in memory.
 pub(super) fn headers(record: &Record<'_>) -> Vec<(Bytes, Option<Bytes>)> {
     let headers = record.headers().iter();
     let copy = Bytes::copy_from_slice;
@@ -48,7 +48,7 @@ pub(crate) struct Encoded(Mutex<Form>);
 
 enum Form {
     Buffers(BatchFields, Vec<Bytes>),
-    /// With the cursor before every [`STRIDE`]th record.
+    /// The decoded batch, and the cursor before every [`STRIDE`]th record.
     Decoded(DecodedBatch, Vec<RecordCursor>),
 }
 
@@ -57,6 +57,7 @@ impl Encoded {
         Self(Mutex::new(Form::Buffers(fields, records)))
     }
 
+    /// Passes the record at `position` to `read`. The first call decodes the batch.
     fn read<R>(&self, position: usize, read: impl FnOnce(Record<'_>) -> R) -> Option<R> {
         let mut form = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Form::Buffers(fields, records) = &*form {

@@ -9,7 +9,7 @@ const FIRST_CAPACITY: usize = 32;
 #[derive(Debug, Clone)]
 pub(crate) enum Indices {
     Consecutive(Range<usize>),
-    /// The records between them are in other partitions.
+    /// The set's records between these indices have gone to other partitions.
     Scattered(Vec<u32>),
 }
 

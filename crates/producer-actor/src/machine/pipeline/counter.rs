@@ -36,6 +36,7 @@ pub(in crate::machine) enum Lack {
     Epoch,
 }
 
+/// The sequence number that a partition's next new batch gets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Counter {
     #[default]
@@ -62,6 +63,8 @@ impl Counter {
         }
     }
 
+    /// The producer raises the epoch itself after a spent one. After the last epoch, it needs
+    /// another id to be `assigned`.
     fn next_idempotent(self, assigned: Option<ProducerId>) -> Result<Sequence, Lack> {
         let producer = match self {
             Self::Next(next) => return Ok(next),
@@ -74,6 +77,7 @@ impl Counter {
         producer.map(Sequence::start).ok_or(Lack::ProducerId)
     }
 
+    /// Ends the use of the current epoch for new batches.
     pub(super) const fn spend(&mut self) {
         if let Self::Next(next) = *self {
             *self = Self::Spent(next.producer);

@@ -23,7 +23,9 @@ use crate::machine::identity::Epochs;
 pub(super) struct Search {
     /// The first number that the broker has not acknowledged.
     start: Sequence,
-    /// Where the transmissions in doubt end that will not be repeated.
+    /// The sequence numbers after the last records of the transmissions that are in doubt and will
+    /// not be repeated. No part may end at one of them, or the broker could take it for a
+    /// duplicate.
     ends: Vec<Sequence>,
 }
 
@@ -76,6 +78,8 @@ impl Pipeline {
         }
     }
 
+    /// Rebuilds the first batch into parts with consecutive numbers, and starts the search unless
+    /// one is running.
     fn replace_first(&mut self, pool: &mut Pool, limit: usize, first_records: usize) {
         let whole = self.sent.remove(0);
         if let Some(start) = whole.sequence {
@@ -103,7 +107,9 @@ impl Pipeline {
         }
     }
 
-    /// Gives the first part the first unacknowledged number, which it has already unless records before it were omitted.
+    /// Gives the first part the first unacknowledged number, which it has already unless records
+    /// before it were omitted. The part is shortened until it ends where no transmission in doubt
+    /// ends.
     fn move_first_to_start(&mut self, pool: &mut Pool) -> Result<(), Undecidable> {
         while let (Some(search), Some(part)) = (&self.search, self.sent.first_mut()) {
             part.sequence = Some(search.start);
@@ -119,7 +125,8 @@ impl Pipeline {
         Ok(())
     }
 
-    /// Draws the conclusion from the acknowledgement of the first batch. A transaction's parts omit no record, so they and the
+    /// Ends the search, because the first batch was acknowledged. If that was a part, none of the
+    /// transmissions in doubt is in the log. A transaction's parts omit no record, so they and the
     /// later batches continue under their own numbers.
     pub(super) fn end_search(&mut self, written: &Sent) {
         let search = self.search.take();
@@ -129,7 +136,8 @@ impl Pipeline {
         }
     }
 
-    /// Draws the conclusion from the failure of the first batch, if that is a probe.
+    /// Handles the failure of the first batch. If that is a probe and was out of order, the broker
+    /// lacks the batch before it, and so all later ones too.
     pub(super) fn end_probe(&mut self, error: &ProduceError) {
         let first = self.first().and_then(|first| first.sequence);
         let (Some(search), Some(first)) = (&self.search, first) else {

@@ -1,8 +1,9 @@
 //! Keeps the retry of a batch in doubt from appending outputs that the processor has withdrawn.
 //!
-//! Their input partition may have moved, so they would follow the newer outputs of its next owner. A *substitute* is sent under the
-//! batch's first number instead: a copy of the pipeline's first remaining outputs. No other transmission under that number has its
-//! length, so the broker cannot take it for a duplicate.
+//! The input partition of such outputs may have moved, so they would follow the newer outputs of
+//! its next owner. A *substitute* is sent under the batch's first number instead: a copy of the
+//! pipeline's first remaining outputs. No other transmission under that number has its length, so
+//! the broker cannot take it for a duplicate.
 //!
 //! - If the broker accepts it, no batch of the pipeline is in the log. The other outputs follow in a new epoch.
 //! - If the broker rejects it as out of order, the number is taken, so no transmission under it can append anything. The earlier
@@ -22,9 +23,12 @@ use crate::machine::identity::Epochs;
 
 #[derive(Debug, Default)]
 pub(super) struct Substitutes {
-    /// Those that the broker may have. The last is sent next.
+    /// The substitutes that the broker may have. The last is sent next.
     batches: Vec<Batch>,
+    /// Whether the last substitute has never been transmitted, so that it can be replaced without a
+    /// trace.
     is_last_unsent: bool,
+    /// Whether the broker has shown that it has some batch under the first sequence number.
     is_number_taken: bool,
 }
 
@@ -52,7 +56,8 @@ impl Pipeline {
         self.sent.iter().flat_map(|it| it.batch.pending_tickets())
     }
 
-    /// Whether the next attempt could append a withdrawn output. A transaction's outputs would still stay invisible.
+    /// Whether the next attempt could append a withdrawn output. A transaction needs no substitute,
+    /// because its abort hides such outputs.
     fn needs_substitute(&self) -> bool {
         if self.epochs != Epochs::Producer {
             return false;
@@ -77,7 +82,8 @@ impl Pipeline {
         let Some(substitute) = self.substitute() else {
             return true;
         };
-        // The substitute is outdated if some of its own outputs have been withdrawn since it was copied.
+        // The substitute is outdated if some of its own outputs have been withdrawn since it was
+        // copied.
         let first_remaining = self.pending_tickets().take(substitute.len());
         !substitute.pending_tickets().eq(first_remaining)
     }
@@ -105,6 +111,8 @@ impl Pipeline {
         Ok(())
     }
 
+    /// Copies the first `length` remaining outputs into a new substitute, which follows the earlier
+    /// `substitutes`.
     fn add_substitute(
         &mut self,
         pool: &mut Pool,
@@ -128,7 +136,9 @@ impl Pipeline {
         self.substitutes = Some(substitutes);
     }
 
-    /// If possible, the substitute does not end where a later batch begins. The broker would accept a late copy of that batch.
+    /// A number of records for the next substitute, which neither the first batch nor an `earlier`
+    /// substitute has. If possible, the substitute does not end where a later batch begins, because
+    /// the broker would accept a late copy of that batch.
     fn unused_length(&self, earlier: &[Batch]) -> Option<usize> {
         let mut ends = Vec::with_capacity(self.sent.len());
         let mut end = 0;
@@ -142,7 +152,8 @@ impl Pipeline {
             |length| length == first_length || earlier.iter().any(|batch| batch.len() == length);
         let remaining = self.pending_tickets().count();
         let unused = (1..=remaining).filter(|length| !is_used(*length));
-        // `false` sorts first, so this is the shortest length at which no batch begins, or else the shortest.
+        // `false` sorts first, so this is the shortest length at which no batch begins, or else the
+        // shortest.
         unused.min_by_key(|length| later_starts.contains(length))
     }
 
@@ -152,12 +163,14 @@ impl Pipeline {
         let first = self.sent.first_mut()?;
         substitutes.is_last_unsent = false;
         first.attempt = Attempt::InFlight;
-        // No new batch may follow it.
+        // No new batch may be sent while the substitute is in flight, because the numbers after it
+        // are not settled.
         self.numbering.proof = None;
         Some(Transmission::new(batch, first.sequence))
     }
 
-    /// Moves the substitute's outputs that still await a result out of their batches, and returns it with only those.
+    /// Handles the acknowledgement of the substitute. Its outputs that still await a result are
+    /// removed from their original batches, and it is returned with only those.
     pub(super) fn substitute_acknowledged(&mut self) -> Option<Batch> {
         let mut batch = self.substitutes.take()?.batches.pop()?;
         let is_pending = {
@@ -176,7 +189,8 @@ impl Pipeline {
         Some(batch)
     }
 
-    /// The broker has rejected the substitute as out of order.
+    /// Discards the substitute that the broker has rejected as out of order. The one before it, or
+    /// else the original batch, is sent next.
     pub(in crate::machine) fn rule_out_substitute(&mut self) {
         if let Some(substitutes) = &mut self.substitutes {
             substitutes.batches.pop();

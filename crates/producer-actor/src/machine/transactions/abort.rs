@@ -18,7 +18,8 @@ use crate::FatalError;
 use crate::machine::writer::Writer;
 
 impl Evidence {
-    /// The first step of the abort; `None` while it waits for a batch in flight.
+    /// The first step of the abort; `None` while it waits for a batch in flight. `is_writing` says
+    /// whether there is such a batch, and `may_wait` whether there is time to wait for it.
     pub(super) const fn after_drain(&self, is_writing: bool, may_wait: bool) -> Option<Step> {
         // A commit follows the acknowledgement of every batch, so a leader recognizes a late copy by its sequence number.
         if self.last_add.is_none() || self.may_have_ended {
@@ -43,7 +44,8 @@ impl Transactions {
     /// epochs ahead if it found ours open. InitProducerId would abort the successor's transaction, so it is sent only if ours
     /// may have been aborted and the next epoch may be the successor's.
     pub(super) fn fenced(&mut self, writer: &mut Writer) {
-        // An exclusive id has no successor, so the producer requests a new epoch without naming its own.
+        // An exclusive id has no successor, so the producer requests a new epoch without naming its
+        // own.
         if self.config.is_exclusive && !self.is_epoch_stale {
             self.is_epoch_stale = true;
             return self.start_init();

@@ -9,17 +9,18 @@ use crate::machine::writer::Writer;
 use crate::machine::{CallId, Effect};
 use crate::{AbortCause, FatalError, TransactionError, TransientCause};
 
-/// An application's transactions are numbered from 1.
+/// The id of a call that has no caller. An application's transactions are numbered from 1.
 const NO_CALL: CallId = CallId(0);
 
 /// The state of the call that gets a transaction's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
-    /// It is a processor, or an application that has not ended the transaction yet.
+    /// The caller is a processor, or an application that has not ended the transaction yet.
     WithoutDeadline,
-    /// The time is that of the call, or of the latest acknowledgement of records or offsets.
+    /// An application waits in `commit` or `abort`. The time is that of the call, or of the latest
+    /// acknowledgement of records or offsets.
     BlockedSince(Instant),
-    /// It has its result.
+    /// The caller has its result.
     Returned,
 }
 
@@ -32,7 +33,8 @@ impl Caller {
 }
 
 impl Transactions {
-    /// When the next call has waited for too long. The calls of `begin` arrive one at a time.
+    /// When the pending `commit` or `abort`, or else the pending `begin`, has waited for too long.
+    /// The calls of `begin` arrive one at a time.
     pub(super) fn blocked_until(&self, writer: &Writer) -> Option<Instant> {
         let caller = self.active.as_ref().map(|active| active.caller);
         let limit = writer.config.intake.max_transaction_block();
@@ -55,6 +57,7 @@ impl Transactions {
         }
     }
 
+    /// Updates `stalled_since`, from which the wait of a `begin` counts.
     fn note_stall(&mut self, now: Instant) {
         self.stalled_since = match self.active.as_ref().map(|active| active.caller) {
             Some(Caller::BlockedSince(since)) => Some(since),
@@ -64,6 +67,7 @@ impl Transactions {
         };
     }
 
+    /// Returns a result to the call that has waited for too long, if there is one.
     pub(super) fn unblock(&mut self, writer: &mut Writer) {
         self.note_stall(writer.now);
         let is_overdue = self

@@ -12,6 +12,7 @@ use crate::{
     AbortCause, FatalError, ProduceError, Resource, SendFailure, TransactionError, TransientCause,
 };
 
+/// What follows from a failed request to a coordinator.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The same request may succeed later.
@@ -20,7 +21,8 @@ pub(super) enum Failure {
     End(TransactionError),
 }
 
-/// Whether the coordinator has a newer epoch. Brokers before 2.7 use the first code for both.
+/// Whether the code says that the coordinator has a newer epoch. Brokers before Kafka 2.7 send
+/// INVALID_PRODUCER_EPOCH in place of PRODUCER_FENCED.
 pub(super) const fn is_fenced(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -75,6 +77,7 @@ const fn unauthorized(resource: Resource) -> TransactionError {
     TransactionError::Fatal(FatalError::Unauthorized { resource })
 }
 
+/// The error of the transaction with the transactional `id`, after one of its records has failed.
 pub(super) fn of_output(id: &Arc<str>, failure: SendFailure) -> TransactionError {
     match failure.error.rejection() {
         _ if failure.error.is_caused_by_record() => {
@@ -94,6 +97,7 @@ pub(super) fn of_output(id: &Arc<str>, failure: SendFailure) -> TransactionError
 }
 
 impl Failure {
+    /// Classifies a request that got no usable response.
     pub(super) fn of_wire(source: WireError) -> Self {
         match source {
             _ if source.is_retriable() => Self::Retry(source),
@@ -104,6 +108,7 @@ impl Failure {
         }
     }
 
+    /// Classifies the error code in the response to `call`.
     pub(super) fn of_code(call: &Call, code: ErrorCode) -> Self {
         let peer = call.peer.clone();
         let api = call.request.api();
@@ -147,7 +152,8 @@ impl Failure {
         mut rejected: BTreeMap<TopicPartition, ErrorCode>,
     ) -> Option<Self> {
         let api = call.request.api();
-        // The gravest code decides, and OPERATION_NOT_ATTEMPTED only refers to another partition's.
+        // The gravest code decides. OPERATION_NOT_ATTEMPTED ranks lowest, because it only says that
+        // another partition has failed.
         let (partition, &code) = rejected.iter().max_by_key(|(_, code)| match **code {
             ErrorCode::OPERATION_NOT_ATTEMPTED => 0,
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

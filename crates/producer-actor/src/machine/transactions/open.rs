@@ -19,13 +19,14 @@ pub(crate) enum Ending {
 }
 
 impl Transactions {
+    /// Whether an application's transaction is open, and can still commit further records.
     pub(in crate::machine) fn takes_records(&self) -> bool {
         self.active.as_ref().is_some_and(|active| {
             matches!(active.feed, Feed::Unused | Feed::Filling) && active.error.is_none()
         })
     }
 
-    /// Starts the timeout at the first record.
+    /// Starts the timeout of an application's transaction at its first record.
     pub(super) fn follow_records(&mut self, writer: &Writer) {
         if let Some(active) = &mut self.active
             && active.feed == Feed::Unused
@@ -37,7 +38,8 @@ impl Transactions {
         }
     }
 
-    /// A commit that has been requested continues.
+    /// Commits or aborts the application's transaction `call`. Once its commit has been requested,
+    /// an abort has no effect.
     pub(in crate::machine) fn end(&mut self, writer: &mut Writer, call: CallId, ending: Ending) {
         self.follow_records(writer);
         self.unsettled.take_if(|unsettled| *unsettled == call);
@@ -66,7 +68,7 @@ impl Transactions {
         }
     }
 
-    /// What keeps transactions from advancing, and for how long it has.
+    /// Adds to `status` what keeps transactions from advancing, and for how long it has.
     pub(in crate::machine) fn describe(&self, now: Instant, status: &mut Status) {
         status.fatal_error = self.stopped_by.as_ref().map(ToString::to_string);
         let retried = match (self.failing_since, &self.last_error) {

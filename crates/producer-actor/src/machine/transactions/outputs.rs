@@ -20,6 +20,7 @@ impl Active {
 }
 
 impl Transactions {
+    /// Applies an event of the writer to the current transaction.
     pub(in crate::machine) fn observe(&mut self, writer: &mut Writer, event: &Event) {
         let Some(Active {
             evidence, report, ..
@@ -40,6 +41,8 @@ impl Transactions {
         }
     }
 
+    /// Handles the result of some records. A failure makes the transaction abort, because the
+    /// broker would commit it without them.
     fn settled(&mut self, writer: &mut Writer, settled: &Settled) {
         let Some(active) = &mut self.active else {
             return;
@@ -64,7 +67,8 @@ impl Transactions {
             Some(_) if !is_rejected => {
                 TransactionError::Aborted(AbortCause::Incomplete(EXPIRED.into()))
             }
-            // An isolating transaction with a rejected record fails only once all its records have their results.
+            // An isolating transaction with a rejected record fails only once all its records have
+            // their results.
             _ => match active.rejection() {
                 Some(first) if !writer.has_records() => {
                     TransactionError::Aborted(AbortCause::Message(first.clone()))

@@ -23,10 +23,11 @@ pub(crate) struct Call {
 pub(crate) enum Request {
     FindTransactionCoordinator,
     FindGroupCoordinator(Arc<str>),
-    /// With the producer id whose epoch is to be bumped, and the transaction timeout.
+    /// InitProducerId, with the producer id whose epoch is to be bumped, and the transaction
+    /// timeout.
     Init(Option<ProducerId>, Duration),
     AddPartitions(ProducerId, Vec<TopicPartition>),
-    /// With the group id.
+    /// AddOffsetsToTxn, with the group id.
     AddOffsets(ProducerId, Arc<str>),
     CommitOffsets(Session, Member, Arc<BTreeMap<TopicPartition, InputOffset>>),
     End {

@@ -17,6 +17,8 @@ use crate::{AbortCause, FatalError, TransactionError, Verdict};
 const LASTING_CONCURRENCY: u32 = 200;
 
 impl Transactions {
+    /// Handles the result of the request in flight: continues, retries the request, or fails the
+    /// transaction.
     pub(in crate::machine) fn responded(&mut self, writer: &mut Writer, response: Wire<Response>) {
         let Some(call) = self.in_flight.take() else {
             return;
@@ -92,6 +94,8 @@ impl Transactions {
             None => self.succeeded(writer, call.request),
             Some(Failure::Retry(error)) => {
                 self.back_off(writer, &call, error);
+                // A successor may take over during the backoff, so the epoch is checked again
+                // before the next InitProducerId.
                 if self.step == Step::Fence {
                     self.step = Step::CheckEpoch;
                 }
@@ -133,6 +137,7 @@ impl Transactions {
         true
     }
 
+    /// Notes what a request and its result show about the transaction's state at the coordinator.
     fn record_evidence(&mut self, call: &Call, response: &Result<Response, WireError>) {
         let Some(Active { evidence, .. }) = &mut self.active else {
             return;
@@ -161,6 +166,7 @@ impl Transactions {
         }
     }
 
+    /// Moves on after the success of the current step's request.
     fn succeeded(&mut self, writer: &mut Writer, request: Request) {
         let is_v1 = self.is_v1();
         if matches!(self.step, Step::Fence | Step::Init) {
@@ -248,6 +254,8 @@ impl Transactions {
         self.dismiss(writer, &error, |_, _| true);
     }
 
+    /// Delays the next attempt after a retriable failure. The coordinator is looked up again,
+    /// unless it was only busy with the previous transaction.
     fn back_off(&mut self, writer: &mut Writer, call: &Call, error: WireError) {
         self.last_error = Some(error.clone());
         self.failing_since.get_or_insert(writer.now);

@@ -12,7 +12,8 @@ use crate::machine::Effect;
 use crate::machine::writer::Writer;
 use crate::{AbortCause, FatalError, RetriedError, TransactionError, TransientCause};
 
-/// For how long a transaction that cannot commit may look for further rejected records, at most. Its readers wait meanwhile.
+/// The longest time for which a transaction that cannot commit looks for further rejected records.
+/// `read_committed` consumers wait meanwhile.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 impl Transactions {
@@ -135,7 +136,9 @@ impl Transactions {
         Some(RetriedError::Throttled(time))
     }
 
-    /// A transaction that only waited for its predecessor's markers is not too large, as a caller may conclude from a timeout.
+    /// Names the reason why the transaction has reached its timeout. A wait for its predecessor's
+    /// markers or for a quota is reported as such, because a caller may conclude from a plain
+    /// timeout that the transaction was too large.
     fn timeout_cause(&self, writer: &Writer) -> TransientCause {
         let timeout = self.config.timeout;
         let throttle_time = self

@@ -1,5 +1,8 @@
 //! Observes the writes of an isolating transaction, so that its failure can be attributed to records, to partitions or to a quota.
 //!
+//! A transaction is *isolating* if its caller omits the causes of a failure from the next one; see
+//! [`Producer::transact_isolating`](crate::Producer::transact_isolating).
+//!
 //! A *suspect* is a partition that was unavailable in an earlier transaction. The writer tries it first, and its first failure ends
 //! the transaction.
 
@@ -11,7 +14,8 @@ use crate::machine::queue::{Destination, Queue, State};
 use crate::machine::writer::{Settled, Writer};
 use crate::{Cause, SendFailure, TransientCause, Unavailable, UnwritableTopic, WriteReport};
 
-/// For how long a partition may keep failing, at most. A leader election takes less, and should not cost an abort.
+/// The longest time for which a partition may keep failing. A leader election takes less, and
+/// should not cost an abort.
 const LONGEST_FAILURE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -24,7 +28,8 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Must precede the transaction's records.
+    /// Passes the suspects to the writer. This must precede the admission of the transaction's
+    /// records, so that those without a key avoid the suspects.
     pub(super) fn begin(
         writer: &mut Writer,
         suspects: Vec<Unavailable>,
@@ -37,6 +42,7 @@ impl Watch {
         }
     }
 
+    /// Completes the report of the transaction that began at `started`.
     pub(super) fn end(self, writer: &mut Writer, started: Instant, report: &mut WriteReport) {
         writer.suspects.clear();
         report.unavailable = self.blamed.into_values().collect();
@@ -46,8 +52,8 @@ impl Watch {
         report.unwritten.sort_unstable();
     }
 
-    /// Returns whether the records themselves are the cause of a failure. The writes then continue, so that one abort finds all such
-    /// records.
+    /// Adds the result of some records to the report. Returns whether the records themselves are
+    /// the cause of a failure. The writes then continue, so that one abort finds all such records.
     pub(super) fn settled(
         &mut self,
         writer: &Writer,
@@ -70,7 +76,8 @@ impl Watch {
                 report
                     .rejected
                     .extend(indices.map(|at| SendFailure::new(at, *error.clone())));
-                // The caller then collects the further records for such a topic. A steady stream of them would abort every transaction.
+                // The topic is reported as unavailable, so that the caller holds back further
+                // records for it. A steady stream of them would abort every transaction.
                 if error.unwritable_topic().is_some() {
                     let mut found = unavailable(writer, &settled.to);
                     found.error = Some(*error.clone());
@@ -169,11 +176,13 @@ impl Watch {
     }
 }
 
-/// The queues with records of the transaction. Those of earlier ones have their results.
+/// The queues with records of the current transaction. A queue may also have only batches of an
+/// earlier one, whose records have their results.
 pub(super) fn pending(writer: &Writer) -> impl Iterator<Item = &Queue> {
     writer.queues.iter().filter(|it| it.oldest().is_some())
 }
 
+/// An entry of the report for this destination, without an error.
 fn unavailable(writer: &Writer, to: &Destination) -> Unavailable {
     let count = writer.cluster.count(&to.topic);
     Unavailable::new(Arc::clone(&to.topic), to.partition.zip(count))

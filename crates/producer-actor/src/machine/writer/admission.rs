@@ -18,14 +18,16 @@ use crate::machine::queue::{Destination, Queue, QueueId};
 use crate::machine::spread::Standing;
 use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Prospect, Ticket, View};
 
-/// The batches of a topic without a partition count are never sent, and are decoded one at a time.
+/// The size of the batches of a topic without a partition count. They are never sent, and are
+/// decoded one at a time when their records move to their partitions.
 const UNPLACED_BATCH_BYTES: usize = 1 << 20;
 
 /// Once the partition count is known, a set needs a run in each partition that gets one of its records. The memory of this many
 /// runs is counted from the admission on, because the records cannot wait for it later.
 const ASSUMED_PARTITIONS: usize = 1_000;
 
-/// A record may wait for one request and then for its own. It is late only if it has waited for this much longer.
+/// The allowance for jitter. A record may wait for one request and then for its own, and is late
+/// only if it has waited for this much longer than those two.
 const LATENCY_NOISE: Duration = Duration::from_millis(5);
 
 /// The timestamp of a record that has none.
@@ -33,14 +35,16 @@ const NO_TIMESTAMP: i64 = -1;
 
 /// What follows from the admission of a processor's output.
 pub(crate) struct AdmittedOutput {
-    /// When the machine must advance for the record's sake, unless it knows that already.
+    /// When the machine must advance to send or expire the record; `None` if the record changes
+    /// nothing about that.
     pub(crate) due: Option<Instant>,
     pub(crate) prospect: Prospect,
 }
 
 impl Writer {
-    /// Admits an application's record, if there is room. Also returns when
-    /// the machine must advance for the record's sake, unless it knows that already.
+    /// Admits an application's record, if there is room. Returns its receipt, and when the machine
+    /// must advance to send or expire it; `None` if the record changes nothing about that.
+    /// `promise` is called if the record begins a new set.
     pub(crate) fn admit(
         &mut self,
         record: &View<'_>,
@@ -71,12 +75,16 @@ impl Writer {
         let queue = &self.queues[id];
         let run = &mut entry.run;
         let batch = queue.open_for(size, limit);
+        // The record joins the set of the batch's last run if it can, and then shares that set's
+        // promise.
         let continued = batch
             .and_then(|batch| batch.runs().back())
             .filter(|last| last.ends_set && self.open_sets.contains(&last.set) && last.takes(run));
         let cost = Batch::cost(batch, size, continued.is_none());
         if !self.fits(queue.memory(), cost, reserved) {
             self.is_full = true;
+            // The bytes of a record without a key were counted for the partition that `place`
+            // chose.
             if let Some(topic) = self.cluster.topics.get_mut(record.topic)
                 && topic
                     .count()
@@ -126,7 +134,8 @@ impl Writer {
         AdmittedOutput { due, prospect }
     }
 
-    /// Returns when the machine must advance for the record's sake, unless it knows that already.
+    /// Appends a record to a queue. Returns when the machine must advance, if the record has opened
+    /// or closed the queue's next batch.
     fn push(&mut self, id: QueueId, entry: Entry<'_>, limit: usize) -> Option<Instant> {
         let queue = &mut self.queues[id];
         let before = queue.next().map(|batch| batch.is_closed);
@@ -138,7 +147,8 @@ impl Writer {
         self.attention(&self.queues[id])
     }
 
-    /// When a queue needs the machine, after its next batch has been opened or closed.
+    /// When the machine must advance for a queue whose next batch has just been opened or closed:
+    /// for its next request, or for its oldest record's deadline.
     fn attention(&self, queue: &Queue) -> Option<Instant> {
         let request = if self.results.pending == 1 {
             // The first record starts a transaction's timeout.
@@ -158,7 +168,7 @@ impl Writer {
         actor_kit::earlier(request, self.expiry(queue))
     }
 
-    /// Appends the records of a list.
+    /// Appends the records of a `send_all` call or of a whole transaction, as the set `set`.
     pub(in crate::machine) fn enqueue(
         &mut self,
         set: CallId,
@@ -196,12 +206,13 @@ impl Writer {
         (None, Some(self.now))
     }
 
+    /// Appends a record to the queue of its partition, regardless of the memory.
     pub(super) fn append(&mut self, entry: Entry<'_>) -> (QueueId, Option<Instant>) {
         let (id, limit) = self.place(&entry.record, entry.record.size());
         (id, self.push(id, entry, limit))
     }
 
-    /// The size limit of the next batch there.
+    /// The size limit of the next batch for this destination.
     pub(super) fn batch_limit(&self, to: &Destination) -> usize {
         if to.partition.is_none() {
             return UNPLACED_BATCH_BYTES;
@@ -210,7 +221,8 @@ impl Writer {
         topic.map_or(UNPLACED_BATCH_BYTES, |topic| topic.batch_size)
     }
 
-    /// The record's queue, and the size limit of its batch.
+    /// Chooses the record's partition, if the topic's partition count is known. Returns the queue,
+    /// and the size limit of its batches.
     fn place(&mut self, record: &View<'_>, size: usize) -> (QueueId, usize) {
         let name = record.topic;
         let now = self.now;

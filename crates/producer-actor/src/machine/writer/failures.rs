@@ -14,7 +14,8 @@ use crate::machine::queue::{Failing, Queue, QueueId, State};
 use crate::{Cause, Outcome, ProduceError, UnwritableTopic};
 
 impl Writer {
-    /// `None` if the error does not report an unwritable topic.
+    /// The policy for the topic that the error reports as missing or denied; `None` for any other
+    /// error.
     pub(super) fn policy_for(&self, error: &ProduceError) -> Option<UnwritableTopic> {
         let topic = error.unwritable_topic()?;
         Some(if self.config.awaited_topics.contains(topic) {
@@ -46,6 +47,7 @@ impl Writer {
         }
     }
 
+    /// Makes the queue back off if the error is retried, and otherwise fails all its records.
     pub(in crate::machine) fn retry_or_fail(&mut self, id: QueueId, error: ProduceError) {
         if self.is_retried(&error) {
             self.back_off(id, error);
@@ -59,6 +61,8 @@ impl Writer {
         self.config.retry.delay(failures, self.lookups.jitter)
     }
 
+    /// Notes a failure of the queue. Its next attempt follows a backoff and a new lookup of its
+    /// leader.
     pub(super) fn back_off(&mut self, id: QueueId, error: ProduceError) {
         let backoff = self.backoff(self.queues[id].failures);
         let queue = &mut self.queues[id];
@@ -102,8 +106,10 @@ impl Writer {
         self.fail(id, &error.into(), |batch, _| batch.take_all());
     }
 
-    /// Makes the partition's transmitted batches wait again, because they cannot be sent unchanged. An application's records in doubt
-    /// fail instead, since the broker would not recognize them in another batch.
+    /// Takes the partition's transmitted batches out of its pipeline, because they cannot be sent
+    /// again unchanged. They wait for new sequence numbers. An application's records in doubt fail
+    /// instead, since the broker would not recognize them under other numbers, and could append
+    /// them twice.
     pub(super) fn dissolve(&mut self, id: QueueId, error: &ProduceError) {
         let cause = Cause::InDoubt(Box::new(error.clone()));
         self.fail(id, &cause, |batch, outcome| match outcome {
@@ -113,7 +119,8 @@ impl Writer {
         self.queues[id].requeue(Pipeline::release_all);
     }
 
-    /// Fails the records that a transaction can no longer number, which aborts it.
+    /// Fails the records of each partition in which the transaction has no sequence numbers left,
+    /// because a batch in doubt was given up. That aborts the transaction.
     pub(super) fn fail_spent_epochs(&mut self) {
         if self.identity.epochs() == Epochs::Producer {
             return;

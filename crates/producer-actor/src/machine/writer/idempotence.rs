@@ -18,7 +18,7 @@ use crate::machine::{Effect, ProducerId, Refusal, Wire};
 /// Kafka-compatible services never succeed.
 const PRODUCER_ID_RETRIES: u32 = 10;
 
-/// The InitProducerId requests. Any broker can assign an id, so they take turns.
+/// The InitProducerId requests. Any broker can assign an id, so they go to the brokers in rotation.
 #[derive(Debug, Default)]
 pub(super) struct IdRequests {
     in_flight: BTreeSet<NodeId>,
@@ -31,7 +31,7 @@ pub(super) struct IdRequests {
 }
 
 impl IdRequests {
-    /// Until when the latest request is the only one that is needed.
+    /// When another broker is tried, while the latest request is in flight.
     pub(super) fn failover(&self) -> Option<Instant> {
         let (node, until) = self.latest?;
         self.in_flight.contains(&node).then_some(until)
@@ -43,13 +43,14 @@ impl Writer {
         self.lack(queue) == Some(Lack::ProducerId)
     }
 
-    /// Why the queue could not number a new batch.
+    /// What is missing before the queue's next new batch can get sequence numbers, if anything.
     pub(super) fn lack(&self, queue: &Queue) -> Option<Lack> {
         let mode = self.identity.mode_for(&queue.destination.topic);
         queue.pipeline.lack(mode)
     }
 
-    /// The first request goes to `leader`, whose connection is open.
+    /// Sends InitProducerId, unless the latest request may still get a response in time. The first
+    /// request goes to `leader`, whose connection is open.
     pub(super) fn request_producer_id(&mut self, leader: NodeId) {
         let requests = &mut self.id_requests;
         let brokers = &self.cluster.brokers;
@@ -72,6 +73,8 @@ impl Writer {
         }
     }
 
+    /// Handles the result of InitProducerId. After a permanent failure, the producer writes without
+    /// idempotence, unless `enable.idempotence` is set.
     pub(crate) fn producer_id_received(
         &mut self,
         node: NodeId,
@@ -122,6 +125,8 @@ impl Writer {
         }
     }
 
+    /// Notes that a topic, or else the cluster, has refused idempotence. Only a new refusal is
+    /// logged.
     pub(super) fn refused(&mut self, topic: Option<Arc<str>>, code: ErrorCode) {
         let refusal = Refusal { topic, code };
         if self.identity.refusals.insert(self.now, refusal.clone()) {
@@ -129,7 +134,8 @@ impl Writer {
         }
     }
 
-    /// Dissolves a batch in doubt that has no sequence number, if its refusal has ended. The broker could not recognize its retry.
+    /// Keeps a batch in doubt that has no sequence number from being sent again, if idempotence is
+    /// available by now. The broker could not recognize its retry, and would append it twice.
     pub(super) fn withdraw_plain_retry(&mut self, id: QueueId) {
         let queue = &self.queues[id];
         let first = queue.pipeline.first();

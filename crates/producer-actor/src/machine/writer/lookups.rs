@@ -23,12 +23,15 @@ pub(super) struct Lookups {
     in_flight: BTreeMap<RequestId, (Address, Instant)>,
     /// The request whose response counts, and when another one replaces it.
     current: Option<(RequestId, Instant)>,
+    /// How many requests in a row have been replaced for lack of a response.
     failovers: u32,
-    /// How long a response took that came after its failover, while no other broker had responded. That broker may be the only one.
+    /// The latency of a response that came after its request had been replaced, while no other
+    /// broker had responded. That broker may be the only one, so the next request waits for twice
+    /// as long.
     late_response: Duration,
     /// The topics to refresh. Their known leaders stay in use meanwhile.
     stale: BTreeSet<Arc<str>>,
-    /// Those of them that the current request includes.
+    /// The stale topics that the current request includes.
     refreshing: BTreeSet<Arc<str>>,
     /// When the latest lookup ended.
     ended: Option<Instant>,
@@ -41,6 +44,7 @@ pub(super) struct Lookups {
 }
 
 impl Lookups {
+    /// When the current Metadata request is replaced by one to another broker.
     pub(super) fn failover(&self) -> Option<Instant> {
         self.current.map(|(_, at)| at)
     }
@@ -58,8 +62,9 @@ impl Lookups {
 }
 
 impl Writer {
-    /// Refreshes the old topics that have records, and forgets those that have had none for `metadata.max.age.ms`. No refresh may
-    /// recreate such a topic after its deletion.
+    /// Refreshes the old metadata of topics that have records, and forgets the topics that have had
+    /// none for `metadata.max.age.ms`. Refreshing an unused topic could create it again after its
+    /// deletion.
     pub(super) fn expire_topics(&mut self) {
         let now = self.now;
         let max_age = self.config.metadata_max_age;
@@ -76,6 +81,8 @@ impl Writer {
         self.identity.refusals.expire(now, is_in_use);
     }
 
+    /// Sends a Metadata request if a queue lacks its leader or a topic is stale, or if the current
+    /// request has had no response for too long.
     pub(super) fn request_metadata(&mut self) {
         let waiting = self.queues.select(|queue| match queue.state {
             State::Ready => queue.is_ready() && self.leader(queue).is_none(),
@@ -153,6 +160,8 @@ impl Writer {
         failures as usize + 1 >= self.cluster.brokers.len() + self.config.bootstrap.len()
     }
 
+    /// Handles the result of a connection attempt. A failure counts for each partition that the
+    /// broker leads.
     pub(crate) fn connected(&mut self, node: NodeId, result: Wire<()>) {
         let broker = self.brokers.entry(node).or_default();
         let since = broker.connecting_since.take().unwrap_or(self.now);
@@ -174,6 +183,8 @@ impl Writer {
         }
     }
 
+    /// Stores the brokers and leaders of a response. Each queue that has waited for it becomes
+    /// ready, backs off or fails.
     pub(crate) fn metadata_received(&mut self, id: RequestId, response: Wire<Metadata>) {
         let lookups = &mut self.lookups;
         let request = lookups.in_flight.remove(&id);
@@ -230,6 +241,7 @@ impl Writer {
         }
     }
 
+    /// Drops a topic's metadata, so that its next record looks it up again.
     pub(in crate::machine) fn forget_topic(&mut self, topic: &str) {
         if let Some((name, _)) = self.cluster.topics.remove_entry(topic) {
             self.effects.push(Effect::Repartitioned(name));
@@ -245,6 +257,8 @@ impl Writer {
         is_missing.then_some(ProduceError::UnknownPartition { topic, partition })
     }
 
+    /// Handles a Metadata or InitProducerId request that got no response. The `waiting` queues fail
+    /// only at a permanent error, and only once every broker has been tried.
     pub(super) fn lookup_failed(&mut self, waiting: &[QueueId], source: &WireError) {
         for id in waiting.iter().copied() {
             let queue = &self.queues[id];
@@ -275,6 +289,7 @@ impl Writer {
         if self.cluster.count(topic) != count {
             self.effects.push(Effect::Repartitioned(Arc::clone(topic)));
         }
+        // `strays` returns the topic's queues without a partition, or with one that does not exist.
         let strays = |writer: &Self| {
             Vec::from_iter(writer.queues.of_topic(topic).filter(|id| {
                 let queue = &writer.queues[*id];
@@ -288,7 +303,8 @@ impl Writer {
                 self.queues[id].requeue(|pipeline| pipeline.release_unless_sent_to(topic_id));
             }
             self.fail_overtaken(id);
-            // The time for which a list has waited for its topic does not count against it.
+            // If the policy makes records wait for their topic, that time does not count against
+            // their deadline.
             let has_waited = self.policy_of(&self.queues[id]) == Some(UnwritableTopic::Wait);
             for batch in self.queues[id].take_unsent() {
                 batch.read(topic, batch.runs(), |mut entry| {
@@ -300,7 +316,8 @@ impl Writer {
                 batch.recycle(&mut self.pool);
             }
         }
-        // The remaining records have named their partition. As in Java, an application's wait for it to appear (KAFKA-6833).
+        // The remaining records have named a partition that does not exist. As in Java, an
+        // application's records wait for it to appear, for up to `max.block.ms` (KAFKA-6833).
         let now = self.now;
         let max_block = self.config.intake.max_block;
         let is_final = |run: &Run| !run.is_at_most_once() || now - run.admitted >= max_block;
@@ -329,6 +346,7 @@ impl Writer {
         });
     }
 
+    /// Fails the selected records of a queue, except those that may be in the log.
     fn fail_unsent(&mut self, id: QueueId, error: &ProduceError, is_failed: impl Fn(&Run) -> bool) {
         self.fail(id, &error.into(), |batch, outcome| match outcome {
             Outcome::NotWritten => batch.take_where(&is_failed),

@@ -25,7 +25,7 @@ pub(crate) struct Reserved {
 /// A record's place among the waiting senders.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Precedence {
-    /// It may take whatever these reservations leave.
+    /// The record may take whatever these reservations leave.
     After(Reserved),
     /// Another sender must be admitted first.
     Behind,
@@ -36,7 +36,7 @@ pub(crate) enum Precedence {
 pub(crate) struct Limit {
     /// The most that a partition may hold.
     share: usize,
-    /// The only topic that it concerns, if only that topic's backlog keeps the record out.
+    /// The only topic that the limit concerns, if only that topic's backlog keeps the record out.
     topic: Option<Arc<str>>,
 }
 
@@ -53,7 +53,7 @@ pub(crate) enum Room {
     Free(usize),
     /// Responses will release enough, if later records observe this limit.
     Coming(Limit),
-    /// Its partition must release memory first, or a stalled one must.
+    /// The record's partition must release memory first, or a stalled one must.
     Withheld,
 }
 

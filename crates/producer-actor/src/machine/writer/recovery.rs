@@ -1,4 +1,8 @@
 //! What happens to a partition's batches after a round in which the first has failed.
+//!
+//! A *round* is one attempt for each of the partition's batches in flight. A batch is *in doubt* if
+//! the broker may have appended it without the producer knowing. The broker recognizes a retry only
+//! by its sequence numbers, which the [pipeline](crate::machine::pipeline) assigns.
 
 use std::sync::Arc;
 
@@ -12,11 +16,12 @@ use crate::machine::queue::{QueueId, State};
 use crate::machine::{CONCURRENT_BACKOFF, Rejection};
 use crate::{Outcome, ProduceError, UnwritableTopic};
 
+/// The one reaction to a round's first failure. [`Writer::apply`] gives the reason for each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Remedy {
     /// The response has named the invalid records, and they have failed.
     OmitInvalid,
-    /// No broker names the record that makes a batch too large, and one before Kafka 2.4 names no invalid record.
+    /// The batch is too large or has an invalid record, and the response does not say which.
     Halve,
     /// The batch's only record is too large or invalid.
     FailRecord,
@@ -24,18 +29,22 @@ enum Remedy {
     RenewEpoch,
     /// The broker rejects any batch that has sequence numbers, with this code.
     OmitSequences(ErrorCode),
-    /// The broker has another batch under the number of a substitute.
+    /// The broker has another batch under the number of a substitute, which is a copy of a batch
+    /// without its withdrawn outputs.
     RuleOutSubstitute,
     /// The previous transaction has not written its markers yet.
     AwaitMarkers,
+    /// The error is transient.
     Retry,
     /// The partition's later records would meet the same error.
     FailPartition,
+    /// The error is permanent, but the partition's later batches may succeed.
     FailBatch,
 }
 
 impl Writer {
-    /// Does nothing unless a round with a failure has just ended.
+    /// Chooses and applies the remedy, if a round with a failure has just ended. Otherwise it does
+    /// nothing.
     pub(super) fn recover(&mut self, id: QueueId) {
         let Some(rejection) = self.queues[id].pipeline.end_round() else {
             return;
@@ -64,6 +73,7 @@ impl Writer {
         self.withdraw_plain_retry(id);
     }
 
+    /// Chooses the remedy for the rejection of the round's `first` batch.
     fn remedy(&self, first: &Sent, rejection: &Rejection) -> Remedy {
         let batch = first.batch();
         let error = &rejection.error;
@@ -75,7 +85,8 @@ impl Writer {
             };
         }
         if let ProduceError::RequestTooLarge { .. } = error {
-            // The later records of the partition keep the other half of their time.
+            // A single record fails only after half of the delivery timeout, because a closed
+            // connection is no proof of a limit. The partition's later records keep the other half.
             let is_overdue = |run: &Run| {
                 run.is_at_most_once() && self.now - run.admitted >= self.config.delivery_timeout / 2
             };
@@ -106,40 +117,69 @@ impl Writer {
         }
     }
 
+    /// Carries out a remedy. The batches that are known not to be in the log have left the pipeline
+    /// and wait as unsent ones, so any that it still has are in doubt.
     fn apply(&mut self, remedy: Remedy, failed: &Failed, rejection: Rejection) {
         let id = failed.queue;
         let error = rejection.error;
         match remedy {
+            // The broker rejects a whole batch for one invalid record. The records that it named
+            // have failed, but are still in the batch's bytes, so an unchanged retry would be
+            // rejected again.
             Remedy::OmitInvalid => self.divide(failed, usize::MAX, &error),
             Remedy::Halve => {
+                // No broker names the record that makes a batch too large, and one before Kafka 2.4
+                // names no invalid record. Failing the batch would fail valid records, so halving
+                // continues until the cause is alone.
                 self.divide(failed, failed.records / 2, &error);
                 match &error {
+                    // The topic's later batches would exceed its `max.message.bytes` too.
                     ProduceError::TooLarge { topic, .. } => {
                         self.cluster.limit(topic, failed.size / 2)
                     }
+                    // The broker has closed the connection, which it also does when it stops.
                     ProduceError::RequestTooLarge { .. } => self.back_off(id, error),
                     _ => {}
                 }
             }
             Remedy::FailRecord => {
+                // The record is alone, so it is the cause. If an earlier attempt is in doubt, the
+                // batch is still in the pipeline, and `divide` must find out whether the later
+                // batches can keep their numbers.
                 self.fail_batch(failed, &error);
                 self.divide(failed, usize::MAX, &error);
+                // The broker checks the compressed size, from which nothing follows for records
+                // that have not been compressed yet.
                 if matches!(error, ProduceError::TooLarge { .. }) && !failed.is_compressed {
                     self.fail_larger_records(id, failed.size, &error);
                 }
             }
             Remedy::RenewEpoch => {
+                // The broker has lost the producer's state or expects other numbers, so it would
+                // reject every unchanged retry. It accepts number 0 in a higher epoch, and then
+                // rejects late requests of the old one. It would not recognize a batch in doubt
+                // under new numbers, so an application's records in doubt fail instead of being
+                // written twice. The same holds for a substitute whose records were rejected.
                 self.dissolve(id, &error);
                 self.queues[id].pipeline.renew_epoch();
                 self.back_off(id, error);
             }
             Remedy::OmitSequences(code) => {
+                // The broker rejects every batch with a producer id, because of an ACL or the
+                // topic's message format. The batches are sent again without one. The broker could
+                // not recognize those in doubt then, so an application's records in them fail.
                 let topic = Arc::clone(&self.queues[id].destination.topic);
                 self.refused(Some(topic), code);
                 self.dissolve(id, &error);
             }
+            // The substitute was out of order, so the broker has an earlier transmission under its
+            // number. Those are repeated unchanged until the broker acknowledges one as a
+            // duplicate. New numbers would write its outputs twice.
             Remedy::RuleOutSubstitute => self.queues[id].pipeline.rule_out_substitute(),
             Remedy::AwaitMarkers => {
+                // The broker has appended nothing, and accepts the batch once the previous
+                // transaction's markers are written. That takes milliseconds, so the backoff is
+                // short, the leader is kept, and no failure is reported.
                 self.totals.retried += failed.records as u64;
                 self.results.events.push(Event::MetConcurrent);
                 let queue = &mut self.queues[id];
@@ -148,6 +188,9 @@ impl Writer {
                 queue.failures = queue.failures.saturating_add(1);
             }
             Remedy::Retry => {
+                // A batch in doubt keeps its bytes and its numbers, so a broker that has appended
+                // it acknowledges the retry as a duplicate. A newer leader in the response
+                // (KIP-951) gets the retry at once.
                 self.totals.retried += failed.records as u64;
                 let to = &self.queues[id].destination;
                 let has_new_leader = self.cluster.replace_leader(to, rejection.leader);
@@ -157,9 +200,17 @@ impl Writer {
                     self.back_off(id, error);
                 }
             }
+            // The topic is missing or denied, and the policy is to reject its records. Each later
+            // batch would cost a request and meet the same error.
             Remedy::FailPartition => self.fail_queue(id, &error),
             Remedy::FailBatch => {
+                // No retry can succeed, but the batch may be in the log. If later records took its
+                // numbers, the broker would acknowledge them as a duplicate and drop them. If they
+                // skipped its numbers, the broker might reject the gap. They therefore start a new
+                // epoch.
                 self.fail_batch(failed, &error);
+                // After a permanent failure of the connection, the next batch looks its leader up
+                // again.
                 if let ProduceError::Connection { .. } = error {
                     self.cluster
                         .replace_leader(&self.queues[id].destination, None);
@@ -170,7 +221,10 @@ impl Writer {
         }
     }
 
-    /// Rebuilds the failed batch without the records that have a result, and with at most `first_records` in its first part.
+    /// Rebuilds the failed batch without the records that have a result, and with at most
+    /// `first_records` in its first part. A batch in doubt is divided within the pipeline, which
+    /// finds out whether it is in the log. If that is impossible, the batches give up their
+    /// sequence numbers.
     fn divide(&mut self, failed: &Failed, first_records: usize, error: &ProduceError) {
         let pipeline = &mut self.queues[failed.queue].pipeline;
         if let Some(in_doubt) = pipeline.first() {
@@ -187,6 +241,7 @@ impl Writer {
         self.queues[failed.queue].rebuild(&mut self.pool, failed.batch, usize::MAX, first_records);
     }
 
+    /// Fails the records of the failed batch, and of no other.
     fn fail_batch(&mut self, failed: &Failed, error: &ProduceError) {
         self.queues[failed.queue].reset_failures();
         self.fail(failed.queue, &error.into(), |batch, _| {
@@ -234,7 +289,8 @@ impl Writer {
     }
 }
 
-/// `None` if the error would have met the batch itself too.
+/// The remedy after the failure of a substitute; `None` if the error would have met the original
+/// batch too.
 fn remedy_for_substitute(error: &ProduceError) -> Option<Remedy> {
     if error.rejection() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) {
         return Some(Remedy::RuleOutSubstitute);

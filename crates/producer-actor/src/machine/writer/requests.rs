@@ -44,14 +44,17 @@ impl Writer {
         self.request_metadata();
     }
 
-    /// Ends backoffs, abandons the batches that no caller waits for, drops empty queues, and counts the memory.
+    /// Ends backoffs, abandons the batches that no caller waits for, drops empty queues, and counts
+    /// the memory again.
     fn tidy(&mut self) {
         (self.held, self.stalled) = (0, None);
         self.queues.tidy(|queue| {
             if matches!(queue.state, State::BackingOff(until) if until <= self.now) {
                 queue.state = State::Ready;
             }
-            // A later batch can be written only after the earlier ones, so they are abandoned together.
+            // A later batch can be written only after the earlier ones, so the pipeline is
+            // abandoned only when none of its records awaits a result. It is also given up if a
+            // retry could not avoid appending withdrawn outputs.
             let pipeline = &queue.pipeline;
             let is_abandoned = !pipeline.is_in_flight()
                 && pipeline.iter().all(|sent| sent.batch().runs().is_empty());
@@ -64,7 +67,8 @@ impl Writer {
             self.held += queue.memory();
         });
         self.expire_topics();
-        // The pool is part of the memory, and goes when the last topic has been idle for `metadata.max.age.ms`.
+        // The idle buffers count against the memory. They are freed when the last topic has been
+        // idle for `metadata.max.age.ms`.
         if self.cluster.topics.is_empty() {
             self.pool.limit(0);
         } else {
@@ -109,7 +113,8 @@ impl Writer {
             } else if backlog == Backlog::Small && bytes >= config.batch_size {
                 backlog = Backlog::Large;
             }
-            // Only an open batch lingers, and only until a flush or a lack of memory closes its first set.
+            // Only an open batch lingers, and only until a flush or a lack of memory closes its
+            // first set.
             let end = if !batch.is_closed
                 && let Some(first) = batch.runs().front()
                 && self.open_sets.contains(&first.set)
@@ -156,7 +161,8 @@ impl Writer {
             return false;
         }
         if !is_open(&peer.address) {
-            // The requests on a closed connection must report their failures before another one is opened.
+            // The requests on a closed connection must report their failures before another one is
+            // opened.
             if broker.in_flight.is_empty() {
                 broker.connecting_since = Some(self.now);
                 self.effects.push(Effect::Connect(node, peer));
@@ -197,8 +203,10 @@ impl Writer {
         true
     }
 
-    /// The queues whose next batches form a request, and its size. It is empty if their batches must be compressed first.
-    /// As in Java, the partitions take turns, so that none waits for the others' backlog (KAFKA-13834).
+    /// Returns the queues whose next batches form a request of at most `limit` bytes, and its size.
+    /// The list is empty if batches must be compressed first. As in Java, each request begins where
+    /// the previous one ran out of room, so that no partition waits for the others' backlog
+    /// (KAFKA-13834).
     fn choose(&mut self, node: NodeId, ids: &[QueueId], limit: usize) -> (Vec<QueueId>, usize) {
         let start = self
             .brokers
@@ -242,6 +250,7 @@ impl Writer {
         (chosen, bytes)
     }
 
+    /// Closes a batch, and passes its records to the shell for compression.
     fn compress(&mut self, queue: QueueId, batch: BatchId) {
         if let Some((_, records)) = self.queues[queue].change(batch, Batch::share) {
             self.effects
@@ -249,8 +258,9 @@ impl Writer {
         }
     }
 
-    /// Returns the partition's next batch. An unsent one is rebuilt first, if it has records with a result or exceeds a limit. So is
-    /// a part of a batch in doubt that exceeds the request limit, or each such part would cost another connection.
+    /// Returns the partition's next batch. An unsent one is rebuilt first, if it has records with a
+    /// result or exceeds a limit. A part of a batch in doubt is divided further if it exceeds the
+    /// request limit, because the broker could close the connection at each such part.
     fn prepare(&mut self, id: QueueId, request_limit: usize) -> Option<&Batch> {
         let queue = &mut self.queues[id];
         let to = &queue.destination;
@@ -283,6 +293,8 @@ impl Writer {
         queue.next()
     }
 
+    /// Begins the attempt for the queue's next batch. Returns the ids by which the response finds
+    /// it, and its part of the request.
     fn transmit(&mut self, id: QueueId) -> Option<((QueueId, BatchId), Outgoing)> {
         let queue = &mut self.queues[id];
         let to = &queue.destination;
@@ -301,7 +313,8 @@ impl Writer {
         Some(((id, batch), (partition, fields, records)))
     }
 
-    /// Discards the result if its batch has been withdrawn meanwhile.
+    /// Replaces a batch's records with their compressed form, unless the batch has been withdrawn
+    /// meanwhile.
     pub(crate) fn compressed(&mut self, job: CompressionJob, bytes: Vec<u8>) {
         let codec = self.config.compression;
         let compress = |batch: &mut Batch| batch.set_compressed(&mut self.pool, codec, bytes);

@@ -13,17 +13,21 @@ use crate::machine::queue::QueueId;
 use crate::machine::{Produced, Rejection, RequestId, Wire};
 use crate::{ProduceError, Written};
 
-/// After this many closes at a batch that was alone in its request, its halves are sent instead. If the batch was written, the
-/// halves fail, so an application's records need more evidence than a list's, which are halved at once.
+/// After the broker has closed the connection this often at a batch that was alone in its request,
+/// the batch's halves are sent instead. If the batch was written, the halves fail. An application's
+/// records therefore need this much evidence, while records that may be written twice are halved at
+/// once.
 const CLOSES_BEFORE_SPLIT: u32 = 5;
 
 impl Writer {
+    /// Takes the result of a Produce request.
     pub(crate) fn produced(&mut self, node: NodeId, id: RequestId, response: Wire<Produced>) {
         let requests = &mut self.brokers.entry(node).or_default().in_flight;
         if let Some(request) = requests.iter_mut().find(|request| request.id == id) {
             request.response = Some(response);
         }
-        // The pipelines rely on the order of the requests, so a response waits for those of all earlier requests.
+        // The pipelines rely on the order of the requests, so a response waits for those of all
+        // earlier requests.
         let ended = requests
             .iter()
             .take_while(|request| request.response.is_some())
@@ -37,6 +41,7 @@ impl Writer {
         }
     }
 
+    /// Applies a Produce response to each batch of its request.
     fn responded(&mut self, node: NodeId, request: &InFlight, mut produced: Produced) {
         let broker = self.brokers.entry(node).or_default();
         broker.responded(self.now, request, produced.throttle);
@@ -79,6 +84,7 @@ impl Writer {
         }
     }
 
+    /// Fails the attempts of a request that got no response, whose batches may be in the log.
     fn lost(&mut self, node: NodeId, request: &InFlight, source: &WireError) {
         self.results.events.push(Event::ResponseLost);
         if let Some(peer) = source.peer() {
@@ -109,7 +115,8 @@ impl Writer {
         }
     }
 
-    /// Returns whether the batch had records without a result.
+    /// Reports a batch's records as written, from the place `first` on. Returns whether it had
+    /// records without a result.
     fn acknowledged(&mut self, node: NodeId, id: QueueId, batch: BatchId, first: Written) -> bool {
         let queue = &mut self.queues[id];
         let Some((mut batch, producer)) = queue.pipeline.acknowledged(batch, node, self.now) else {
@@ -147,7 +154,9 @@ impl Writer {
             pipeline.change(batch, |batch, outcome| {
                 batch.separate();
                 let runs = batch.take_where(|run| named.contains_key(&run.position));
-                // The batch is sent again, so an error that retained it would cost a batch for each invalid record.
+                // The errors get a copy of only the invalid records. The batch is rebuilt and sent
+                // again, so errors that referred to it could keep a whole batch in memory for each
+                // invalid record.
                 let mut invalid = batch.copy(&mut self.pool, &runs);
                 invalid.separate();
                 for (run, copied) in runs.iter().zip(invalid.take_all()) {

@@ -16,7 +16,7 @@ pub(crate) enum Event {
     Settled(Settled),
     /// A Produce response has arrived, with this throttle time.
     Responded(Duration),
-    /// That response has acknowledged records that had no result.
+    /// The latest Produce response has acknowledged records that had no result.
     Acknowledged,
     /// A Produce request got no response, so it may still arrive.
     ResponseLost,
@@ -26,13 +26,14 @@ pub(crate) enum Event {
     Retried,
 }
 
+/// A failure, with the bytes of its batch if a receipt can still return one of the records.
 type Failed = (Failure, Option<Arc<Encoded>>);
 
 /// Runs of one batch that have the same result.
 #[derive(Debug)]
 pub(crate) struct Settled {
     pub(crate) runs: Vec<Run>,
-    /// One for each record that is a processor's output.
+    /// The ticket of each record that is a processor's output.
     pub(crate) tickets: Vec<Ticket>,
     pub(crate) to: Destination,
     /// The place of the batch's first record; or else the failure, with the batch if a receipt can still return a record.
@@ -63,7 +64,8 @@ pub(in crate::machine) struct Results {
 }
 
 impl Results {
-    /// `first` is the place of the batch's first record.
+    /// Reports all of a batch's records that have no result as written. `first` is the place of its
+    /// first record.
     pub(super) fn written(&mut self, to: &Destination, batch: &mut Batch, first: Written) {
         let runs = batch.take_all();
         self.settle(to, batch, runs, Ok(first));
@@ -134,7 +136,8 @@ impl Writer {
         }
     }
 
-    /// Fails the runs that `take` removes from each of the queue's batches. It also gets the outcome of their records.
+    /// Fails the runs that `take` removes from each of the queue's batches. `take` also gets the
+    /// outcome that the batch's records would have.
     pub(super) fn fail(
         &mut self,
         id: QueueId,
@@ -148,14 +151,17 @@ impl Writer {
         });
     }
 
-    /// When the queue's oldest record reaches an application's deadline, which also passes during a request.
+    /// When the queue's oldest record reaches `delivery.timeout.ms`, if records have that deadline.
+    /// It applies even while a request is in flight.
     pub(super) fn expiry(&self, queue: &Queue) -> Option<Instant> {
         let deadline = self.config.intake.deadline?;
         queue.oldest()?.admitted.checked_add(deadline)
     }
 
-    /// When the queue's ambiguous error, such as a missing topic, becomes final. If idempotence is off, any error does so for a list or an output.
-    /// A request in flight runs to its own timeout, because the broker may be about to acknowledge it.
+    /// When the retries for the queue's oldest record end. An ambiguous error, such as a missing
+    /// topic, becomes final then. If idempotence is off, so does any error for records that are not
+    /// an application's. A request in flight runs to its own timeout, because the broker may be
+    /// about to acknowledge it.
     pub(in crate::machine) fn retries_end(&self, queue: &Queue) -> Option<Instant> {
         if queue.pipeline.is_in_flight() {
             return None;
@@ -170,6 +176,7 @@ impl Writer {
         since.checked_add(self.config.delivery_timeout)
     }
 
+    /// Fails the records that have reached their deadline or the end of their retries.
     pub(in crate::machine) fn expire(&mut self) {
         self.fail_spent_epochs();
         let now = self.now;

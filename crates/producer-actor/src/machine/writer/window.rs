@@ -5,7 +5,8 @@
 
 use std::time::Instant;
 
-/// It is open until it gets an end.
+/// The time in which batches may be sent. It has no end until the first call of
+/// [`set_end`](Self::set_end).
 #[derive(Debug, Default)]
 pub(crate) struct Window {
     end: Option<Instant>,
@@ -17,7 +18,7 @@ impl Window {
         self.end.is_none_or(|end| now < end)
     }
 
-    /// Returns whether this has reopened the window.
+    /// Moves the end of the window. Returns whether it was closed, and is open now.
     pub(crate) fn set_end(&mut self, end: Instant, now: Instant) -> bool {
         let reopens = !self.is_open(now) && now < end;
         if reopens {
@@ -27,7 +28,8 @@ impl Window {
         reopens
     }
 
-    /// When the attempts for a record that has waited `since` then have begun; `None` while none is possible.
+    /// From when a record that was waiting at `since` could be sent without an interruption; `None`
+    /// while the window is closed.
     pub(super) fn attempts_since(&self, since: Instant, now: Instant) -> Option<Instant> {
         let began = self.reopened.map_or(since, |reopened| reopened.max(since));
         self.is_open(now).then_some(began)
