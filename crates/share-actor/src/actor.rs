@@ -44,7 +44,9 @@ pub struct ShareActor {
     events: UnboundedSender<Event>,
     coordinator: Pool,
     leaders: BTreeMap<NodeId, LeaderTask>,
+    /// Counts the connections to leaders, and gives each its number.
     connections: u64,
+    /// The replies to the pending poll, commit and close.
     poll: Option<Done>,
     commit: Option<Done>,
     close: Option<Done>,
@@ -97,6 +99,8 @@ impl ShareActor {
         self
     }
 
+    /// Passes one input to the machine, performs its effects, completes the commands that have
+    /// ended, and sets the timer.
     fn run(&mut self, input: Input, ctx: &mut Context<Self>) {
         if self.poll.as_ref().is_none_or(Done::is_closed) {
             self.machine.withdraw();
@@ -195,6 +199,8 @@ impl ShareActor {
         }
     }
 
+    /// Runs a request on the connection to `peer`, which replaces the connection to any other
+    /// coordinator.
     fn call(
         &mut self,
         peer: Peer,
@@ -209,6 +215,7 @@ impl ShareActor {
         ctx.spawn(response.map(|response, actor, ctx| actor.run(Input::Group(response), ctx)));
     }
 
+    /// Starts the task that owns the connection to a leader, and reports its events to the actor.
     fn connect(&mut self, node: NodeId, peer: Peer, ctx: &mut Context<Self>) {
         self.connections += 1;
         let connection = self.connections;

@@ -152,7 +152,7 @@ const fn rejection_cause(error: ErrorCode) -> &'static str {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcknowledgeError {
-    /// It was not sent, because this member no longer holds the lock.
+    /// The acknowledgement was not sent, because this member no longer holds the lock.
     #[error(
         "the lock has expired (share.record.lock.duration.ms) or was lost with its connection, or the record was already acknowledged"
     )]
@@ -161,10 +161,10 @@ pub enum AcknowledgeError {
     /// A retriable error, such as `COORDINATOR_NOT_AVAILABLE`, is reported only when the lock ends.
     #[error("the broker rejected the acknowledgement: {0}; {cause}", cause = rejection_cause(*_0))]
     Rejected(ErrorCode),
-    /// The connection failed. The broker may have applied it.
+    /// The connection failed. The broker may have applied the acknowledgement.
     #[error(transparent)]
     Disconnected(Box<WireError>),
-    /// The timeout of `close` expired first. The broker may have applied it.
+    /// The timeout of `close` expired first. The broker may have applied the acknowledgement.
     #[error("the consumer closed before the broker responded")]
     Closed,
     /// The broker cannot renew locks. The lock lasts until its original expiry.

@@ -62,7 +62,7 @@ use crate::{
     ShareMetrics, ShareReport,
 };
 
-/// Keeps a deadline from overflowing.
+/// The longest timeout of a close. A longer one could overflow `Instant`.
 const LONGEST_CLOSE: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Debug)]
@@ -89,10 +89,12 @@ pub(crate) enum LinkEvent {
     Failed(WireError),
 }
 
+/// The application's pending poll.
 #[derive(Debug)]
 struct Poll {
     demand: Demand,
-    /// A poll with a timeout of zero still gets one round.
+    /// Whether the poll has had a round of ShareFetch requests. Even one with a timeout of zero
+    /// gets a round.
     has_fetched: bool,
     is_interrupted: bool,
 }
@@ -129,7 +131,7 @@ impl ShareMachine {
         }
     }
 
-    /// The caller has dropped its poll.
+    /// Forgets the pending poll, which the caller has dropped.
     pub(crate) const fn withdraw(&mut self) {
         self.poll = None;
     }
@@ -243,13 +245,15 @@ impl ShareMachine {
             .complete(&unsupported, &Err(AcknowledgeError::RenewalUnsupported));
     }
 
-    /// A closing member acknowledges before it leaves, as in Java, because a broker may end the sessions of a member that has left.
+    /// Whether a closing member still waits for the results of its acknowledgements. As in Java, it
+    /// leaves only afterwards, because a broker may end the sessions of a member that has left.
     fn defers_leaving(&mut self) -> bool {
         self.leaves_at
             .is_some_and(|at| !self.is_settled() && !self.cx.is_due(at))
     }
 
-    /// A member that has stopped polling leaves, because it may be the only one assigned to a partition.
+    /// Whether the member should be in the group. One that has stopped polling leaves, because it
+    /// may be the only one assigned to a partition.
     fn should_be_member(&mut self) -> bool {
         if self.member.topics.is_empty() || self.closes_at.is_some() {
             return false;
@@ -264,6 +268,8 @@ impl ShareMachine {
         self.active_at.is_some()
     }
 
+    /// Updates the routes from the assignment and the metadata, and the topics that the metadata
+    /// actor watches.
     fn reroute(&mut self) {
         self.routes
             .update(&self.member, &self.cluster, &mut self.cx);
@@ -283,6 +289,8 @@ impl ShareMachine {
         }
     }
 
+    /// Opens a session for each leader, passes on the changes of its partitions, and removes the
+    /// sessions that have ended.
     fn advance_sessions(&mut self) {
         let cx = &mut self.cx;
         let is_closing = self.closes_at.is_some();
@@ -323,6 +331,8 @@ impl ShareMachine {
         });
     }
 
+    /// Starts a round of ShareFetch requests for the pending poll if it needs one, and ends the
+    /// poll when it has a result or its deadline has passed.
     fn serve_poll(&mut self) {
         let Some(poll) = &mut self.poll else {
             return;
@@ -334,7 +344,8 @@ impl ShareMachine {
         if needs_round && round::start(&mut self.sessions, &poll.demand, cx) {
             poll.has_fetched = true;
         }
-        // One error stands for all that are due. They follow the round's start, so that they cannot starve the healthy partitions.
+        // One error stands for all that are due. Errors are taken only after the round has started,
+        // so that they cannot starve the healthy partitions.
         let sessions = self.sessions.values_mut().map(|session| &mut session.retry);
         let retries = [&mut self.member.retry].into_iter().chain(sessions);
         let errors = retries

@@ -12,7 +12,7 @@ use crate::{Acknowledgements, Demand, ShareError};
 /// Completes a command, after its [`Event`](crate::Event)s have been sent.
 pub type Done = oneshot::Sender<()>;
 
-/// Consumer -> Share.
+/// A command from the share consumer to its actor.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]

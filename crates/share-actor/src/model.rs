@@ -11,8 +11,9 @@ use kafka_wire::share::{AcknowledgeType, AcquiredRange, FetchLimits, PartitionKe
 
 use crate::{AcknowledgeError, ShareError};
 
-/// The records of one partition in one response. Acknowledgements name it, so that they go to the broker that holds the locks and
-/// never apply to a later delivery. Its identity is its address.
+/// The records of one partition in one response. Acknowledgements name their acquisition, so that
+/// they go to the broker that holds the locks and never apply to a later delivery. Two acquisitions
+/// are the same only if they have the same address.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Acquisition {
@@ -43,15 +44,15 @@ impl Acquisition {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Fetched {
-    /// Their origin.
+    /// The partition and the response from which the records come.
     pub acquisition: Arc<Acquisition>,
     /// Whole batches.
     pub records: Bytes,
     /// The offsets to deliver or to acknowledge as gaps.
     pub ranges: Vec<AcquiredRange>,
-    /// From then on the locks may have expired; `None` if the actor renews them.
+    /// From this time on, the locks may have expired; `None` if the actor renews them.
     pub deliver_by: Option<Instant>,
-    /// The round trip to their broker, once its responses have shown it.
+    /// The round trip to the records' broker, once its responses have shown it.
     #[doc(hidden)]
     pub round_trip: Option<Duration>,
 }
@@ -70,9 +71,11 @@ pub struct Demand {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum IdleLeaders {
-    /// The poll waits for their responses, and so returns everything that it acquires.
+    /// The poll waits for the responses of idle leaders, and so returns everything that it
+    /// acquires.
     Awaited,
-    /// Their requests stay open when the poll returns another leader's records. The caller must poll again.
+    /// The requests to idle leaders stay open when the poll returns another leader's records. The
+    /// caller must poll again.
     Watched,
 }
 
@@ -95,7 +98,7 @@ impl Demand {
     }
 }
 
-/// Actor -> polling task.
+/// An event from the actor for the polling task.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Event {
@@ -134,7 +137,9 @@ impl Acknowledgement {
         self.kind == Some(AcknowledgeType::Renew)
     }
 
-    /// Takes in the offsets that follow it directly. Different acquisitions stay apart, because their locks expire separately.
+    /// Extends this acknowledgement by `offsets` if they follow it directly and have the same kind,
+    /// and returns whether it did. Different acquisitions stay apart, because their locks expire
+    /// separately.
     #[inline]
     pub(crate) fn absorb(
         &mut self,

@@ -41,9 +41,9 @@ pub struct Traffic {
     pub fetch_requests: u64,
     /// ShareFetch responses.
     pub fetch_responses: u64,
-    /// Those with records.
+    /// ShareFetch responses with records.
     pub responses_with_records: u64,
-    /// The bytes of their batches.
+    /// The bytes of the batches in all responses.
     pub bytes_received: u64,
     /// Milliseconds per ShareFetch.
     pub latency: Samples,
@@ -99,11 +99,11 @@ pub struct ShareReport {
 pub struct PartitionReport {
     /// The partition.
     pub name: TopicPartition,
-    /// Its leader.
+    /// The partition's leader.
     pub leader: Option<NodeId>,
-    /// Whether the member holds locks in it.
+    /// Whether the member holds locks in the partition.
     pub has_locks: bool,
-    /// Why it cannot be fetched.
+    /// Why the partition cannot be fetched.
     pub failure: Option<(ShareError, Duration)>,
 }
 
@@ -111,11 +111,11 @@ pub struct PartitionReport {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct SessionReport {
-    /// Whether its connection is open.
+    /// Whether the session's connection is open.
     pub is_connected: bool,
     /// The epoch of the next request; 0 if the session is not open.
     pub epoch: i32,
-    /// The number of partitions in it.
+    /// The number of partitions in the session.
     pub partitions: usize,
     /// Whether the last ShareFetch acquired records.
     pub has_records: bool,
@@ -125,7 +125,7 @@ pub struct SessionReport {
     pub throttle: Duration,
     /// The bytes per second to which the session limits itself after a throttled ShareFetch.
     pub rate_limit: Option<u64>,
-    /// Why its requests fail.
+    /// Why the session's requests fail.
     pub failure: Option<(ShareError, Duration)>,
     /// The latest of many recent failures, even if requests have succeeded between them.
     pub recurring_failure: Option<(ShareError, Duration)>,

@@ -64,7 +64,8 @@ impl Leader {
         }
     }
 
-    /// The timeout applies until the response begins, and then to each wait for more of it.
+    /// Sends a request and reads its response. The timeout applies until the response begins, and
+    /// then to each wait for more of it.
     async fn call(
         &self,
         connection: &mut Connection,

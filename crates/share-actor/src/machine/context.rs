@@ -33,10 +33,12 @@ pub(crate) enum Effect {
     Emit(Event),
     /// This many offsets have lost their lock without an acknowledgement.
     LocksLost(Arc<Acquisition>, u64),
+    /// The polling task should send its pending acknowledgements; see
+    /// [`Acquisition::take_reminder`].
     Remind(Arc<Acquisition>),
     Retrying(ShareError),
     PollIntervalExceeded,
-    /// It supports only v1.
+    /// This broker supports only version 1 of ShareFetch, for the log.
     OldBroker(Peer),
     /// A broker has throttled a ShareFetch. `total` counts those of all brokers.
     Throttled {
@@ -84,6 +86,7 @@ impl Context {
         at <= self.now
     }
 
+    /// Requests new metadata, unless the current step has done so already.
     pub(super) fn refresh_metadata(&mut self, avoid: Option<NodeId>) {
         let is_same =
             |effect: &Effect| matches!(effect, Effect::RefreshMetadata(node) if *node == avoid);
@@ -139,7 +142,8 @@ impl Context {
     }
 }
 
-/// Adds the size of a range, which a broker may have chosen.
+/// Adds the size of a range to `total`. The sum saturates, because the range may come from a
+/// broker.
 pub(super) const fn count(total: &mut u64, offsets: &Range<i64>) {
     *total = total.saturating_add(offsets.end.abs_diff(offsets.start));
 }

@@ -1,7 +1,8 @@
 //! The locks that one session holds in one partition, and their acknowledgements.
 //!
-//! One invalid range makes the broker reject all of a partition's acknowledgements, so only held offsets are sent, and again only
-//! after an error that leaves their locks in place.
+//! One invalid range makes the broker reject all of a partition's acknowledgements. Therefore only
+//! held offsets are sent, and they are sent again only after an error that leaves their locks in
+//! place.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,7 +23,8 @@ const REMINDERS_PER_LOCK: u32 = 30;
 struct Lock {
     acquisition: Arc<Acquisition>,
     offsets: Range<i64>,
-    /// Counted from the response, so the broker's lock has certainly expired by then.
+    /// The end of the lock. It is counted from the response, so the broker's lock has certainly
+    /// expired by then.
     expires_at: Instant,
     renew_at: Instant,
 }
@@ -37,6 +39,7 @@ impl Lock {
         }
     }
 
+    /// Reports the lock as lost. Consecutive locks of one acquisition share an effect.
     fn lose(self, cx: &mut Context) {
         count(&mut cx.metrics.locks_lost, &self.offsets);
         match cx.effects.last_mut() {
@@ -51,7 +54,7 @@ impl Lock {
     }
 }
 
-/// Leaves time for a second attempt.
+/// The time after which a lock is renewed. It leaves time for a second attempt.
 fn renewal_interval(lock_timeout: Duration) -> Duration {
     lock_timeout / 3
 }
@@ -73,7 +76,9 @@ const fn is_retriable(code: ErrorCode) -> bool {
 pub(super) struct Ledger {
     /// Unacknowledged offsets, by the end of their range.
     locks: BTreeMap<i64, Lock>,
+    /// The acknowledgements that wait for a request.
     queued: Vec<Acknowledgement>,
+    /// The acknowledgements in the request in flight.
     sent: Vec<Acknowledgement>,
     /// The maximum number of ranges per request while an invalid one is being isolated.
     limit: Option<usize>,
@@ -109,6 +114,7 @@ impl Ledger {
             .any(|queued| queued.kind == Some(AcknowledgeType::Release))
     }
 
+    /// The number of locked offsets.
     pub(super) fn held(&self) -> u64 {
         let mut total = 0;
         for lock in self.locks.values() {
@@ -203,6 +209,7 @@ impl Ledger {
                 ..rest.clone()
             });
             rest.offsets.start = lock.offsets.end;
+            // A renewed record stays locked until its final acknowledgement.
             if rest.is_renewal() {
                 self.insert(lock);
             }
@@ -212,6 +219,7 @@ impl Ledger {
         }
     }
 
+    /// Drops the locks whose time has passed, and reports them as lost.
     pub(super) fn expire(&mut self, cx: &mut Context) {
         // A pending renewal may still extend the locks.
         if self.has_renewals() {
@@ -226,7 +234,8 @@ impl Ledger {
         }
     }
 
-    /// See [`Acquisition::take_reminder`].
+    /// While locks are held, periodically makes the polling task send its acknowledgements; see
+    /// [`Acquisition::take_reminder`].
     pub(super) fn remind(&mut self, timeout: Duration, cx: &mut Context) {
         if self.locks.is_empty() {
             self.reminded_at = None;
@@ -311,6 +320,7 @@ impl Ledger {
         }
         cx.complete(&sent, &Ok(()));
         self.limit = self.limit.and_then(|limit| limit.checked_mul(2));
+        // A confirmed renewal restarts the locks that are still held.
         for mut rest in sent.into_iter().filter(Acknowledgement::is_renewal) {
             while let Some(lock) = self.take_first(&rest.offsets, Some(&rest.acquisition)) {
                 rest.offsets.start = lock.offsets.end;
@@ -331,7 +341,8 @@ impl Ledger {
         cx.complete(&sent, &Err(AcknowledgeError::Rejected(code)));
     }
 
-    /// The broker has dropped the locks.
+    /// Fails all pending acknowledgements and reports all locks as lost, because the broker has
+    /// dropped them.
     pub(super) fn lose(mut self, error: &AcknowledgeError, cx: &mut Context) {
         self.sent.append(&mut self.queued);
         cx.complete(&self.sent, &Err(error.clone()));

@@ -25,7 +25,8 @@ const LEAVE_TIME: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(crate) struct Heartbeat {
     pub(crate) epoch: i32,
-    /// Sent every time, which makes the coordinator repeat the assignment, so a lost response needs no special case.
+    /// The subscription. Every heartbeat has it, which makes the coordinator repeat the assignment,
+    /// so a lost response needs no special case.
     pub(crate) topics: BTreeSet<Arc<str>>,
 }
 
@@ -96,6 +97,7 @@ impl Membership {
         }
     }
 
+    /// The next request of a member that should be in the group, if one is due.
     fn stay(&mut self, cluster: &ClusterSnapshot, cx: &mut Context) -> Option<Effect> {
         if !self.retry.is_due(cx) {
             return None;
@@ -127,7 +129,9 @@ impl Membership {
         }))
     }
 
-    /// Retries only while the coordinator moves. After any other failure, the session timeout removes the member.
+    /// The next request of a member that should be outside the group, if one is due. It is retried
+    /// only while the coordinator moves. After any other failure, the session timeout removes the
+    /// member.
     fn leave(&mut self, cluster: &ClusterSnapshot, cx: &mut Context) -> Option<Effect> {
         if self.epoch != JOIN {
             self.leaves_until = Some(cx.now + LEAVE_TIME);
@@ -153,6 +157,7 @@ impl Membership {
         ))
     }
 
+    /// Gives up the epoch and the assignment, so that the next heartbeat joins again.
     fn reset(&mut self) {
         self.epoch = JOIN;
         self.interval = Duration::ZERO;
@@ -218,6 +223,7 @@ impl Membership {
     }
 }
 
+/// Whether a response belongs to a move of the coordinator, after which a leave is tried again.
 const fn is_coordinator_moving(response: &Result<GroupResponse, WireError>) -> bool {
     matches!(
         response,

@@ -17,22 +17,26 @@ use kafka_wire::share::FetchLimits;
 const WINDOW: Duration = Duration::from_secs(12);
 const SAMPLE: Duration = Duration::from_secs(1);
 
-/// The backoff doubles up to this while throttles follow each other.
+/// The longest wait after a throttle. The wait doubles while throttles follow each other.
 const LONGEST_BACKOFF: Duration = Duration::from_secs(48);
 
 /// The part of the measured rate that is used.
 const MARGIN: f64 = 0.8;
 
-/// In bytes per second, for a session that received next to nothing before its first throttle.
+/// The lowest rate after a session's first throttle, in bytes per second. The session may have
+/// received next to nothing before it.
 const LOWEST_FIRST_RATE: f64 = 4096.0;
 
 /// A paced fetch requests the bytes of this interval, so that a throttle discards few records.
 const FETCH_INTERVAL: Duration = Duration::from_millis(250);
 
-/// After `n` of these steps the rate has doubled `n * n` times.
+/// The unit of time in which the rate grows. After `n` steps it has doubled `n * n` times.
 const GROWTH_STEP: Duration = Duration::from_secs(45);
+/// After this many steps, the session has no limit.
 const GROWTH_STEPS: u32 = 4;
 
+/// The next fetch that tests whether the broker still throttles. Each risks fewer records than a
+/// full fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Probe {
     NoRecord,
@@ -83,6 +87,7 @@ impl Quota {
         self.slowdown.as_ref().map(|slowdown| slowdown.next_fetch)
     }
 
+    /// Lowers the limits of the next ShareFetch, while the session is slowed down.
     pub(super) fn restrict(&self, limits: &mut FetchLimits, now: Instant) {
         let Some(slowdown) = self.active(now) else {
             return;
@@ -113,7 +118,8 @@ impl Quota {
                 Some(_) if bytes == 0 => Some(Probe::OneRecord),
                 _ => None,
             };
-            // A response that passed fits into a window, however low the estimate is.
+            // The wait is at most the backoff, because a response that passed fits into the
+            // broker's window, however low the estimate is.
             let seconds = (bytes as f64 / slowdown.rate(now)).min(slowdown.backoff.as_secs_f64());
             slowdown.next_fetch = slowdown
                 .next_fetch

@@ -11,21 +11,26 @@ use crate::ShareError;
 /// A session that has worked for this long has recovered.
 pub(super) const RECOVERY: Duration = Duration::from_secs(30);
 
-/// Fewer failures, or those of a shorter time, occur whenever a broker restarts.
+/// The number of failures, and the time over which they must recur, before they are reported. Fewer
+/// or briefer ones occur whenever a broker restarts.
 const FAILURES: u32 = 3;
 const LASTING: Duration = Duration::from_secs(20);
 
-/// With the wait for a partition's turn, one outage of this length becomes a stall of 30 s.
+/// A single outage of this length is reported after its end too. With the wait for each partition
+/// to be fetched again, it becomes a stall of 30 s.
 const LONG_OUTAGE: Duration = Duration::from_secs(25);
-/// For how long after the latest failure they are reported. That includes one [`LONG_OUTAGE`], because
-/// its partitions are stalled until each has had a response and a call.
+/// For how long after the latest failure the failures are reported. That also holds for a single
+/// [`LONG_OUTAGE`], because its partitions are stalled until each has had a response and a handler
+/// call.
 const RECENT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// Every request since the first failure has failed. That is one outage, which ends with the next success.
     Outage,
+    /// A request has succeeded since the outage, and none has failed.
     Recovered,
+    /// A request has failed again after a success.
     Relapsed,
 }
 

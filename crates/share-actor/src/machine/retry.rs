@@ -58,7 +58,7 @@ impl Retry {
         *self = Self::default();
     }
 
-    /// Withdraws the failure, but keeps the backoff growing.
+    /// Stops reporting the failure, but keeps the backoff growing.
     pub(super) fn end_outage(&mut self) {
         self.outage = None;
     }
@@ -80,6 +80,7 @@ impl Retry {
         self.failures > 0
     }
 
+    /// The error that the next poll should return, if one is due.
     pub(super) fn take_report(&mut self) -> Option<ShareError> {
         let outage = self.outage.as_mut()?;
         if !outage.is_reportable {

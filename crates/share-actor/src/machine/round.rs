@@ -3,9 +3,10 @@
 //! A round is one ShareFetch to each of some leaders, and the poll waits for all of them. If it returned at the first response, the
 //! other requests would acquire records that the application may never poll for.
 //!
-//! A round delays one leader's records by the others' long polls. A caller that always polls again can therefore have its idle leaders
-//! *watched*: each has a long poll for one record, for which no poll waits. That record counts against the demand of later polls, so
-//! the caller has room to start it. A watch ends by the deadline of the poll that opened it.
+//! A round delays one leader's records by the others' long polls. A caller that always polls again
+//! can therefore have its idle leaders *watched*: each gets a long poll for one record, for which
+//! no poll waits. That record counts against the demand of later polls, so the caller has room to
+//! start it. A watch ends by the deadline of the poll that opened it.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -31,7 +32,8 @@ pub(super) struct Pace {
     /// The latest response had all the records that a round had requested.
     pub(super) has_backlog: bool,
     pub(super) fetched_at: Option<Instant>,
-    /// The lowest number has waited longest for a round.
+    /// The count of all ShareFetch requests when this session last took part in a round. The lowest
+    /// has waited longest.
     turn: u64,
     backoff: Duration,
 }
@@ -59,6 +61,7 @@ impl Pace {
             .is_none_or(|at| cx.is_due(at + self.backoff))
     }
 
+    /// Whether a fetch is likely to return records: the latest one did, or there has been none.
     const fn is_promising(&self) -> bool {
         self.has_records || self.fetched_at.is_none()
     }
@@ -70,7 +73,9 @@ pub(super) fn awaits(demand: &Demand, session: &Session, cx: &mut Context) -> bo
     !is_left_open && session.is_awaited(cx)
 }
 
-/// Returns whether a round has begun, and none of its requests is a [turn](super::turns), after which the poll still needs one.
+/// Starts a round, unless the poll still waits for a response. Returns whether the poll has now had
+/// its round. It has not if a request is a [priority fetch](super::fairness), which omits some
+/// partitions.
 pub(super) fn start(
     sessions: &mut BTreeMap<NodeId, Session>,
     demand: &Demand,
@@ -92,7 +97,8 @@ pub(super) fn start(
     start_round(sessions, limits, cx)
 }
 
-/// Returns what all open watches leave of the limits.
+/// Opens a watch at each idle leader, if the demand has room for that. Returns what all open
+/// watches leave of the limits.
 fn watch_idle_leaders(
     sessions: &mut BTreeMap<NodeId, Session>,
     mut limits: FetchLimits,
@@ -120,6 +126,8 @@ fn watch_idle_leaders(
     limits
 }
 
+/// Divides the limits among the sessions that can fetch, and sends their requests. Returns whether
+/// it has sent any, and none of them is a priority fetch.
 fn start_round(
     sessions: &mut BTreeMap<NodeId, Session>,
     mut limits: FetchLimits,

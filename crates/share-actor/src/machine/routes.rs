@@ -13,7 +13,8 @@ use super::membership::Membership;
 use super::retry::Retry;
 use crate::ShareError;
 
-/// Without it, a member that cannot read a partition would use up the delivery attempts of its records at network speed.
+/// The backoff after a batch that cannot be decoded. Without it, this member would use up the
+/// delivery attempts of the partition's records at network speed.
 const UNREADABLE_BACKOFF: Backoff = Backoff {
     base: Duration::from_secs(30),
     max: Duration::from_secs(30),
@@ -27,12 +28,12 @@ pub(super) struct Route {
     pub(super) leader: Option<NodeId>,
     leader_epoch: i32,
     retry: Retry,
-    /// Its latest failure is that the metadata had no leader.
+    /// Whether the latest failure is that the metadata had no leader.
     has_lacked_leader: bool,
     placement: Placement,
 }
 
-/// What the indexes and the sessions know of a route.
+/// The state of a route as the [`Index`] and the sessions last received it.
 #[derive(Debug, Clone, Copy, Default)]
 struct Placement {
     /// The leader, if its address is known.
@@ -43,6 +44,7 @@ struct Placement {
 }
 
 impl Placement {
+    /// The leader whose session may fetch the partition.
     fn session(self) -> Option<NodeId> {
         if self.is_fetchable { self.leader } else { None }
     }
@@ -62,7 +64,7 @@ struct Leader {
     failing: BTreeSet<PartitionKey>,
 }
 
-/// The placements of all routes, by leader and by deadline.
+/// All routes, by leader and by the end of their backoff.
 #[derive(Debug, Default)]
 struct Index {
     leaders: BTreeMap<NodeId, Leader>,
@@ -71,6 +73,7 @@ struct Index {
 }
 
 impl Index {
+    /// Replaces the route's entry with `next`, and notes the resulting changes for the sessions.
     fn place(&mut self, key: PartitionKey, route: &mut Route, next: Placement) {
         #[cfg(test)]
         super::tests::count_visit();
@@ -110,7 +113,8 @@ impl Index {
 }
 
 impl Route {
-    /// The lack of a leader ends with the metadata. Under a quota, the next ShareFetch can be a minute later.
+    /// Why the partition cannot be fetched, and for how long. The lack of a leader ends as soon as
+    /// the metadata has one, because under a quota the next ShareFetch can be a minute later.
     pub(super) fn failure(&self) -> Option<(ShareError, Duration)> {
         if self.has_lacked_leader && self.placement.leader.is_some() {
             None
@@ -150,7 +154,7 @@ pub(super) struct Routes {
     keys: BTreeMap<TopicPartition, PartitionKey>,
     /// The partitions of which the application wants no records for now.
     excluded: BTreeSet<TopicPartition>,
-    /// The routes whose placement may be outdated.
+    /// The routes whose entry in the index may be outdated.
     changed: BTreeSet<PartitionKey>,
     /// The routes that have failed since a poll last looked for errors.
     failed: BTreeSet<PartitionKey>,
@@ -191,7 +195,7 @@ impl Routes {
                 placement: Placement::default(),
             });
             match cluster.leader(topic, key.index) {
-                // A response has named a newer leader.
+                // A ShareFetch response has named a newer leader than this metadata.
                 Some((_, epoch)) if (0..route.leader_epoch).contains(&epoch) => {}
                 Some((node, epoch)) => route.set_leader(Some(node), epoch),
                 None => route.set_leader(None, -1),
@@ -276,6 +280,7 @@ impl Routes {
         failed.filter_map(|key| self.all.get_mut(&key)?.retry.take_report())
     }
 
+    /// Makes the partition of a corrupt batch back off.
     pub(super) fn unreadable(&mut self, error: ShareError, cx: &mut Context) {
         if let ShareError::CorruptBatch { partition, .. } = &error
             && let Some(key) = self.keys.get(partition)
@@ -283,14 +288,14 @@ impl Routes {
         {
             route.retry.fail(error, cx.now, UNREADABLE_BACKOFF, cx);
             route.has_lacked_leader = false;
-            // The reader has reported it.
+            // The reader has returned this error already, so no later poll may return it again.
             route.retry.take_report();
             self.changed.insert(*key);
         }
     }
 
-    /// `node` has served a ShareFetch. An incremental response omits partitions with nothing to report, which matters only for
-    /// those that were failing.
+    /// Updates the routes after `node` has served a ShareFetch. An incremental response omits
+    /// partitions with nothing to report, which matters only for those that were failing.
     pub(super) fn fetched(
         &mut self,
         node: NodeId,
@@ -313,6 +318,8 @@ impl Routes {
         }
     }
 
+    /// Ends a partition's failure, or notes a new one and follows the leader that the response
+    /// names.
     fn partition_fetched(
         &mut self,
         node: NodeId,

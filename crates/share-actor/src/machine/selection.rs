@@ -1,4 +1,7 @@
 //! The partitions of one share session. A session is incremental, so a request costs only what has changed since the previous one.
+//!
+//! A [priority fetch](super::fairness) omits some of the wanted partitions, so that the broker
+//! serves the others.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -13,12 +16,14 @@ use super::turns::Turns;
 pub(super) struct Selection {
     /// The partitions that were wanted at the latest ShareFetch.
     offered: Partitions,
-    /// Those that it omitted, because it was a turn of the others.
+    /// The wanted partitions that the latest ShareFetch omitted, so that the broker would serve the
+    /// others.
     left_out: BTreeSet<PartitionKey>,
-    /// A partition with large batches, which is fetched alone between the turns of the others. The broker divides the byte limit
-    /// equally, and returns a larger batch only if no partition before it has had a record.
+    /// A partition with large batches, which is fetched alone between the priority fetches of the
+    /// others. The broker divides the byte limit equally, and returns a larger batch only if no
+    /// partition before it has had a record.
     bulky: Option<PartitionKey>,
-    /// Whether the latest ShareFetch had only that partition.
+    /// Whether the latest ShareFetch had only the `bulky` partition.
     is_alone: bool,
     /// How the wanted partitions differ from `offered`.
     added: Partitions,
@@ -46,7 +51,7 @@ impl Selection {
         self.offered.len() + self.added.len() > self.removed.len()
     }
 
-    /// Whether the next ShareFetch reads the partition, unless it is a turn of others.
+    /// Whether the next ShareFetch reads the partition, unless it is a priority fetch for others.
     pub(super) fn wants(&self, key: &PartitionKey) -> bool {
         self.added.contains_key(key)
             || (self.offered.contains_key(key) && !self.removed.contains(key))
@@ -69,7 +74,8 @@ impl Selection {
         }
     }
 
-    /// Whether the latest ShareFetch is a turn, whose empty response says nothing about the other partitions.
+    /// Whether the latest ShareFetch has omitted wanted partitions. An empty response then says
+    /// nothing about those.
     pub(super) fn is_turn(&self) -> bool {
         !self.left_out.is_empty()
     }
@@ -83,6 +89,7 @@ impl Selection {
     pub(super) fn next_request(&mut self, now: Instant) -> ShareRequest {
         let added = std::mem::take(&mut self.added);
         let removed = std::mem::take(&mut self.removed);
+        // `absent` collects the wanted partitions that the broker's session does not have.
         let mut absent = std::mem::take(&mut self.left_out);
         let mut request = ShareRequest::default();
         for key in removed {
@@ -107,7 +114,8 @@ impl Selection {
         if self.is_established {
             request.forgotten.extend(self.left_out.difference(&absent));
         } else {
-            // The request opens a new session, so it lists all its partitions and has none to forget.
+            // The request opens a new session, so it lists all its partitions and has none to
+            // forget.
             self.is_established = true;
             request.forgotten.clear();
             absent = self.offered.keys().copied().collect();
@@ -117,8 +125,9 @@ impl Selection {
         request
     }
 
-    /// The latest ShareFetch has acquired records of the partitions `served`. It `is_full` if it has reached its record limit.
-    /// `bulky` has taken more than half of its byte limit.
+    /// Notes the response to the latest ShareFetch, which has acquired records of the partitions
+    /// `served`. It `is_full` if it has reached its record limit. `bulky` is a partition that has
+    /// taken more than half of its byte limit.
     pub(super) fn responded(
         &mut self,
         served: impl Iterator<Item = PartitionKey>,
@@ -132,7 +141,7 @@ impl Selection {
         if self.is_alone || (bulky.is_some() && !is_full) {
             self.bulky = bulky;
         } else if is_full {
-            // Another partition has a backlog too, for which turns would be too rare.
+            // Another partition has a backlog too, for which priority fetches would be too rare.
             self.bulky = None;
         }
         if is_full || self.is_alone || bulky.is_some() {

@@ -26,12 +26,14 @@ use crate::{AcknowledgeError, Acquisition, Event, Fetched, SessionReport, ShareE
 const OPEN: i32 = 0;
 const CLOSE: i32 = -1;
 
-/// Kafka's default, for a broker that states none.
+/// The lock duration for a broker that states none. It is Kafka's default.
 const DEFAULT_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Takes a third of the default lock at 100 kB/s.
+/// The byte limit of a ShareFetch until the link's speed is known. At 100 kB/s, it takes a third of
+/// the default lock duration.
 const FIRST_LINK_LIMIT: u64 = 1 << 20;
-/// A response should take at most this fraction of a lock's duration, which leaves most of it to the application.
+/// A response should take at most this fraction of a lock's duration, which leaves most of it to
+/// the application.
 const LOCK_TO_READ_TIME: u32 = 6;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,10 +55,11 @@ pub(super) enum Purpose {
     Watch,
 }
 
+/// What the application does, which decides what happens to its locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Application {
     Active,
-    /// It has exceeded `max.poll.interval.ms`.
+    /// The application has exceeded `max.poll.interval.ms`.
     Absent,
     Closing,
 }
@@ -175,7 +178,9 @@ impl Session {
         !self.is_needed && self.ledgers.is_empty() && self.epoch == OPEN && !self.is_fetching()
     }
 
-    /// Does everything that takes priority over fetching.
+    /// Does everything that takes priority over fetching: expires, renews or releases locks,
+    /// connects or closes the session, and sends the acknowledgements that cannot wait for a
+    /// ShareFetch.
     pub(super) fn advance(&mut self, application: Application, cx: &mut Context) {
         let is_closing = application == Application::Closing;
         let renews =
@@ -207,8 +212,9 @@ impl Session {
         }
     }
 
-    /// A ShareFetch that acquires cannot renew, and would add an unwanted partition to the session by acknowledging it. Its long
-    /// poll would not notice the records that it releases.
+    /// Whether the queued acknowledgements can go with the next ShareFetch. A ShareFetch that
+    /// acquires cannot renew, and would add an unwanted partition to the session by acknowledging
+    /// it. Its long poll would not notice the records that it releases.
     fn can_piggyback(&self, cx: &mut Context) -> bool {
         self.ledgers.iter().all(|(key, ledger)| {
             !ledger.can_send(cx)
@@ -230,6 +236,7 @@ impl Session {
         }
     }
 
+    /// Sends a ShareFetch within `limits`, which the link's speed and the quota may lower.
     pub(super) fn fetch(&mut self, mut limits: FetchLimits, purpose: Purpose, cx: &mut Context) {
         let mut request = self.selection.next_request(cx.now);
         let partition_bytes = cx
@@ -258,6 +265,8 @@ impl Session {
         self.send(request, purpose, cx);
     }
 
+    /// Sends a request with all acknowledgements that are ready. A request that opens the session
+    /// must have none.
     fn send(&mut self, mut request: ShareRequest, purpose: Purpose, cx: &mut Context) {
         request.epoch = self.epoch;
         if self.epoch != OPEN {
@@ -295,6 +304,7 @@ impl Session {
         self.arriving = Some((api, body, since));
     }
 
+    /// Handles the loss of the connection, with which the broker has released the session's locks.
     pub(super) fn disconnected(&mut self, error: WireError, cx: &mut Context) {
         self.arriving = None;
         let state = std::mem::replace(&mut self.state, State::Disconnected);
@@ -318,6 +328,7 @@ impl Session {
         }
     }
 
+    /// Makes the next ShareFetch open a new session.
     fn reset(&mut self, cx: &mut Context) {
         if self.epoch > OPEN {
             cx.traffic.sessions_lost += 1;
@@ -326,6 +337,8 @@ impl Session {
         self.selection.reset();
     }
 
+    /// Applies a response: first the results of the acknowledgements, and then the acquired
+    /// records.
     pub(super) fn responded(
         &mut self,
         response: ShareResponse,
@@ -417,7 +430,9 @@ impl Session {
         }
     }
 
-    /// After a request-level error the broker's epoch is unknown, so the session is opened again. That keeps the locks.
+    /// Handles an error of the whole request. The broker's epoch is then unknown, so the session is
+    /// opened again. That keeps the locks, unless the broker has lost the session or has refused to
+    /// open it.
     fn rejected(&mut self, api: ApiKey, code: ErrorCode, cx: &mut Context) {
         if code == ErrorCode::SHARE_SESSION_NOT_FOUND
             || (self.epoch == OPEN && !code.is_unexplained())
@@ -439,7 +454,8 @@ impl Session {
         self.retry.fail(error, self.started, cx.config.retry, cx);
     }
 
-    /// Returns the bytes that are passed on.
+    /// Records the locks of one partition's response, and emits its records. Returns their size in
+    /// bytes.
     fn acquire(&mut self, response: PartitionResponse, cx: &mut Context) -> u64 {
         let PartitionResponse {
             key,
@@ -509,7 +525,9 @@ impl Session {
         Some((ShareError::Session(cause), now - since))
     }
 
-    /// A session that does not fetch, for example beside a last delivery, shows nothing. It is assumed to work after a while.
+    /// Until when the session is known or assumed to have worked. One that does not fetch, for
+    /// example while a record's last delivery runs alone, gives no evidence, and is assumed to have
+    /// worked until [`RECOVERY`] ago.
     fn worked_until(&self, now: Instant) -> Instant {
         let assumed = now.checked_sub(RECOVERY);
         let shown = self.pace.fetched_at.max(assumed).unwrap_or(now);

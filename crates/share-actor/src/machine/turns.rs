@@ -1,8 +1,9 @@
-//! Gives a turn to the partitions that full responses keep passing over.
+//! Makes the broker serve the partitions that full responses keep passing over.
 //!
 //! A broker fills a response from its first partitions, and rotates their order by the session epoch. That does not reach them all:
 //! a ShareAcknowledge advances the epoch too, so the rotation can fall in step with the polls, and a new session begins it again.
-//! A *turn* is a ShareFetch whose session has only the partitions that have waited longest.
+//! A *priority fetch* is a ShareFetch whose session has only the partitions that have waited
+//! longest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -15,12 +16,15 @@ use super::routes::Partitions;
 /// For how long a partition relies on the broker's rotation.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// At a distance, a partition also waits for a round trip of each other one, up to this many. A turn would come no sooner.
+/// With a distant broker, a partition also waits for one round trip of each other partition, up to
+/// this many. A priority fetch would come no sooner.
 const ROTATION: usize = 16;
-/// The least time between two turns. Each can cost a round trip, which a fast consumer must not pay for every poll.
+/// The least time between two priority fetches. Each can cost a round trip, which a fast consumer
+/// must not pay for every poll.
 const SPACING: Duration = Duration::from_millis(100);
 
-/// At a distance, a turn that was not full delays the next by this many round trips, up to the given time. That costs 3 % at 100 ms.
+/// With a distant broker, a priority fetch that was not full delays the next by this many round
+/// trips, up to the given time. That costs 3 % at 100 ms.
 const DISTANT_SPACING: (u32, Duration) = (30, Duration::from_secs(3));
 
 /// For how long a partition that is not wanted keeps its place. It may be excluded from every other poll.
@@ -32,16 +36,20 @@ const MEMORY: Duration = Duration::from_secs(60);
 /// listed. Each offered partition is in `waiting`, in `served`, or in *the rest*.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
+    /// Since when the partitions in neither `waiting` nor `served` have waited, if they do.
     rest_since: Option<Instant>,
     waiting: BTreeMap<PartitionKey, Instant>,
+    /// The entries of `waiting`, ordered by their time.
     longest_waiting: BTreeSet<(Instant, PartitionKey)>,
     /// The partitions that do not wait although the rest does.
     served: BTreeSet<PartitionKey>,
     /// The waiting partitions that are not offered now.
     absent: BTreeMap<PartitionKey, Instant>,
     next_sweep: Option<Instant>,
+    /// The earliest time of the next priority fetch.
     not_before: Option<Instant>,
-    /// Only full responses count, because the others may have waited for records.
+    /// The latency of full responses. Other responses do not count, because they may have waited
+    /// for records.
     round_trip: RoundTrip,
 }
 
@@ -51,11 +59,12 @@ impl Turns {
         self.round_trip.observe(time);
     }
 
-    /// `None` until two full responses have been measured.
+    /// The round trip to the broker; `None` until two full responses have been measured.
     pub(super) fn round_trip(&self) -> Option<Duration> {
         Some(self.round_trip.recent()).filter(|time| !time.is_zero())
     }
 
+    /// Since when a partition has been passed over; `None` if it does not wait.
     fn since(&self, key: &PartitionKey) -> Option<Instant> {
         if let Some(since) = self.waiting.get(key) {
             return Some(*since);
@@ -100,6 +109,7 @@ impl Turns {
         self.served.remove(&key);
     }
 
+    /// Forgets the absent partitions whose wait began more than [`MEMORY`] ago.
     fn sweep(&mut self, now: Instant) {
         self.absent.retain(|_, since| now < *since + MEMORY);
         self.next_sweep = Some(now + MEMORY);
@@ -115,7 +125,8 @@ impl Turns {
         }
     }
 
-    /// If a turn is due, it is for the partitions that began to wait before this time. Later ones could displace the longest waiting.
+    /// If a priority fetch is due, returns the time before which its partitions began to wait.
+    /// Partitions that began later could displace the longest waiting.
     fn cutoff(&self, offered: &Partitions, now: Instant) -> Option<Instant> {
         let longest = self.longest_waiting.first().map(|(since, _)| *since);
         let first = longest.into_iter().chain(self.rest_of(offered)).min()?;
@@ -125,7 +136,8 @@ impl Turns {
         (is_due && is_spaced).then(|| first + PATIENCE)
     }
 
-    /// The partitions that the next ShareFetch omits, because the turn of the others is due.
+    /// The partitions that the next ShareFetch omits, because a priority fetch for the others is
+    /// due.
     pub(super) fn left_out(&self, offered: &Partitions, now: Instant) -> BTreeSet<PartitionKey> {
         let Some(cutoff) = self.cutoff(offered, now) else {
             return BTreeSet::new();
@@ -166,7 +178,8 @@ impl Turns {
         if left_out.is_empty() {
             return;
         }
-        // The turn had room left, so the others share the next one. Each quiet partition could otherwise use up a turn.
+        // The priority fetch had room left, so the omitted partitions share the next one. Each
+        // quiet partition could otherwise use up a priority fetch of its own.
         self.sweep(now);
         let times = others.iter().map(|(_, since)| since);
         if let Some(&first) = times.chain(self.absent.values()).min() {
@@ -179,12 +192,14 @@ impl Turns {
         }
     }
 
-    /// A turn has a full response, so it has wasted no round trip. The spacing counts from its request.
+    /// Notes a priority fetch with a full response, which has wasted no round trip. The spacing
+    /// counts from its request.
     pub(super) fn ended_full(&mut self, now: Instant) {
         self.not_before = Some(now + SPACING.saturating_sub(self.round_trip.recent()));
     }
 
-    /// A turn has a response with room left, which the other partitions could have filled.
+    /// Notes a priority fetch whose response had room left, which the other partitions could have
+    /// filled.
     pub(super) fn ended_with_room(&mut self, now: Instant) {
         let (round_trips, longest) = DISTANT_SPACING;
         self.not_before =
