@@ -23,7 +23,7 @@ use tracing::warn;
 use self::commands::Concluded;
 use crate::intake::Shared;
 use crate::intake::machine::Intake;
-use crate::machine::{Call, CallId, CompressionJob, Effect, ProducerMachine, Wire};
+use crate::machine::{Call, CallId, CompressionTask, Effect, ProducerMachine, Wire};
 use crate::{Cause, ProducerConfig, RetriedError, SendFailure, Verdict, codec};
 
 /// The producer's actor. Start it with [`Producer::start`](crate::Producer::start).
@@ -110,8 +110,8 @@ impl ProducerActor {
         let mut input = Some(input);
         // Batches are compressed outside the lock, and the machine must then advance again to send
         // them.
-        let round = loop {
-            let mut round = self.shared.with(|intake| {
+        let advanced = loop {
+            let mut advanced = self.shared.with(|intake| {
                 if let Some(input) = input.take() {
                     input(intake);
                 }
@@ -120,33 +120,33 @@ impl ProducerActor {
                 }
                 intake.advance(&|address| self.leaders.open(address).is_some())
             });
-            let mut jobs = Vec::new();
+            let mut tasks = Vec::new();
             let mut batches = Vec::new();
-            for effect in round.effects.drain(..) {
-                if let Effect::Compress(job, records) = effect {
-                    jobs.push(job);
+            for effect in advanced.effects.drain(..) {
+                if let Effect::Compress(task, records) = effect {
+                    tasks.push(task);
                     batches.push(records);
                 } else {
                     self.perform(effect, ctx);
                 }
             }
-            if jobs.is_empty() {
-                break round;
+            if tasks.is_empty() {
+                break advanced;
             }
-            self.compress(jobs, batches);
+            self.compress(tasks, batches);
         };
-        self.retried_error.send_replace(round.retried_error);
+        self.retried_error.send_replace(advanced.retried_error);
         self.shared.resolved.send_if_modified(|published| {
-            let has_changed = *published != round.resolved;
-            *published = round.resolved;
+            let has_changed = *published != advanced.resolved;
+            *published = advanced.resolved;
             has_changed
         });
-        let has_drained = self.close_at.is_some() && round.is_idle && self.committing.is_empty();
+        let has_drained = self.close_at.is_some() && advanced.is_idle && self.committing.is_empty();
         if is_overdue || has_drained {
             self.vital.stopped();
             ctx.stop();
         }
-        let mut next = earlier(round.next, self.close_at);
+        let mut next = earlier(advanced.next, self.close_at);
         for pool in [&mut self.leaders, &mut self.coordinators] {
             let next_idle_check = pool.close_idle(now(), self.config.max_idle);
             next = earlier(next, next_idle_check);
@@ -157,13 +157,13 @@ impl ProducerActor {
         });
     }
 
-    fn compress(&self, jobs: Vec<CompressionJob>, batches: Vec<Vec<Bytes>>) {
+    fn compress(&self, tasks: Vec<CompressionTask>, batches: Vec<Vec<Bytes>>) {
         let results = compression::compress(self.config.compression, &batches);
         // A batch can reuse its buffers only if it has the last reference.
         drop(batches);
         self.shared.with(|intake| {
-            for (job, bytes) in jobs.into_iter().zip(results) {
-                intake.machine.writer.compressed(job, bytes);
+            for (task, bytes) in tasks.into_iter().zip(results) {
+                intake.machine.writer.compressed(task, bytes);
             }
         });
     }

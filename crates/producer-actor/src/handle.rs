@@ -10,7 +10,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::actor::commands::{Command, Concluded};
 use crate::intake::Shared;
-use crate::machine::{CallId, Job};
+use crate::machine::{CallId, TransactionCall};
 use crate::{
     FatalError, Message, OutputResults, ProduceError, ProducerActor, Prospect, RetriedError,
     SendFailure, Ticket, Transaction, TransactionError, Unavailable, WriteReport,
@@ -117,7 +117,7 @@ impl Producer {
     /// # Errors
     /// Only [`TransactionError::Fatal`].
     pub async fn init_transactions(&self) -> Result<(), TransactionError> {
-        let (id, result) = self.run(Job::Session);
+        let (id, result) = self.run(TransactionCall::Session);
         or_closed(self.cancel_on_drop(id, result).await).0
     }
 
@@ -138,7 +138,7 @@ impl Producer {
     /// or failed permanently. After a fatal error it waits no longer than the transaction timeout or the request timeout,
     /// whichever is shorter. If the abort has not succeeded by then, all later calls fail with that error too.
     pub async fn transact(&self, transaction: Transaction) -> Result<(), TransactionError> {
-        let (_, result) = self.run(Job::Whole(transaction, None));
+        let (_, result) = self.run(TransactionCall::Whole(transaction, None));
         or_closed(result.await.ok()).0
     }
 
@@ -154,7 +154,7 @@ impl Producer {
         transaction: Transaction,
         suspects: Vec<Unavailable>,
     ) -> (Result<(), TransactionError>, WriteReport) {
-        let (_, result) = self.run(Job::Whole(transaction, Some(suspects)));
+        let (_, result) = self.run(TransactionCall::Whole(transaction, Some(suspects)));
         or_closed(result.await.ok())
     }
 
@@ -171,10 +171,10 @@ impl Producer {
         self.retried_error.borrow().clone()
     }
 
-    fn run(&self, job: Job) -> (CallId, oneshot::Receiver<Concluded>) {
+    fn run(&self, call: TransactionCall) -> (CallId, oneshot::Receiver<Concluded>) {
         let id = self.next_id();
         let (reply, result) = oneshot::channel();
-        self.actor.do_send(Command::Run(id, job, reply));
+        self.actor.do_send(Command::Run(id, call, reply));
         (id, result)
     }
 

@@ -83,7 +83,7 @@ impl Shared {
     ) -> R {
         let (result, is_due) = self.with_at(now, |intake| {
             let result = change(intake);
-            (result, intake.take_call())
+            (result, intake.take_wakeup())
         });
         if is_due {
             actor.do_send(Command::Wake);

@@ -58,7 +58,7 @@ use self::lists::Lists;
 pub(crate) use self::queue::{Destination, QueueId};
 pub use self::refusals::Refusal;
 use self::transactions::Transactions;
-pub(crate) use self::transactions::{Call, Ending, Job, Request, Response};
+pub(crate) use self::transactions::{Call, Ending, Request, Response, TransactionCall};
 use self::writer::Event;
 pub(crate) use self::writer::{Limit, Precedence, Reserved, Room, Settled, Writer};
 use crate::intake::Status;
@@ -89,7 +89,7 @@ pub(crate) struct RequestId(u64);
 
 /// Pairs a batch with its compressed bytes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct CompressionJob {
+pub(crate) struct CompressionTask {
     queue: QueueId,
     batch: BatchId,
 }
@@ -111,7 +111,7 @@ pub(crate) enum Effect {
     /// Ends with [`Writer::connected`]. A batch waits for its connection, so that the machine knows whether it was transmitted.
     Connect(NodeId, Peer),
     /// Ends with [`Writer::compressed`], before the machine advances again. Other threads may admit and withdraw records meanwhile.
-    Compress(CompressionJob, Vec<Bytes>),
+    Compress(CompressionTask, Vec<Bytes>),
     /// Must be sent on the open connection, in the order of the effects. Ends with [`Writer::produced`].
     Produce(RequestId, NodeId, Peer, Vec<Outgoing>, Option<Protocol>),
     /// Ends with [`ProducerMachine::coordinator_responded`].
@@ -222,15 +222,15 @@ impl ProducerMachine {
     }
 
     /// Queues a call of the transactional producer, which runs after those before it.
-    pub(crate) fn begin(&mut self, id: CallId, job: Job) {
+    pub(crate) fn begin(&mut self, id: CallId, call: TransactionCall) {
         let error = TransactionError::Fatal(FatalError::NotConfigured);
         match &mut self.transactions {
-            Some(transactions) => transactions.calls.push_back((id, job)),
+            Some(transactions) => transactions.calls.push_back((id, call)),
             None => self.writer.effects.push(Effect::completed(id, Err(error))),
         }
     }
 
-    /// Ends an [open](Job::Open) transaction.
+    /// Ends an [open](TransactionCall::Open) transaction.
     pub(crate) fn end(&mut self, id: CallId, ending: Ending) {
         if let Some(transactions) = &mut self.transactions {
             transactions.end(&mut self.writer, id, ending);

@@ -15,7 +15,7 @@ use tokio::sync::oneshot::Sender as Reply;
 use super::ProducerActor;
 use crate::intake::Status;
 use crate::intake::machine::Intake;
-use crate::machine::{CallId, Ending, Job};
+use crate::machine::{CallId, Ending, TransactionCall};
 use crate::{AbortCause, Message, SendFailure, TransactionError, Verdict, WriteReport};
 
 /// The longest timeout of a close. A longer one could overflow `Instant`.
@@ -35,7 +35,7 @@ pub(crate) enum Command {
     /// The caller has dropped the future of this call.
     Cancel(CallId),
     /// Queues a call of the transactional producer.
-    Run(CallId, Job, Reply<Concluded>),
+    Run(CallId, TransactionCall, Reply<Concluded>),
     /// Begins an application's transaction. The fields are its id, the time at which `begin` was
     /// called, the reply for when it takes records, and the reply for its result.
     Open(CallId, Instant, Reply<()>, Reply<Concluded>),
@@ -72,15 +72,15 @@ impl Handler<Command> for ProducerActor {
                 self.transactions.remove(&id);
                 self.update(ctx, |intake| intake.machine.cancel(id));
             }
-            Command::Run(id, job, reply) => {
+            Command::Run(id, call, reply) => {
                 self.transactions.insert(id, reply);
-                self.update(ctx, |intake| intake.machine.begin(id, job));
+                self.update(ctx, |intake| intake.machine.begin(id, call));
             }
             // A closing producer begins no transaction. Dropping the replies makes `begin` fail.
             Command::Open(..) if self.close_at.is_some() => {}
             Command::Open(id, called, opened, reply) => {
                 self.opening = Some((id, opened));
-                self.handle(Command::Run(id, Job::Open(called), reply), ctx);
+                self.handle(Command::Run(id, TransactionCall::Open(called), reply), ctx);
             }
             Command::Commit(id, task, verdict) => {
                 self.committing.insert(id);

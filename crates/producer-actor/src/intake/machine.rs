@@ -11,8 +11,8 @@ use std::time::Instant;
 use actor_kit::earlier;
 use kafka_types::Address;
 
-pub(crate) use self::waiters::Applicant;
-pub(super) use self::waiters::Ticket;
+pub(crate) use self::waiters::SenderKind;
+pub(super) use self::waiters::WaiterId;
 use self::waiters::Waiters;
 use super::results::{Promise, Unreported};
 use super::{Counts, Receipt, Status, Tally, lock};
@@ -27,7 +27,7 @@ pub(crate) struct Intake {
     /// When the actor advances next, unless it is woken.
     alarm: Option<Instant>,
     /// Whether a caller's thread must send the actor a message.
-    call: ActorCall,
+    wakeup: Wakeup,
     counts: Counts,
     /// The topics whose latest result is a failure.
     failing: BTreeMap<Arc<str>, Streak<Failure>>,
@@ -46,17 +46,17 @@ pub(crate) struct Intake {
 /// The state of the message that wakes the actor. At most one is sent between two calls of
 /// [`Intake::advance`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum ActorCall {
+enum Wakeup {
     /// The actor's timer rings soon enough.
-    Needless,
+    NotNeeded,
     /// The current caller must send the message.
     Due,
     /// The message has been sent.
-    Made,
+    Sent,
 }
 
 /// What the actor must do and publish after the machine has advanced.
-pub(crate) struct Round {
+pub(crate) struct Advanced {
     pub(crate) effects: Vec<Effect>,
     /// When the machine must advance again.
     pub(crate) next: Option<Instant>,
@@ -74,7 +74,7 @@ impl Intake {
             is_closed: false,
             waiters: Waiters::default(),
             alarm: None,
-            call: ActorCall::Needless,
+            wakeup: Wakeup::NotNeeded,
             counts: Counts::default(),
             failing: BTreeMap::new(),
             unreported: Arc::new(Mutex::new(Unreported::new())),
@@ -89,7 +89,7 @@ impl Intake {
     pub(crate) fn admit(
         &mut self,
         record: &View<'_>,
-        applicant: Applicant,
+        sender: SenderKind,
     ) -> Result<Receipt, Cause> {
         if self.is_closed {
             return Err(Cause::Closed);
@@ -98,7 +98,7 @@ impl Intake {
             return Err(Cause::Aborted);
         }
         let writer = &mut self.machine.writer;
-        let precedence = self.waiters.precedence(writer, record, applicant);
+        let precedence = self.waiters.precedence(writer, record, sender);
         let promise = |set| Promise::new(set, record.topic, &self.unreported);
         let admitted = writer.admit(record, precedence, promise);
         if let (Err(Cause::Full), Precedence::After(_)) = (&admitted, precedence) {
@@ -151,22 +151,22 @@ impl Intake {
     /// later.
     fn needs_actor(&mut self, at: Option<Instant>) {
         if earlier(self.alarm, at) != self.alarm {
-            self.call = self.call.max(ActorCall::Due);
+            self.wakeup = self.wakeup.max(Wakeup::Due);
         }
     }
 
     /// Whether the caller must wake the actor. It returns `true` only once until the actor has run.
-    pub(crate) fn take_call(&mut self) -> bool {
-        let is_due = self.call == ActorCall::Due;
+    pub(crate) fn take_wakeup(&mut self) -> bool {
+        let is_due = self.wakeup == Wakeup::Due;
         if is_due {
-            self.call = ActorCall::Made;
+            self.wakeup = Wakeup::Sent;
         }
         is_due
     }
 
     /// Advances the machine, passes results to the receipts and the processor, and grants free
     /// memory to waiting senders.
-    pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Round {
+    pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Advanced {
         let effects = self.machine.advance(is_open);
         let effects = effects
             .into_iter()
@@ -178,8 +178,8 @@ impl Intake {
         if has_ended_linger {
             self.alarm = earlier(self.alarm, Some(machine.writer.now));
         }
-        self.call = ActorCall::Needless;
-        Round {
+        self.wakeup = Wakeup::NotNeeded;
+        Advanced {
             effects,
             next: self.alarm,
             resolved: machine.writer.resolved(),

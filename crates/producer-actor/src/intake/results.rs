@@ -152,18 +152,18 @@ impl Unreported {
 }
 
 /// The results of one set.
-struct Results {
+struct SetResults {
     set: CallId,
     topic: Arc<str>,
     unreported: Arc<Mutex<Unreported>>,
-    state: Mutex<State>,
+    state: Mutex<ReceiptState>,
 }
 
 /// The result of a run: the place of its first record, or else its failure and its first record.
 type Stored = Result<Written, (Arc<Failure>, Option<FailedRecord>)>;
 
 #[derive(Default)]
-struct State {
+struct ReceiptState {
     runs: Vec<(Indices, Stored)>,
     /// For each record, the index of the only entry of `runs` that can contain it. For the records
     /// beyond the end of this list, that index is 0.
@@ -174,7 +174,7 @@ struct State {
     is_final: bool,
 }
 
-impl State {
+impl ReceiptState {
     fn insert(&mut self, indices: Indices, result: Stored) {
         let entry = self.runs.len() as u32;
         if entry == 0 {
@@ -199,11 +199,11 @@ impl State {
 }
 
 /// The writer's side of a set's results.
-pub(crate) struct Promise(Arc<Results>);
+pub(crate) struct Promise(Arc<SetResults>);
 
 impl Promise {
     pub(super) fn new(set: CallId, topic: &Arc<str>, unreported: &Arc<Mutex<Unreported>>) -> Self {
-        Self(Arc::new(Results {
+        Self(Arc::new(SetResults {
             set,
             topic: Arc::clone(topic),
             unreported: Arc::clone(unreported),
@@ -262,7 +262,7 @@ impl Drop for Promise {
 
 /// The future of one record's result.
 pub struct Receipt {
-    results: Arc<Results>,
+    results: Arc<SetResults>,
     /// The index of the record in its set.
     index: usize,
     /// The record's own timestamp, which is reported unless the broker has set another.

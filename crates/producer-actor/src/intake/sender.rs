@@ -8,7 +8,7 @@ use actix::{Actor, Addr};
 use metadata_actor::admin::{NewTopic, RequestError};
 use tokio::sync::oneshot;
 
-use super::machine::{Applicant, Intake, Ticket};
+use super::machine::{Intake, SenderKind, WaiterId};
 use super::results::Unreported;
 use super::{Receipt, Shared, Status, Tally, lock};
 use crate::actor::commands::Command;
@@ -28,7 +28,7 @@ pub(super) struct Core {
     pub(super) shared: Arc<Shared>,
     /// Held by the open transaction, so that only one is open. The value counts the transactions,
     /// and gives each its id.
-    pub(super) turn: Arc<tokio::sync::Mutex<u64>>,
+    pub(super) transaction_lock: Arc<tokio::sync::Mutex<u64>>,
     /// The failure of a commit whose caller had stopped waiting. The next `begin` returns it.
     pub(super) late_failure: Arc<Mutex<Option<TransactionError>>>,
     linger_on_drop: Duration,
@@ -56,15 +56,15 @@ impl Drop for Cursor {
 }
 
 /// Removes a sender from its line for memory when its future is dropped.
-struct Place<'a> {
+struct WaitGuard<'a> {
     core: &'a Core,
-    ticket: Option<Ticket>,
+    waiter_id: Option<WaiterId>,
 }
 
-impl Drop for Place<'_> {
+impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
-        if let Some(ticket) = self.ticket {
-            self.core.with(|intake| intake.leave(ticket));
+        if let Some(waiter_id) = self.waiter_id {
+            self.core.with(|intake| intake.leave(waiter_id));
         }
     }
 }
@@ -106,7 +106,7 @@ impl Sender {
             core: Arc::new(Core {
                 actor: actor.start(),
                 shared,
-                turn: Arc::default(),
+                transaction_lock: Arc::default(),
                 late_failure: Arc::default(),
                 linger_on_drop,
             }),
@@ -121,25 +121,25 @@ impl Sender {
     /// Admits the record if it has room now.
     pub fn try_enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
         self.core
-            .with(|intake| intake.admit(record, Applicant::Impatient))
+            .with(|intake| intake.admit(record, SenderKind::Impatient))
     }
 
     /// The first attempt of a caller that [waits](Self::enqueue) if it fails.
     pub fn enqueue_if_next(&self, record: &View<'_>) -> Result<Receipt, Cause> {
         self.core
-            .with(|intake| intake.admit(record, Applicant::New))
+            .with(|intake| intake.admit(record, SenderKind::New))
     }
 
     /// Waits for memory, and admits the record. That happens only in the poll that returns `Ok`, so
     /// dropping the future withdraws the record.
     pub async fn enqueue(&self, record: &View<'_>) -> Result<Receipt, Cause> {
-        let mut guard = Place {
+        let mut guard = WaitGuard {
             core: &self.core,
-            ticket: None,
+            waiter_id: None,
         };
         poll_fn(|task| {
             self.core
-                .with(|intake| intake.poll_admit(record, &mut guard.ticket, task.waker()))
+                .with(|intake| intake.poll_admit(record, &mut guard.waiter_id, task.waker()))
         })
         .await
     }

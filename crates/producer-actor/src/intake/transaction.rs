@@ -18,7 +18,7 @@ use crate::{AbortCause, InputOffset, Member, ProducerActor, TransactionError, Ve
 pub struct OpenTransaction {
     actor: Addr<ProducerActor>,
     id: CallId,
-    turn: Option<OwnedMutexGuard<u64>>,
+    transaction_lock: Option<OwnedMutexGuard<u64>>,
     result: oneshot::Receiver<Concluded>,
     is_in_doubt: bool,
     late_failure: Arc<Mutex<Option<TransactionError>>>,
@@ -28,17 +28,17 @@ impl Sender {
     /// Waits for the end of the previous transaction, and then until the new one takes records.
     pub async fn begin(&self) -> Result<OpenTransaction, TransactionError> {
         let called = actor_kit::now();
-        let mut turn = Arc::clone(&self.core.turn).lock_owned().await;
-        *turn += 1;
+        let mut transaction_lock = Arc::clone(&self.core.transaction_lock).lock_owned().await;
+        *transaction_lock += 1;
         let (opened, has_opened) = oneshot::channel();
         let (reply, result) = oneshot::channel();
         let actor = self.core.actor.clone();
-        let id = CallId(*turn);
+        let id = CallId(*transaction_lock);
         actor.do_send(Command::Open(id, called, opened, reply));
         let mut transaction = OpenTransaction {
             actor,
             id,
-            turn: Some(turn),
+            transaction_lock: Some(transaction_lock),
             result,
             is_in_doubt: false,
             late_failure: Arc::clone(&self.core.late_failure),
@@ -102,7 +102,7 @@ impl OpenTransaction {
 
     /// Lets the next `begin` start its wait, after an unknown result. That transaction still opens only when this one is dropped.
     pub fn end_turn(&mut self) {
-        self.turn = None;
+        self.transaction_lock = None;
     }
 
     fn end(&self, ending: Ending) {

@@ -27,7 +27,7 @@ pub(crate) use self::encoded::Encoded;
 pub use self::encoded::FailedRecord;
 pub(crate) use self::indices::Indices;
 use super::CallId;
-use super::chunks::{Chunks, Growth, Pool};
+use super::chunks::{BatchPool, Chunks, Growth};
 use super::pipeline::Sent;
 use super::queue::Queue;
 use crate::intake::results::Promise;
@@ -160,7 +160,7 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    pub(super) fn new(pool: &mut Pool) -> Self {
+    pub(super) fn new(pool: &mut BatchPool) -> Self {
         Self {
             id: pool.next_id(),
             ..Self::default()
@@ -236,7 +236,7 @@ impl Batch {
 
     /// Encodes a record at the end of the batch. It extends the last run if possible, and otherwise
     /// begins a new one.
-    pub(super) fn push(&mut self, pool: &mut Pool, entry: Entry<'_>) {
+    pub(super) fn push(&mut self, pool: &mut BatchPool, entry: Entry<'_>) {
         let record = entry.record;
         let mut run = entry.run;
         let fields = &mut self.fields;
@@ -386,7 +386,7 @@ impl Batch {
     }
 
     /// Puts the records that have no result into closed batches of at most `limit` bytes. The first gets at most `first` records.
-    pub(super) fn rebuild(self, pool: &mut Pool, limit: usize, first: usize) -> Vec<Self> {
+    pub(super) fn rebuild(self, pool: &mut BatchPool, limit: usize, first: usize) -> Vec<Self> {
         let mut batches = Vec::new();
         let mut last = Self::new(pool);
         self.read(&Arc::default(), &self.runs, |entry| {
@@ -408,7 +408,7 @@ impl Batch {
     }
 
     /// A batch with only the records of `runs`, which have been taken from this one.
-    pub(super) fn copy(&self, pool: &mut Pool, runs: &[Run]) -> Self {
+    pub(super) fn copy(&self, pool: &mut BatchPool, runs: &[Run]) -> Self {
         let mut copy = Self::new(pool);
         self.read(&Arc::default(), runs, |entry| copy.push(pool, entry));
         copy
@@ -430,7 +430,12 @@ impl Batch {
     }
 
     /// Replaces the records with their compressed form.
-    pub(super) fn set_compressed(&mut self, pool: &mut Pool, codec: Compression, bytes: Vec<u8>) {
+    pub(super) fn set_compressed(
+        &mut self,
+        pool: &mut BatchPool,
+        codec: Compression,
+        bytes: Vec<u8>,
+    ) {
         self.fields.attributes = codec.id().into();
         self.shared_with_errors = None;
         let uncompressed = std::mem::replace(&mut self.chunks, bytes.into());
@@ -443,7 +448,7 @@ impl Batch {
         (self.fields.clone(), self.chunks.share())
     }
 
-    pub(super) fn recycle(self, pool: &mut Pool) {
+    pub(super) fn recycle(self, pool: &mut BatchPool) {
         drop(self.shared_with_errors);
         self.chunks.recycle(pool);
     }

@@ -69,7 +69,7 @@ pub(super) struct Broker {
     /// The time of the latest response that has released memory for waiting senders.
     pub(super) refilled_from: Option<Instant>,
     /// The latest partition for which a request had no room. The next request begins there.
-    pub(super) next_turn: Option<Destination>,
+    pub(super) first_omitted: Option<Destination>,
     /// Whether batches have been compressed for its next request.
     pub(super) has_compressed: bool,
     /// The size of the largest request to which the broker has responded.

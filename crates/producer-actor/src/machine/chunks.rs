@@ -57,7 +57,7 @@ impl<const SIZE: usize> Idle<SIZE> {
 
 /// Supplies new batches with their ids and buffers.
 #[derive(Debug, Default)]
-pub(super) struct Pool {
+pub(super) struct BatchPool {
     /// Idle buffers of large batches. The allocator would return them to the system, and the next
     /// batch would fault their pages in.
     chunks: Idle<CHUNK>,
@@ -67,7 +67,7 @@ pub(super) struct Pool {
     latest_id: BatchId,
 }
 
-impl Pool {
+impl BatchPool {
     pub(super) const fn next_id(&mut self) -> BatchId {
         self.latest_id = self.latest_id.successor();
         self.latest_id
@@ -139,7 +139,7 @@ impl Chunks {
     /// Returns the function that appends the parts of one record, which has at most `size` bytes.
     pub(super) fn appender(
         &mut self,
-        pool: &mut Pool,
+        pool: &mut BatchPool,
         size: usize,
         growth: Growth,
     ) -> impl FnMut(&[u8]) {
@@ -157,7 +157,7 @@ impl Chunks {
     #[cold]
     fn append_across(
         &mut self,
-        pool: &mut Pool,
+        pool: &mut BatchPool,
         mut part: &[u8],
         record: Range<usize>,
         growth: Growth,
@@ -198,7 +198,7 @@ impl Chunks {
 
     /// Returns the buffers to the pool. One that a connection still writes is not reused, because
     /// another batch would overwrite bytes that have yet to be sent (KAFKA-19012).
-    pub(super) fn recycle(self, pool: &mut Pool) {
+    pub(super) fn recycle(self, pool: &mut BatchPool) {
         let unshared = self.full.into_iter().flat_map(Bytes::try_into_mut);
         for buffer in unshared.map(Vec::from).chain([self.last]) {
             pool.put(buffer);
@@ -241,7 +241,7 @@ mod tests {
 
     #[test]
     fn records_keep_their_bytes_and_take_no_more_than_their_announced_growth() {
-        let mut pool = Pool::default();
+        let mut pool = BatchPool::default();
         for size in [1, 100, BLOCK, 5_000, 40_000, CHUNK, CHUNK + 1, 300_000] {
             let mut chunks = Chunks::default();
             let mut expected = Vec::new();
@@ -263,7 +263,7 @@ mod tests {
     }
 
     /// Writes 100 batches at once, and returns the bytes that this has allocated.
-    fn write_batches(pool: &mut Pool, records: usize, size: usize) -> u64 {
+    fn write_batches(pool: &mut BatchPool, records: usize, size: usize) -> u64 {
         let record = Vec::from_iter((0..size).map(|index| index as u8));
         let mut batches = Vec::with_capacity(100);
         let allocated = allocation_counter::measure(|| {
@@ -279,14 +279,14 @@ mod tests {
 
     #[test]
     fn small_batches_reuse_the_buffers_of_records_of_other_sizes() {
-        let mut pool = Pool::default();
+        let mut pool = BatchPool::default();
         assert!(write_batches(&mut pool, 5, 1_000) > 500_000);
         assert!(write_batches(&mut pool, 2, 2_400) < 50_000);
     }
 
     #[test]
     fn new_blocks_replace_idle_chunks() {
-        let mut pool = Pool::default();
+        let mut pool = BatchPool::default();
         write_batches(&mut pool, 1, CHUNK);
         assert_eq!(pool.chunks.bytes(), 100 * CHUNK);
         write_batches(&mut pool, 1, BLOCK);

@@ -8,7 +8,7 @@ use kafka_types::{Address, NodeId, Peer};
 use uuid::Uuid;
 
 use super::queue::Destination;
-use super::spread::{Spread, Standing};
+use super::spread::{PartitionRank, Spread};
 
 /// What a Metadata response states about a topic.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Topic {
             .filter(|count| *count > 0)
     }
 
-    /// Chooses the partition for a record of `bytes` without a key. `standing` rates a partition.
+    /// Chooses the partition for a record of `bytes` without a key. `rank_of` rates a partition.
     /// Its arguments are the partition, its leader, and the shortest of the latencies that
     /// `latency` returns for the topic's leaders.
     pub(super) fn spread(
@@ -51,21 +51,21 @@ impl Topic {
         now: Instant,
         bytes: usize,
         latency: impl Fn(&NodeId) -> Option<Duration>,
-        standing: impl Fn(i32, Option<NodeId>, Duration) -> Standing,
+        rank_of: impl Fn(i32, Option<NodeId>, Duration) -> PartitionRank,
     ) -> i32 {
         if let Some(partition) = self.spread.continue_turn(bytes, self.batch_size) {
             return partition;
         }
         let fastest = self.distinct_leaders.iter().filter_map(latency).min();
-        let standing = |index: usize| {
-            standing(
+        let rank_of = |index: usize| {
+            rank_of(
                 index as i32,
                 self.leaders[index].0,
                 fastest.unwrap_or_default(),
             )
         };
         self.spread
-            .choose(now, bytes, (self.leaders.len(), self.batch_size), standing)
+            .choose(now, bytes, (self.leaders.len(), self.batch_size), rank_of)
     }
 }
 

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::CallId;
 use super::batch::{Batch, BatchId, Entry, Run};
-use super::chunks::Pool;
+use super::chunks::BatchPool;
 use super::identity::{Epochs, Mode};
 use super::pipeline::{Numbering, Pipeline, Sent, Transmission};
 use crate::{Outcome, ProduceError};
@@ -40,7 +40,7 @@ impl Destination {
 
 /// What a queue waits for, apart from the responses for its batches.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum QueueState {
     #[default]
     Ready,
     AwaitingMetadata,
@@ -64,7 +64,7 @@ pub(super) struct Queue {
     /// The batches that are not in the log, and have no sequence numbers. Only the last can be open.
     unsent: VecDeque<Batch>,
     unsent_memory: usize,
-    pub(super) state: State,
+    pub(super) state: QueueState,
     pub(super) failures: u32,
     pub(super) failing: Option<Failing>,
 }
@@ -80,7 +80,7 @@ impl Queue {
 
     /// Whether the queue waits for no Produce response, no metadata and no backoff.
     pub(super) fn is_ready(&self) -> bool {
-        self.state == State::Ready && !self.pipeline.is_in_flight()
+        self.state == QueueState::Ready && !self.pipeline.is_in_flight()
     }
 
     pub(super) fn has_unsent(&self) -> bool {
@@ -104,7 +104,7 @@ impl Queue {
     }
 
     /// Appends a record, and returns the memory that this has added.
-    pub(super) fn push(&mut self, pool: &mut Pool, entry: Entry<'_>, limit: usize) -> usize {
+    pub(super) fn push(&mut self, pool: &mut BatchPool, entry: Entry<'_>, limit: usize) -> usize {
         if self.open_for(entry.record.size(), limit).is_none() {
             match self.unsent.back_mut() {
                 Some(full) => full.is_closed = true,
@@ -190,7 +190,13 @@ impl Queue {
     }
 
     /// Replaces an unsent batch with the result of its [rebuild](Batch::rebuild), if it still exists.
-    pub(super) fn rebuild(&mut self, pool: &mut Pool, id: BatchId, limit: usize, first: usize) {
+    pub(super) fn rebuild(
+        &mut self,
+        pool: &mut BatchPool,
+        id: BatchId,
+        limit: usize,
+        first: usize,
+    ) {
         let Some(index) = self.unsent.iter().position(|batch| batch.id() == id) else {
             return;
         };
@@ -205,7 +211,7 @@ impl Queue {
     }
 
     /// Rebuilds the unsent batches that exceed `limit`, so that only single records still do.
-    pub(super) fn rebuild_above(&mut self, pool: &mut Pool, limit: usize) {
+    pub(super) fn rebuild_above(&mut self, pool: &mut BatchPool, limit: usize) {
         for batch in self.take_unsent() {
             if batch.size() > limit && batch.len() > 1 {
                 self.unsent.extend(batch.rebuild(pool, limit, usize::MAX));
@@ -235,7 +241,7 @@ impl Queue {
 pub(crate) struct QueueId(usize);
 
 #[derive(Debug, Default)]
-struct Topic {
+struct TopicQueues {
     ids: BTreeMap<Option<i32>, QueueId>,
     /// The partition of the topic's latest record, and the first set that was admitted since the
     /// last record for another partition.
@@ -244,7 +250,7 @@ struct Topic {
 
 /// The queues that are in use.
 pub(super) struct Queues {
-    topics: BTreeMap<Arc<str>, Topic>,
+    topics: BTreeMap<Arc<str>, TopicQueues>,
     all: Slab<Queue>,
     epochs: Epochs,
     /// The sequence counters of the partitions that have no queue at present.
@@ -326,7 +332,7 @@ impl Queues {
                 pipeline: Pipeline::new(self.epochs, numbering),
                 unsent: VecDeque::new(),
                 unsent_memory: 0,
-                state: State::Ready,
+                state: QueueState::Ready,
                 failures: 0,
                 failing: None,
             }))

@@ -41,7 +41,7 @@ impl fmt::Display for Refusal {
 }
 
 #[derive(Debug)]
-struct Entry {
+struct KnownRefusal {
     refusal: Refusal,
     /// `None` once the refusal must be confirmed by another attempt with idempotence.
     valid_until: Option<Instant>,
@@ -49,14 +49,14 @@ struct Entry {
 
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    of_cluster: Option<Entry>,
-    of_topics: BTreeMap<Arc<str>, Entry>,
+    of_cluster: Option<KnownRefusal>,
+    of_topics: BTreeMap<Arc<str>, KnownRefusal>,
 }
 
 impl Refusals {
     /// Returns whether the refusal is new.
     pub(super) fn insert(&mut self, now: Instant, refusal: Refusal) -> bool {
-        let entry = Entry {
+        let entry = KnownRefusal {
             refusal,
             valid_until: Some(now + VALIDITY),
         };
@@ -97,7 +97,7 @@ impl Refusals {
         }
     }
 
-    fn of(&self, topic: &str) -> Option<&Entry> {
+    fn of(&self, topic: &str) -> Option<&KnownRefusal> {
         self.of_cluster
             .as_ref()
             .or_else(|| self.of_topics.get(topic))

@@ -16,7 +16,7 @@ const HALF_LIFE: Duration = Duration::from_secs(1);
 
 /// How well a partition would serve another record. The greatest is the best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Standing {
+pub(super) enum PartitionRank {
     /// The partition's own latest attempt has failed.
     Failing,
     /// The partition has no leader, or its leader is failing or throttles the producer.
@@ -31,7 +31,7 @@ pub(super) enum Standing {
 
 /// Whether records still stick to the current partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Turn {
+enum StickyState {
     /// The turn continues, and has placed this many bytes.
     Running(usize),
     /// The turn has placed this many bytes, but the next record must check the partition's rank
@@ -44,7 +44,7 @@ enum Turn {
 pub(super) struct Spread {
     /// The partition of the latest turn.
     current: usize,
-    turn: Turn,
+    turn: StickyState,
     /// How many more bytes each partition has received than the one that was chosen last had. It is empty until the first record.
     leads: Vec<usize>,
     halved_at: Instant,
@@ -55,7 +55,7 @@ impl Spread {
     pub(super) const fn new(now: Instant, random: usize) -> Self {
         Self {
             current: random,
-            turn: Turn::Ended,
+            turn: StickyState::Ended,
             leads: Vec::new(),
             halved_at: now,
         }
@@ -64,7 +64,9 @@ impl Spread {
     /// Places a record of `bytes` in the current turn, unless the turn has ended or needs a decision.
     pub(super) fn continue_turn(&mut self, bytes: usize, batch_size: usize) -> Option<i32> {
         match self.turn {
-            Turn::Running(placed) if placed < batch_size.max(1) => Some(self.place(placed, bytes)),
+            StickyState::Running(placed) if placed < batch_size.max(1) => {
+                Some(self.place(placed, bytes))
+            }
             _ => None,
         }
     }
@@ -76,21 +78,21 @@ impl Spread {
         now: Instant,
         bytes: usize,
         (count, batch_size): (usize, usize),
-        standing: impl Fn(usize) -> Standing,
+        rank_of: impl Fn(usize) -> PartitionRank,
     ) -> i32 {
         self.leads.resize(count, 0);
         self.fade(now);
         let unfinished = match self.turn {
-            Turn::Unconfirmed(placed) if placed < batch_size && self.current < count => {
-                Some((placed, standing(self.current)))
+            StickyState::Unconfirmed(placed) if placed < batch_size && self.current < count => {
+                Some((placed, rank_of(self.current)))
             }
             _ => None,
         };
-        if let Some((placed, Standing::Prompt)) = unfinished {
+        if let Some((placed, PartitionRank::Prompt)) = unfinished {
             return self.place(placed, bytes);
         }
-        let (best, its_standing) = self.best(standing);
-        if let Some((placed, _)) = unfinished.filter(|(_, own)| *own >= its_standing) {
+        let (best, best_rank) = self.best(rank_of);
+        if let Some((placed, _)) = unfinished.filter(|(_, own)| *own >= best_rank) {
             return self.place(placed, bytes);
         }
         // A partition that is passed over loses its share, so that it is not flooded when it recovers.
@@ -115,17 +117,17 @@ impl Spread {
     }
 
     /// Among the partitions with the best rank, the next one with the fewest bytes.
-    fn best(&self, standing: impl Fn(usize) -> Standing) -> (usize, Standing) {
+    fn best(&self, rank_of: impl Fn(usize) -> PartitionRank) -> (usize, PartitionRank) {
         let count = self.leads.len();
         let first = (self.current % count + 1) % count;
-        let rank = |index: usize| (standing(index), Reverse(self.leads[index]));
+        let rank = |index: usize| (rank_of(index), Reverse(self.leads[index]));
         let mut best = first;
         let mut best_rank = rank(first);
         for index in (first + 1..count).chain(0..first) {
-            if best_rank == (Standing::Prompt, Reverse(0)) {
+            if best_rank == (PartitionRank::Prompt, Reverse(0)) {
                 break;
             }
-            if (Standing::Prompt, Reverse(self.leads[index])) > best_rank
+            if (PartitionRank::Prompt, Reverse(self.leads[index])) > best_rank
                 && let own = rank(index)
                 && own > best_rank
             {
@@ -137,7 +139,7 @@ impl Spread {
     }
 
     fn place(&mut self, placed: usize, bytes: usize) -> i32 {
-        self.turn = Turn::Running(placed + bytes);
+        self.turn = StickyState::Running(placed + bytes);
         self.leads[self.current] += bytes;
         self.current as i32
     }
@@ -150,8 +152,8 @@ impl Spread {
     /// Makes the next record check the rank of its partition.
     pub(super) const fn doubt_turn(&mut self) {
         self.turn = match self.turn {
-            Turn::Running(0) => Turn::Ended,
-            Turn::Running(placed) => Turn::Unconfirmed(placed),
+            StickyState::Running(0) => StickyState::Ended,
+            StickyState::Running(placed) => StickyState::Unconfirmed(placed),
             other => other,
         };
     }
@@ -160,11 +162,11 @@ impl Spread {
     /// If that has no room either, the turn stays there until [`doubt_turn`](Self::doubt_turn) is
     /// called, so that rejections do not each cost a search.
     pub(super) fn take_back(&mut self, bytes: usize) {
-        if let Turn::Running(placed) = self.turn {
+        if let StickyState::Running(placed) = self.turn {
             self.leads[self.current] -= bytes;
             self.turn = match placed - bytes {
-                0 => Turn::Running(0),
-                _ => Turn::Ended,
+                0 => StickyState::Running(0),
+                _ => StickyState::Ended,
             };
         }
     }
@@ -172,7 +174,7 @@ impl Spread {
     /// Ends the turn of this partition, whose batch has been sent.
     pub(super) fn end_turn(&mut self, partition: Option<usize>) {
         if partition == Some(self.current) {
-            self.turn = Turn::Ended;
+            self.turn = StickyState::Ended;
         }
     }
 }
@@ -188,16 +190,16 @@ mod tests {
         let now = actor_kit::now();
         let visits = Cell::new(0);
         let mut spread = Spread::new(now, 0);
-        let standing = |_| {
+        let rank_of = |_| {
             visits.set(visits.get() + 1);
-            Standing::Unavailable
+            PartitionRank::Unavailable
         };
         let mut tried = Vec::new();
         for _ in 0..3 {
             for _ in 0..100 {
                 let partition = spread.continue_turn(10, 1_000);
                 tried.push(
-                    partition.unwrap_or_else(|| spread.choose(now, 10, (50, 1_000), standing)),
+                    partition.unwrap_or_else(|| spread.choose(now, 10, (50, 1_000), rank_of)),
                 );
                 spread.take_back(10);
             }

@@ -17,12 +17,12 @@
 mod abort;
 mod blocking;
 mod failure;
+mod monitor;
 mod open;
 mod outputs;
 mod requests;
 mod responses;
 mod timeouts;
-mod watch;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -34,9 +34,9 @@ use kafka_types::{ErrorCode, Peer, TopicPartition};
 use kafka_wire::WireError;
 
 use self::blocking::Caller;
+use self::monitor::WriteMonitor;
 pub(crate) use self::open::Ending;
 pub(crate) use self::requests::{Call, Request, Response};
-use self::watch::Watch;
 use super::identity::Mode;
 use super::writer::Writer;
 use super::{CallId, Effect, Protocol, Session};
@@ -81,7 +81,7 @@ impl Step {
 
 /// What a call of the transactional producer requests.
 #[derive(Debug)]
-pub(crate) enum Job {
+pub(crate) enum TransactionCall {
     /// Only the acquisition of the transactional id.
     Session,
     /// A transaction whose records are all known. It is isolating if it has a list of suspects: the
@@ -118,7 +118,7 @@ struct Active {
     started: Instant,
     report: WriteReport,
     /// Finds the causes of a failure. Only an isolating transaction has one.
-    watch: Option<Watch>,
+    monitor: Option<WriteMonitor>,
     /// The first failure.
     error: Option<TransactionError>,
     /// The first fatal error, and when it becomes the result although the transaction has not been settled.
@@ -136,7 +136,7 @@ impl Active {
             offsets: Vec::new(),
             started: now,
             report: WriteReport::default(),
-            watch: None,
+            monitor: None,
             error: None,
             fatal: None,
             evidence: Evidence::default(),
@@ -145,8 +145,8 @@ impl Active {
 
     /// Notes the time from which the writer may send batches, unless an earlier one is known.
     fn may_write(&mut self, since: Instant) {
-        if let Some(watch) = &mut self.watch {
-            watch.writing_since.get_or_insert(since);
+        if let Some(monitor) = &mut self.monitor {
+            monitor.writing_since.get_or_insert(since);
         }
     }
 }
@@ -185,7 +185,7 @@ struct Evidence {
 pub(super) struct Transactions {
     config: TransactionConfig,
     /// The calls after the current one.
-    pub(super) calls: VecDeque<(CallId, Job)>,
+    pub(super) calls: VecDeque<(CallId, TransactionCall)>,
     active: Option<Active>,
     /// An application's transaction whose outcome is unknown, until its handle is dropped. The handle's owner may still have to rewind
     /// the inputs, and a transaction that began earlier could commit offsets beyond them.
@@ -240,7 +240,9 @@ impl Transactions {
     /// accepted its offsets.
     pub(super) fn revoke(&mut self, writer: &mut Writer) {
         let error = TransactionError::Aborted(AbortCause::Revoked);
-        self.dismiss(writer, &error, |_, job| !matches!(job, Job::Session));
+        self.dismiss(writer, &error, |_, kind| {
+            !matches!(kind, TransactionCall::Session)
+        });
         if self.step <= Step::CommitOffsets {
             self.fail(writer, error);
         }
@@ -251,10 +253,10 @@ impl Transactions {
         &mut self,
         writer: &mut Writer,
         error: &TransactionError,
-        is_failed: impl Fn(CallId, &Job) -> bool,
+        is_failed: impl Fn(CallId, &TransactionCall) -> bool,
     ) {
-        self.calls.retain(|(call, job)| {
-            if !is_failed(*call, job) {
+        self.calls.retain(|(call, kind)| {
+            if !is_failed(*call, kind) {
                 return true;
             }
             writer
@@ -326,7 +328,7 @@ impl Transactions {
             step if step.is_running() && active.error.is_some() => return self.enter(Step::Drain),
             // The coordinator can end no transaction that includes a partition without a leader.
             Step::Idle | Step::Route => {
-                let is_ready = watch::pending(writer).all(|queue| match active.watch {
+                let is_ready = monitor::pending(writer).all(|queue| match active.monitor {
                     Some(_) => writer.leader(queue).is_some(),
                     None => writer.cluster.has(&queue.destination),
                 });
@@ -411,29 +413,33 @@ impl Transactions {
         if self.unsettled.is_some() {
             return false;
         }
-        let Some((call, job)) = self.calls.pop_front() else {
+        let Some((call, kind)) = self.calls.pop_front() else {
             return false;
         };
         let is_outsider = |member: &Member| member.generation < 0 || member.member_id.is_empty();
-        let result = match (job, self.stopped_by.clone()) {
+        let result = match (kind, self.stopped_by.clone()) {
             (_, Some(error)) => Err(TransactionError::Fatal(error)),
-            (Job::Session, _) => Ok(()),
-            (Job::Open(_), _) => {
+            (TransactionCall::Session, _) => Ok(()),
+            (TransactionCall::Open(_), _) => {
                 self.active = Some(Active::new(call, Feed::Unused, writer.now));
                 writer.effects.push(Effect::Opened(call));
                 return self.open(writer);
             }
             // The group coordinator would take these values for those of a consumer outside the
             // group, and accept the offsets without checking the membership.
-            (Job::Whole(whole, _), _) if is_outsider(&whole.member) => {
+            (TransactionCall::Whole(whole, _), _) if is_outsider(&whole.member) => {
                 let cause = AbortCause::Membership(ErrorCode::UNKNOWN_MEMBER_ID);
                 Err(TransactionError::Aborted(cause))
             }
-            (Job::Whole(whole, _), _) if whole.offsets.is_empty() && whole.records() == 0 => Ok(()),
-            (Job::Whole(whole, suspects), _) => {
+            (TransactionCall::Whole(whole, _), _)
+                if whole.offsets.is_empty() && whole.records() == 0 =>
+            {
+                Ok(())
+            }
+            (TransactionCall::Whole(whole, suspects), _) => {
                 self.active = Some(Active {
-                    watch: suspects
-                        .map(|suspects| Watch::begin(writer, suspects, self.config.timeout)),
+                    monitor: suspects
+                        .map(|suspects| WriteMonitor::begin(writer, suspects, self.config.timeout)),
                     member: Some(whole.member),
                     offsets: requests::by_identification(whole.offsets),
                     ..Active::new(call, Feed::List, writer.now)
@@ -485,9 +491,9 @@ impl Transactions {
     fn finish(&mut self, writer: &mut Writer) {
         writer.identity.mode = Mode::Transactional(None);
         if let Some(active) = &mut self.active
-            && let Some(watch) = active.watch.take()
+            && let Some(monitor) = active.monitor.take()
         {
-            watch.end(writer, active.started, &mut active.report);
+            monitor.end(writer, active.started, &mut active.report);
             // A transaction with a rejected record could not have committed, whatever has ended its search for more.
             if let Some(first) = active.rejection().cloned()
                 && let Some(TransactionError::Aborted(AbortCause::Transient(_))) = active.error

@@ -26,12 +26,12 @@ use self::lookups::Lookups;
 pub(crate) use self::memory::{Limit, Precedence, Reserved, Room};
 use self::results::Results;
 pub(crate) use self::results::{Event, Settled};
-use self::window::Window;
+use self::window::SendWindow;
 use super::brokers::Broker;
-use super::chunks::Pool;
+use super::chunks::BatchPool;
 use super::cluster::Cluster;
 use super::identity::Identity;
-use super::queue::{Destination, Queue, Queues, State};
+use super::queue::{Destination, Queue, QueueState, Queues};
 use super::{CallId, Effect, ProducerId, RequestId, Time};
 use crate::intake::{Status, Totals};
 use crate::{ProduceError, ProducerConfig, Ticket, Unavailable};
@@ -57,7 +57,7 @@ pub(crate) struct Writer {
     /// The failed outputs that the processor has not withdrawn yet. No batch is sent meanwhile: if the failure stops the processor,
     /// it must be able to withdraw the outputs that are ordered after it.
     pub(super) failed_outputs: BTreeSet<Ticket>,
-    pub(crate) window: Window,
+    pub(crate) window: SendWindow,
     pub(super) queues: Queues,
     pub(super) brokers: BTreeMap<NodeId, Broker>,
     pub(super) identity: Identity,
@@ -69,7 +69,7 @@ pub(crate) struct Writer {
     stalled: Option<usize>,
     /// Whether a record has found no room since the latest response.
     is_full: bool,
-    pool: Pool,
+    pool: BatchPool,
     /// The ids of an application's sets that may still take records. The sets below the range take
     /// none and do not linger, and the ids above it are unused.
     open_sets: std::ops::Range<CallId>,
@@ -99,13 +99,13 @@ impl Writer {
             announced: None,
             suspects: BTreeMap::new(),
             failed_outputs: BTreeSet::new(),
-            window: Window::default(),
+            window: SendWindow::default(),
             brokers: BTreeMap::new(),
             results: Results::default(),
             held: 0,
             stalled: None,
             is_full: false,
-            pool: Pool::default(),
+            pool: BatchPool::default(),
             open_sets: CallId(0)..CallId(0),
             lookups: Lookups::default(),
             id_requests: IdRequests::default(),
@@ -164,7 +164,7 @@ impl Writer {
         let max_age = self.config.metadata_max_age;
         let of_queues = self.queues.iter().flat_map(|queue| {
             let backoff = match queue.state {
-                State::BackingOff(until) => Some(until),
+                QueueState::BackingOff(until) => Some(until),
                 _ => None,
             };
             [backoff, self.expiry(queue), self.retries_end(queue)]

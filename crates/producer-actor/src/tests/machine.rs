@@ -12,8 +12,8 @@ use record_batch::encode::compress_parts;
 
 use super::{SECOND, config, numbered};
 use crate::machine::{
-    CallId, Effect, Job, Leaders, Metadata, Outgoing, Produced, ProducerId, ProducerMachine,
-    Protocol, Rejection, Request, RequestId, Response, Session,
+    CallId, Effect, Leaders, Metadata, Outgoing, Produced, ProducerId, ProducerMachine, Protocol,
+    Rejection, Request, RequestId, Response, Session, TransactionCall,
 };
 use crate::{Member, Message, ProduceError, SendFailure, Transaction, TransactionConfig, Written};
 
@@ -275,7 +275,8 @@ fn a_record_that_is_rerouted_during_add_partitions_is_written_only_to_an_announc
     let message = Message::new("out".into(), 11, None, None, Vec::new());
     let member = Member::new("group".into(), 1, "member".into(), None);
     let transaction = Transaction::new(vec![message], member, BTreeMap::new());
-    test.machine.begin(CallId(0), Job::Whole(transaction, None));
+    test.machine
+        .begin(CallId(0), TransactionCall::Whole(transaction, None));
     test.machine.writer.config.metadata_max_age = SECOND;
     let session = Session {
         producer: test.producer_id.unwrap(),

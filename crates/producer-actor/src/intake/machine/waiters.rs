@@ -32,18 +32,18 @@ const WOKEN_AT_LAPSE: usize = 1_000;
 const RECHECK: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Ticket(u64);
+pub(crate) struct WaiterId(u64);
 
 /// How the sender of a record relates to the lines.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Applicant {
+pub(crate) enum SenderKind {
     /// A call that never waits. It cannot get a grant, so it passes the line if there is room for
     /// both.
     Impatient,
     /// The first attempt of a call that joins the line if it finds no room.
     New,
     /// A sender that is in a line.
-    Waiting(Ticket),
+    Waiting(WaiterId),
 }
 
 struct Waiter {
@@ -60,37 +60,41 @@ struct Waiter {
 
 #[derive(Default)]
 struct Line {
-    present: BTreeSet<Ticket>,
+    present: BTreeSet<WaiterId>,
     /// The senders that have not been polled since a grant lapsed.
-    absent: BTreeSet<Ticket>,
+    absent: BTreeSet<WaiterId>,
     /// The senders that a grant has woken after all earlier ones. They may pass the absent ones,
     /// also once that grant has lapsed.
-    passing: BTreeSet<Ticket>,
+    passing: BTreeSet<WaiterId>,
     /// The size of the records of all senders in the line.
     bytes: usize,
     grant: Option<Grant>,
 }
 
 struct Grant {
-    ticket: Ticket,
+    waiter_id: WaiterId,
     bytes: usize,
     lapses: Instant,
 }
 
 impl Line {
     /// The sender that is admitted next.
-    fn next(&self) -> Option<Ticket> {
+    fn next(&self) -> Option<WaiterId> {
         self.present.first().copied()
     }
 
     /// Whether an earlier, absent sender may be polled right after this one.
-    fn must_yield(&self, ticket: Ticket) -> bool {
-        self.absent.first().is_some_and(|absent| *absent < ticket)
-            && !self.passing.contains(&ticket)
+    fn must_yield(&self, waiter_id: WaiterId) -> bool {
+        self.absent
+            .first()
+            .is_some_and(|absent| *absent < waiter_id)
+            && !self.passing.contains(&waiter_id)
     }
 
-    fn is_granted_to(&self, ticket: Ticket) -> bool {
-        self.grant.as_ref().is_some_and(|it| it.ticket == ticket)
+    fn is_granted_to(&self, waiter_id: WaiterId) -> bool {
+        self.grant
+            .as_ref()
+            .is_some_and(|it| it.waiter_id == waiter_id)
     }
 
     fn end_grant(&mut self, reserved: &mut Reserved) {
@@ -103,19 +107,19 @@ impl Line {
 
 #[derive(Default)]
 pub(super) struct Waiters {
-    all: BTreeMap<Ticket, Waiter>,
+    all: BTreeMap<WaiterId, Waiter>,
     /// The present senders of all lines. An absent sender delays no other, so its time is checked
     /// only when it returns.
-    present: BTreeSet<Ticket>,
+    present: BTreeSet<WaiterId>,
     lines: BTreeMap<LineId, Line>,
     /// The sum of the grants.
     reserved: Reserved,
     /// The oldest sender that [awaits released memory](Room::Coming), and its limit for the later ones. Otherwise
     /// small records could take each release, and a large one would never fit.
-    foremost: Option<(Ticket, Limit)>,
+    foremost: Option<(WaiterId, Limit)>,
     /// When a grant lapses or the memory must be checked again, at the earliest.
     alarm: Option<Instant>,
-    last: Ticket,
+    last: WaiterId,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -159,7 +163,7 @@ impl Waiters {
         &self,
         writer: &Writer,
         record: &View<'_>,
-        applicant: Applicant,
+        sender: SenderKind,
     ) -> Precedence {
         if self.lines.is_empty() {
             return Precedence::After(Reserved::default());
@@ -167,22 +171,24 @@ impl Waiters {
         let topic = record.topic;
         let size = record.size();
         let id = LineId::of(&writer.cluster, topic, record.placement, record.key, size);
-        match (self.lines.get(&id), applicant) {
+        match (self.lines.get(&id), sender) {
             // Busy senders can keep a line in existence long after the shortage, by rejoining it.
-            (Some(line), Applicant::Impatient) if line.next().is_some() => {
+            (Some(line), SenderKind::Impatient) if line.next().is_some() => {
                 let mut reserved = self.reserved_before(None, record.topic);
                 // The line's records will count against both the memory and their partition's share of it.
                 reserved.bytes += 2 * line.bytes;
                 reserved.records += line.present.len();
                 Precedence::After(reserved)
             }
-            (Some(_), Applicant::New) => Precedence::Behind,
-            (Some(line), Applicant::Waiting(own)) if line.next() != Some(own) => Precedence::Behind,
-            (Some(line), Applicant::Waiting(own)) if line.is_granted_to(own) => {
+            (Some(_), SenderKind::New) => Precedence::Behind,
+            (Some(line), SenderKind::Waiting(own)) if line.next() != Some(own) => {
+                Precedence::Behind
+            }
+            (Some(line), SenderKind::Waiting(own)) if line.is_granted_to(own) => {
                 Precedence::After(Reserved::default())
             }
-            (Some(line), Applicant::Waiting(own)) if line.must_yield(own) => Precedence::Behind,
-            (_, Applicant::Waiting(own)) => {
+            (Some(line), SenderKind::Waiting(own)) if line.must_yield(own) => Precedence::Behind,
+            (_, SenderKind::Waiting(own)) => {
                 Precedence::After(self.reserved_before(Some(own), record.topic))
             }
             _ => Precedence::After(self.reserved_before(None, record.topic)),
@@ -190,7 +196,7 @@ impl Waiters {
     }
 
     /// What a sender must leave to the others.
-    fn reserved_before(&self, own: Option<Ticket>, topic: &str) -> Reserved {
+    fn reserved_before(&self, own: Option<WaiterId>, topic: &str) -> Reserved {
         let earlier = self
             .foremost
             .as_ref()
@@ -213,12 +219,12 @@ impl Waiters {
         woken.extend(self.all.values().map(|waiter| waiter.waker.clone()));
     }
 
-    /// Ends the waits and the grants whose time is over. A sender that has waited for `max.block.ms` finds its ticket gone.
+    /// Ends the waits and the grants whose time is over. A sender that has waited for `max.block.ms` finds its entry gone.
     pub(super) fn expire(&mut self, now: Instant, woken: &mut Vec<Waker>) {
-        while let Some(&ticket) = self.present.first()
-            && self.all[&ticket].until.is_some_and(|until| until <= now)
+        while let Some(&waiter_id) = self.present.first()
+            && self.all[&waiter_id].until.is_some_and(|until| until <= now)
         {
-            woken.extend(self.remove(ticket).map(|waiter| waiter.waker));
+            woken.extend(self.remove(waiter_id).map(|waiter| waiter.waker));
         }
         self.alarm = None;
         for line in self.lines.values_mut() {
@@ -232,12 +238,12 @@ impl Waiters {
             // The same task may own most of the line, and a grant for each in turn would take too long to find the others.
             line.end_grant(&mut self.reserved);
             for _ in 0..WOKEN_AT_LAPSE {
-                let Some(ticket) = line.present.pop_first() else {
+                let Some(waiter_id) = line.present.pop_first() else {
                     break;
                 };
-                self.present.remove(&ticket);
-                line.absent.insert(ticket);
-                woken.push(self.all[&ticket].waker.clone());
+                self.present.remove(&waiter_id);
+                line.absent.insert(waiter_id);
+                woken.push(self.all[&waiter_id].waker.clone());
             }
         }
     }
@@ -246,8 +252,8 @@ impl Waiters {
     pub(super) fn serve(&mut self, writer: &mut Writer, woken: &mut Vec<Waker>) -> bool {
         self.foremost = None;
         let firsts = self.lines.values().filter_map(Line::next);
-        for ticket in BTreeSet::from_iter(firsts) {
-            self.offer(&self.all[&ticket].line.clone(), writer, woken);
+        for waiter_id in BTreeSet::from_iter(firsts) {
+            self.offer(&self.all[&waiter_id].line.clone(), writer, woken);
         }
         let is_blocked = |line: &Line| line.grant.is_none() && !line.present.is_empty();
         self.lines.values().any(is_blocked)
@@ -256,11 +262,11 @@ impl Waiters {
     /// Gives the line's next sender a grant, if there is room for it.
     fn offer(&mut self, id: &LineId, writer: &mut Writer, woken: &mut Vec<Waker>) {
         let without_grant = self.lines.get(id).filter(|line| line.grant.is_none());
-        let Some(ticket) = without_grant.and_then(Line::next) else {
+        let Some(waiter_id) = without_grant.and_then(Line::next) else {
             return;
         };
-        let reserved = self.reserved_before(Some(ticket), &id.to.topic);
-        let waiter = &self.all[&ticket];
+        let reserved = self.reserved_before(Some(waiter_id), &id.to.topic);
+        let waiter = &self.all[&waiter_id];
         let full = waiter
             .full_partition
             .filter(|(_, until)| writer.now < *until);
@@ -281,9 +287,9 @@ impl Waiters {
                 self.reserved.records += 1;
                 self.alarm = earlier(self.alarm, Some(lapses));
                 woken.push(waiter.waker.clone());
-                line.passing.insert(ticket);
+                line.passing.insert(waiter_id);
                 line.grant = Some(Grant {
-                    ticket,
+                    waiter_id,
                     bytes,
                     lapses,
                 });
@@ -292,9 +298,9 @@ impl Waiters {
                 if self
                     .foremost
                     .as_ref()
-                    .is_none_or(|(oldest, _)| ticket <= *oldest) =>
+                    .is_none_or(|(oldest, _)| waiter_id <= *oldest) =>
             {
-                self.foremost = Some((ticket, limit));
+                self.foremost = Some((waiter_id, limit));
                 self.alarm = earlier(self.alarm, Some(writer.now + RECHECK));
             }
             Room::Coming(_) | Room::Withheld => {}
@@ -311,18 +317,21 @@ impl Waiters {
         let former = Vec::from_iter(ids.into_iter().filter_map(|id| self.lines.remove(&id)));
         for mut old in former {
             old.end_grant(&mut self.reserved);
-            for ticket in old.present {
-                self.place(cluster, ticket).present.insert(ticket);
+            for waiter_id in old.present {
+                self.place(cluster, waiter_id).present.insert(waiter_id);
             }
-            for ticket in old.absent {
-                self.place(cluster, ticket).absent.insert(ticket);
+            for waiter_id in old.absent {
+                self.place(cluster, waiter_id).absent.insert(waiter_id);
             }
         }
     }
 
     /// Counts a waiter in the line to which it belongs now, and returns that line.
-    fn place(&mut self, cluster: &Cluster, ticket: Ticket) -> &mut Line {
-        let waiter = self.all.get_mut(&ticket).expect("a line has only waiters");
+    fn place(&mut self, cluster: &Cluster, waiter_id: WaiterId) -> &mut Line {
+        let waiter = self
+            .all
+            .get_mut(&waiter_id)
+            .expect("a line has only waiters");
         let topic = &waiter.line.to.topic;
         let key = waiter.key.as_deref();
         waiter.line = LineId::of(cluster, topic, waiter.placement, key, waiter.size);
@@ -331,7 +340,7 @@ impl Waiters {
         line
     }
 
-    fn join(&mut self, writer: &Writer, record: &View<'_>, waker: &Waker) -> Ticket {
+    fn join(&mut self, writer: &Writer, record: &View<'_>, waker: &Waker) -> WaiterId {
         self.last.0 += 1;
         let waiter = Waiter {
             line: LineId::first(record.topic),
@@ -343,37 +352,39 @@ impl Waiters {
             until: writer.now.checked_add(writer.config.intake.max_block),
             waker: waker.clone(),
         };
-        let ticket = self.last;
-        self.all.insert(ticket, waiter);
-        self.place(&writer.cluster, ticket).present.insert(ticket);
-        self.present.insert(ticket);
-        ticket
+        let waiter_id = self.last;
+        self.all.insert(waiter_id, waiter);
+        self.place(&writer.cluster, waiter_id)
+            .present
+            .insert(waiter_id);
+        self.present.insert(waiter_id);
+        waiter_id
     }
 
     /// Notes that a sender is being polled. Returns `false` if its time is over.
-    fn polled(&mut self, ticket: Ticket, waker: &Waker) -> bool {
-        let Some(waiter) = self.all.get_mut(&ticket) else {
+    fn polled(&mut self, waiter_id: WaiterId, waker: &Waker) -> bool {
+        let Some(waiter) = self.all.get_mut(&waiter_id) else {
             return false;
         };
         waiter.waker.clone_from(waker);
         if let Some(line) = self.lines.get_mut(&waiter.line)
-            && line.absent.remove(&ticket)
+            && line.absent.remove(&waiter_id)
         {
-            line.passing.retain(|passing| *passing <= ticket);
-            line.present.insert(ticket);
-            self.present.insert(ticket);
+            line.passing.retain(|passing| *passing <= waiter_id);
+            line.present.insert(waiter_id);
+            self.present.insert(waiter_id);
         }
         true
     }
 
     /// Lets a sender continue to wait, after an attempt that has found no room.
-    fn stay(&mut self, ticket: Ticket, writer: &mut Writer, woken: &mut Vec<Waker>) {
-        let id = self.all[&ticket].line.clone();
+    fn stay(&mut self, waiter_id: WaiterId, writer: &mut Writer, woken: &mut Vec<Waker>) {
+        let id = self.all[&waiter_id].line.clone();
         let Some(line) = self.lines.get_mut(&id) else {
             return;
         };
-        let is_next = line.next() == Some(ticket);
-        let had_grant = line.is_granted_to(ticket);
+        let is_next = line.next() == Some(waiter_id);
+        let had_grant = line.is_granted_to(waiter_id);
         if had_grant {
             line.end_grant(&mut self.reserved);
         }
@@ -384,7 +395,7 @@ impl Waiters {
             // The grant has not sufficed. Repeating that estimate at each release would keep the memory from the other lines.
             (true, true) => {
                 let chosen = writer.cluster.spread_partition(&id.to.topic);
-                if let Some(waiter) = self.all.get_mut(&ticket) {
+                if let Some(waiter) = self.all.get_mut(&waiter_id) {
                     waiter.full_partition =
                         chosen.map(|partition| (partition, writer.now + RECHECK));
                 }
@@ -394,18 +405,19 @@ impl Waiters {
         }
     }
 
-    fn remove(&mut self, ticket: Ticket) -> Option<Waiter> {
-        let waiter = self.all.remove(&ticket)?;
-        self.present.remove(&ticket);
-        self.foremost.take_if(|(foremost, _)| *foremost == ticket);
+    fn remove(&mut self, waiter_id: WaiterId) -> Option<Waiter> {
+        let waiter = self.all.remove(&waiter_id)?;
+        self.present.remove(&waiter_id);
+        self.foremost
+            .take_if(|(foremost, _)| *foremost == waiter_id);
         let line = self.lines.get_mut(&waiter.line)?;
-        if line.is_granted_to(ticket) {
+        if line.is_granted_to(waiter_id) {
             line.end_grant(&mut self.reserved);
         }
         line.bytes -= waiter.size;
-        line.present.remove(&ticket);
-        line.absent.remove(&ticket);
-        line.passing.remove(&ticket);
+        line.present.remove(&waiter_id);
+        line.absent.remove(&waiter_id);
+        line.passing.remove(&waiter_id);
         if line.present.is_empty() && line.absent.is_empty() {
             self.lines.remove(&waiter.line);
         }
@@ -414,36 +426,36 @@ impl Waiters {
 }
 
 impl Intake {
-    /// Like [`admit`](Self::admit), but waits for memory. A caller that stops waiting must [`leave`](Self::leave) with its `ticket`.
+    /// Like [`admit`](Self::admit), but waits for memory. A caller that stops waiting must [`leave`](Self::leave) with its `waiter_id`.
     pub(in crate::intake) fn poll_admit(
         &mut self,
         record: &View<'_>,
-        ticket: &mut Option<Ticket>,
+        waiter_id: &mut Option<WaiterId>,
         waker: &Waker,
     ) -> Poll<Result<Receipt, Cause>> {
-        if let Some(own) = *ticket
+        if let Some(own) = *waiter_id
             && !self.waiters.polled(own, waker)
         {
             return Poll::Ready(Err(Cause::Full));
         }
-        let applicant = ticket.map_or(Applicant::New, Applicant::Waiting);
-        let result = self.admit(record, applicant);
+        let sender = waiter_id.map_or(SenderKind::New, SenderKind::Waiting);
+        let result = self.admit(record, sender);
         let writer = &mut self.machine.writer;
         if !matches!(result, Err(Cause::Full)) || writer.config.intake.max_block.is_zero() {
-            if let Some(own) = ticket.take() {
+            if let Some(own) = waiter_id.take() {
                 self.pass_on(own);
             }
             return Poll::Ready(result);
         }
-        let own = *ticket.get_or_insert_with(|| self.waiters.join(writer, record, waker));
+        let own = *waiter_id.get_or_insert_with(|| self.waiters.join(writer, record, waker));
         self.waiters.stay(own, writer, &mut self.woken);
         // The actor keeps the time, because the caller may have no runtime.
         self.needs_actor(self.waiters.next_timeout());
         Poll::Pending
     }
 
-    pub(in crate::intake) fn leave(&mut self, ticket: Ticket) {
-        self.pass_on(ticket);
+    pub(in crate::intake) fn leave(&mut self, waiter_id: WaiterId) {
+        self.pass_on(waiter_id);
         // The sender's grant may be what another line waits for.
         if self.waiters.oldest().is_some() {
             self.needs_actor(Some(self.machine.writer.now));
@@ -451,13 +463,13 @@ impl Intake {
     }
 
     /// Removes a sender, and offers the memory to the next one of its line.
-    fn pass_on(&mut self, ticket: Ticket) {
+    fn pass_on(&mut self, waiter_id: WaiterId) {
         let was_foremost = self
             .waiters
             .foremost
             .as_ref()
-            .is_some_and(|(foremost, _)| *foremost == ticket);
-        let Some(waiter) = self.waiters.remove(ticket) else {
+            .is_some_and(|(foremost, _)| *foremost == waiter_id);
+        let Some(waiter) = self.waiters.remove(waiter_id) else {
             return;
         };
         let writer = &mut self.machine.writer;

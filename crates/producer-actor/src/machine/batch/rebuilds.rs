@@ -7,7 +7,7 @@ use bytes::Bytes;
 use record_batch::encode::compress_parts;
 use record_batch::{Compression, DecodeOptions, Decoder, FreshBuffers, entries};
 
-use super::{Batch, CallId, Entry, FailedRecord, Pool, Run};
+use super::{Batch, BatchPool, CallId, Entry, FailedRecord, Run};
 use crate::{Message, Placement, Ticket};
 
 const WALL_CLOCK: i64 = 1_800_000_000_000;
@@ -72,7 +72,7 @@ fn owners<'a>(batch: &Batch, runs: impl IntoIterator<Item = &'a Run>) -> Vec<Own
 #[doc(hidden)]
 pub fn check_rebuild(choices: &[u8]) {
     let choices = &mut Choices(choices);
-    let pool = &mut Pool::default();
+    let pool = &mut BatchPool::default();
     pool.limit(1 << 20);
     let (batch, mut pending) = fill(choices, pool);
     let mut batches = vec![batch];
@@ -107,7 +107,7 @@ pub fn check_rebuild(choices: &[u8]) {
     }
 }
 
-fn fill(choices: &mut Choices<'_>, pool: &mut Pool) -> (Batch, Vec<Pending>) {
+fn fill(choices: &mut Choices<'_>, pool: &mut BatchPool) -> (Batch, Vec<Pending>) {
     let mut batch = Batch::new(pool);
     let time = (actor_kit::now(), WALL_CLOCK);
     let pending = (0..=choices.below(64)).map(|index| {
@@ -129,7 +129,7 @@ fn fill(choices: &mut Choices<'_>, pool: &mut Pool) -> (Batch, Vec<Pending>) {
     (batch, pending)
 }
 
-fn compress(batch: &mut Batch, choices: &mut Choices<'_>, pool: &mut Pool) {
+fn compress(batch: &mut Batch, choices: &mut Choices<'_>, pool: &mut BatchPool) {
     if let Some(codec) =
         Compression::from_id(choices.below(8) as u8).filter(|it| *it != Compression::None)
     {

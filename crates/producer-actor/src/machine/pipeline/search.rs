@@ -16,7 +16,7 @@ use kafka_types::ErrorCode;
 use super::counter::Sequence;
 use super::{Attempt, Fate, Pipeline, Sent};
 use crate::ProduceError;
-use crate::machine::chunks::Pool;
+use crate::machine::chunks::BatchPool;
 use crate::machine::identity::Epochs;
 
 #[derive(Debug)]
@@ -37,7 +37,7 @@ impl Pipeline {
     /// Divides the first batch further if it is a part that awaits its attempt, and has smaller parts that can be sent.
     pub(in crate::machine) fn shrink_part(
         &mut self,
-        pool: &mut Pool,
+        pool: &mut BatchPool,
         limit: usize,
         first_records: usize,
     ) {
@@ -57,7 +57,7 @@ impl Pipeline {
     /// Between rounds, replaces the first batch with the result of its [rebuild](super::Batch::rebuild).
     pub(in crate::machine) fn divide_first(
         &mut self,
-        pool: &mut Pool,
+        pool: &mut BatchPool,
         limit: usize,
         first_records: usize,
     ) -> Result<(), Undecidable> {
@@ -80,7 +80,7 @@ impl Pipeline {
 
     /// Rebuilds the first batch into parts with consecutive numbers, and starts the search unless
     /// one is running.
-    fn replace_first(&mut self, pool: &mut Pool, limit: usize, first_records: usize) {
+    fn replace_first(&mut self, pool: &mut BatchPool, limit: usize, first_records: usize) {
         let whole = self.sent.remove(0);
         if let Some(start) = whole.sequence {
             let ends = Vec::new();
@@ -110,7 +110,7 @@ impl Pipeline {
     /// Gives the first part the first unacknowledged number, which it has already unless records
     /// before it were omitted. The part is shortened until it ends where no transmission in doubt
     /// ends.
-    fn move_first_to_start(&mut self, pool: &mut Pool) -> Result<(), Undecidable> {
+    fn move_first_to_start(&mut self, pool: &mut BatchPool) -> Result<(), Undecidable> {
         while let (Some(search), Some(part)) = (&self.search, self.sent.first_mut()) {
             part.sequence = Some(search.start);
             let records = part.batch.len();

@@ -18,7 +18,7 @@ use super::search::Undecidable;
 use super::{Attempt, Pipeline, Transmission};
 use crate::Ticket;
 use crate::machine::batch::{Batch, BatchId};
-use crate::machine::chunks::Pool;
+use crate::machine::chunks::BatchPool;
 use crate::machine::identity::Epochs;
 
 #[derive(Debug, Default)]
@@ -91,7 +91,7 @@ impl Pipeline {
     /// Between rounds, leaves the withdrawn outputs out of the next attempt.
     pub(in crate::machine) fn omit_withdrawn(
         &mut self,
-        pool: &mut Pool,
+        pool: &mut BatchPool,
     ) -> Result<(), Undecidable> {
         while self.needs_substitute() {
             let mut earlier = self.substitutes.take().unwrap_or_default();
@@ -115,7 +115,7 @@ impl Pipeline {
     /// `substitutes`.
     fn add_substitute(
         &mut self,
-        pool: &mut Pool,
+        pool: &mut BatchPool,
         mut substitutes: Box<Substitutes>,
         length: usize,
     ) {

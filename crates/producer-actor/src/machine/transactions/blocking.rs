@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use super::{Job, Step, Transactions};
+use super::{Step, TransactionCall, Transactions};
 use crate::machine::writer::Writer;
 use crate::machine::{CallId, Effect};
 use crate::{AbortCause, FatalError, TransactionError, TransientCause};
@@ -49,7 +49,7 @@ impl Transactions {
             }
             (Some(Caller::BlockedSince(since)), _) => since.checked_add(limit),
             // The call may have waited for other tasks' transactions. That time counts only if they have made no progress.
-            (_, Some(&(_, Job::Open(called)))) => {
+            (_, Some(&(_, TransactionCall::Open(called)))) => {
                 let stalled_since = self.stalled_since?;
                 called.max(stalled_since).checked_add(limit)
             }
@@ -88,7 +88,7 @@ impl Transactions {
         } else if let Some((call, _)) = self.calls.pop_back() {
             // The acquisition of the id continues, so that the health reports its failure for as long as that lasts.
             if self.calls.is_empty() {
-                self.calls.push_back((NO_CALL, Job::Session));
+                self.calls.push_back((NO_CALL, TransactionCall::Session));
             }
             // After `Aborted`, a caller would expect its consumer to deliver the polled records again.
             let error = TransactionError::Fatal(FatalError::BeginTimedOut { after, last });

@@ -14,7 +14,7 @@ use crate::{
 
 /// What follows from a failed request to a coordinator.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(super) enum RequestFailure {
     /// The same request may succeed later.
     Retry(WireError),
     /// The transaction cannot commit.
@@ -96,7 +96,7 @@ pub(super) fn of_output(id: &Arc<str>, failure: SendFailure) -> TransactionError
     }
 }
 
-impl Failure {
+impl RequestFailure {
     /// Classifies a request that got no usable response.
     pub(super) fn of_wire(source: WireError) -> Self {
         match source {

@@ -47,8 +47,8 @@ impl Transactions {
         let Some(active) = &mut self.active else {
             return;
         };
-        let is_rejected = match &mut active.watch {
-            Some(watch) => watch.settled(writer, settled, &mut active.report),
+        let is_rejected = match &mut active.monitor {
+            Some(monitor) => monitor.settled(writer, settled, &mut active.report),
             None => false,
         };
         if settled.result.is_ok() {
@@ -88,7 +88,7 @@ impl Transactions {
         rejected: &BTreeMap<TopicPartition, ErrorCode>,
     ) -> Option<TransientCause> {
         let code = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-        let watch = self.active.as_mut()?.watch.as_mut();
+        let monitor = self.active.as_mut()?.monitor.as_mut();
         let denied = rejected.iter().filter(|(_, own)| **own == code);
         let denied = Vec::from_iter(denied.map(|(partition, _)| {
             let error = ProduceError::from_code(&partition.shared_topic(), code, None);
@@ -96,7 +96,7 @@ impl Transactions {
             (queue, error)
         }));
         let is_fatal = |(_, error): &(_, ProduceError)| {
-            !(writer.is_retried(error) || (writer.is_rejection(error) && watch.is_some()))
+            !(writer.is_retried(error) || (writer.is_rejection(error) && monitor.is_some()))
         };
         if denied.is_empty() || denied.iter().any(is_fatal) {
             return None;
@@ -111,7 +111,7 @@ impl Transactions {
         }
         // A revocation may already have withdrawn the records.
         let api = ApiKey::AddPartitionsToTxn;
-        let blamed = watch.and_then(|watch| watch.blame(writer));
+        let blamed = monitor.and_then(|monitor| monitor.blame(writer));
         Some(blamed.unwrap_or(TransientCause::Rejected { api, code }))
     }
 }

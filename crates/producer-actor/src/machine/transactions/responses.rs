@@ -7,7 +7,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use super::failure::{Failure, is_fenced, may_be_too_large};
+use super::failure::{RequestFailure, is_fenced, may_be_too_large};
 use super::{Active, Call, Evidence, Request, Response, Step, Transactions};
 use crate::machine::writer::Writer;
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session, Wire};
@@ -66,33 +66,33 @@ impl Transactions {
                 };
                 if let Some(cause) = denial {
                     let error = TransactionError::Aborted(AbortCause::Transient(cause));
-                    Some(Failure::End(error))
+                    Some(RequestFailure::End(error))
                 } else {
                     let feed = self.active.as_ref().map(|active| active.feed);
-                    Failure::of_partitions(&call, feed, rejected)
+                    RequestFailure::of_partitions(&call, feed, rejected)
                 }
             }
             Ok(Response::Error(code)) if is_fenced(code) && self.step > Step::Commit => {
                 return self.fenced(writer);
             }
-            Ok(Response::Error(code)) => Some(Failure::of_code(&call, code)),
+            Ok(Response::Error(code)) => Some(RequestFailure::of_code(&call, code)),
             Err(source) => {
                 writer.cluster.avoid(&call.peer);
                 self.forget_coordinator(&call);
                 let is_lookup = call.request.api() == ApiKey::FindCoordinator;
                 if is_lookup && !writer.tried_all_peers(self.failures) {
-                    Some(Failure::Retry(source))
+                    Some(RequestFailure::Retry(source))
                 } else {
-                    Some(Failure::of_wire(source))
+                    Some(RequestFailure::of_wire(source))
                 }
             }
         };
-        if let Some(Failure::End(error)) = &failure {
+        if let Some(RequestFailure::End(error)) = &failure {
             self.limit_if_fatal(writer, error);
         }
         match failure {
             None => self.succeeded(writer, call.request),
-            Some(Failure::Retry(error)) => {
+            Some(RequestFailure::Retry(error)) => {
                 self.back_off(writer, &call, error);
                 // A successor may take over during the backoff, so the epoch is checked again
                 // before the next InitProducerId.
@@ -100,7 +100,7 @@ impl Transactions {
                     self.step = Step::CheckEpoch;
                 }
             }
-            Some(Failure::End(error)) => match self.step {
+            Some(RequestFailure::End(error)) => match self.step {
                 // There may be nothing to abort. InitProducerId shows whether the failure lasts.
                 Step::Abort | Step::CheckEpoch => self.start_init(),
                 Step::Probe if matches!(error, TransactionError::Aborted(_)) => self.fenced(writer),

@@ -24,7 +24,7 @@ impl Transactions {
             return Some(*deadline);
         }
         let active = self.active.as_ref()?;
-        let is_excused = || match active.watch {
+        let is_excused = || match active.monitor {
             Some(_) => self.throttled_until(writer).is_some(),
             None => writer
                 .queues
@@ -51,8 +51,8 @@ impl Transactions {
 
     /// Until when a quota keeps the records of an isolating transaction from being sent.
     pub(super) fn throttled_until(&self, writer: &Writer) -> Option<Instant> {
-        let watch = self.active.as_ref()?.watch.as_ref()?;
-        watch.throttled_until(writer)
+        let monitor = self.active.as_ref()?.monitor.as_ref()?;
+        monitor.throttled_until(writer)
     }
 
     fn fatal(&self) -> Option<&(FatalError, Instant)> {
@@ -95,10 +95,10 @@ impl Transactions {
         // A throttle that lasts until the deadline leaves no time for the remaining writes.
         let is_throttled = deadline.is_some() && throttled_until >= deadline;
         let mut unavailable = None;
-        if let Some(watch) = &mut active.watch
-            && (is_due || (!is_throttled && watch.should_end(writer)))
+        if let Some(monitor) = &mut active.monitor
+            && (is_due || (!is_throttled && monitor.should_end(writer)))
         {
-            unavailable = watch.blame(writer);
+            unavailable = monitor.blame(writer);
         }
         let throttled = is_throttled.then_some(TransientCause::Throttled {
             timeout: self.config.timeout,

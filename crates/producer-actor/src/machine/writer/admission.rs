@@ -15,7 +15,7 @@ use crate::machine::CallId;
 use crate::machine::batch::{Batch, Entry, Indices, Run};
 use crate::machine::brokers::Broker;
 use crate::machine::queue::{Destination, Queue, QueueId};
-use crate::machine::spread::Standing;
+use crate::machine::spread::PartitionRank;
 use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Prospect, Ticket, View};
 
 /// The size of the batches of a topic without a partition count. They are never sent, and are
@@ -144,12 +144,12 @@ impl Writer {
         if !has_changed {
             return None;
         }
-        self.attention(&self.queues[id])
+        self.next_advance(&self.queues[id])
     }
 
     /// When the machine must advance for a queue whose next batch has just been opened or closed:
     /// for its next request, or for its oldest record's deadline.
-    fn attention(&self, queue: &Queue) -> Option<Instant> {
+    fn next_advance(&self, queue: &Queue) -> Option<Instant> {
         let request = if self.results.pending == 1 {
             // The first record starts a transaction's timeout.
             Some(self.now)
@@ -233,7 +233,7 @@ impl Writer {
         };
         topic.used = now;
         let latency = |node: &NodeId| self.brokers.get(node)?.latency;
-        let standing = |partition, leader: Option<NodeId>, fastest| {
+        let rank_of = |partition, leader: Option<NodeId>, fastest| {
             let queue = self.queues.find(name, partition).map(|id| &self.queues[id]);
             let broker = leader.and_then(|node| self.brokers.get(&node));
             if queue.is_some_and(|queue| queue.failing.is_some())
@@ -241,13 +241,13 @@ impl Writer {
                     .suspects
                     .contains_key(&Destination::new(name, Some(partition)))
             {
-                return Standing::Failing;
+                return PartitionRank::Failing;
             }
             if leader.is_none()
                 || broker
                     .is_some_and(|broker| broker.is_unavailable(now, self.config.request_timeout))
             {
-                return Standing::Unavailable;
+                return PartitionRank::Unavailable;
             }
             let is_late = |since: Instant, usual: Duration| now > since + 2 * usual + LATENCY_NOISE;
             let is_silent = |broker: &Broker| {
@@ -258,16 +258,16 @@ impl Writer {
             };
             let is_behind = |run: &Run| is_late(run.admitted + self.config.intake.linger, fastest);
             if broker.is_some_and(is_silent) {
-                Standing::Silent
+                PartitionRank::Silent
             } else if queue.and_then(Queue::oldest).is_some_and(is_behind) {
-                Standing::Behind
+                PartitionRank::Behind
             } else {
-                Standing::Prompt
+                PartitionRank::Prompt
             }
         };
         let partition = match record.placement.partition(record.key, count) {
             Some(partition) => partition,
-            None => topic.spread(now, size, latency, standing),
+            None => topic.spread(now, size, latency, rank_of),
         };
         (
             self.queues.open(name, Some(partition), unused),

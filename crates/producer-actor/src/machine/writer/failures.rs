@@ -10,7 +10,7 @@ use crate::machine::Effect;
 use crate::machine::batch::Run;
 use crate::machine::identity::Epochs;
 use crate::machine::pipeline::{Lack, Pipeline};
-use crate::machine::queue::{Failing, Queue, QueueId, State};
+use crate::machine::queue::{Failing, Queue, QueueId, QueueState};
 use crate::{Cause, Outcome, ProduceError, UnwritableTopic};
 
 impl Writer {
@@ -69,7 +69,7 @@ impl Writer {
         let now = self.now;
         self.cluster.replace_leader(&queue.destination, None);
         self.results.events.push(Event::Retried);
-        queue.state = State::BackingOff(now + backoff);
+        queue.state = QueueState::BackingOff(now + backoff);
         queue.failures = queue.failures.saturating_add(1);
         let earlier = queue.failing.take();
         if earlier.is_none() {
@@ -102,7 +102,7 @@ impl Writer {
                 self.missing_topics.insert(Arc::clone(topic), until);
             }
         }
-        self.queues[id].state = State::Ready;
+        self.queues[id].state = QueueState::Ready;
         self.fail(id, &error.into(), |batch, _| batch.take_all());
     }
 
@@ -110,7 +110,7 @@ impl Writer {
     /// again unchanged. They wait for new sequence numbers. An application's records in doubt fail
     /// instead, since the broker would not recognize them under other numbers, and could append
     /// them twice.
-    pub(super) fn dissolve(&mut self, id: QueueId, error: &ProduceError) {
+    pub(super) fn release_pipeline(&mut self, id: QueueId, error: &ProduceError) {
         let cause = Cause::InDoubt(Box::new(error.clone()));
         self.fail(id, &cause, |batch, outcome| match outcome {
             Outcome::Unknown => batch.take_where(Run::is_at_most_once),

@@ -145,7 +145,7 @@ impl Writer {
             && !self.identity.refusals.concern(&queue.destination.topic)
             && let Some(error) = queue.last_error().cloned()
         {
-            self.dissolve(id, &error);
+            self.release_pipeline(id, &error);
         }
     }
 }

@@ -10,7 +10,7 @@ use kafka_wire::WireError;
 
 use super::Writer;
 use crate::machine::batch::Run;
-use crate::machine::queue::{Queue, QueueId, State};
+use crate::machine::queue::{Queue, QueueId, QueueState};
 use crate::machine::{Effect, Leaders, Metadata, RequestId, Wire};
 use crate::{Outcome, Placement, ProduceError, UnwritableTopic};
 
@@ -85,9 +85,9 @@ impl Writer {
     /// request has had no response for too long.
     pub(super) fn request_metadata(&mut self) {
         let waiting = self.queues.select(|queue| match queue.state {
-            State::Ready => queue.is_ready() && self.leader(queue).is_none(),
-            State::AwaitingMetadata => true,
-            State::BackingOff(_) => false,
+            QueueState::Ready => queue.is_ready() && self.leader(queue).is_none(),
+            QueueState::AwaitingMetadata => true,
+            QueueState::BackingOff(_) => false,
         });
         let due = waiting
             .iter()
@@ -108,7 +108,7 @@ impl Writer {
         lookups.refreshing.append(&mut lookups.stale);
         let mut topics = lookups.refreshing.clone();
         for id in waiting {
-            self.queues[id].state = State::AwaitingMetadata;
+            self.queues[id].state = QueueState::AwaitingMetadata;
             topics.insert(Arc::clone(&self.queues[id].destination.topic));
         }
         if lookups.current.is_some() {
@@ -204,7 +204,9 @@ impl Writer {
         lookups.refreshing.clear();
         lookups.ended = Some(self.now);
         lookups.jitter = self.jitter.next();
-        let waiting = self.queues.select(|it| it.state == State::AwaitingMetadata);
+        let waiting = self
+            .queues
+            .select(|it| it.state == QueueState::AwaitingMetadata);
         let Metadata { brokers, topics } = match response {
             Ok(metadata) => metadata,
             Err(error) => return self.lookup_failed(&waiting, &error),
@@ -225,7 +227,7 @@ impl Writer {
             let queue = &self.queues[id];
             let to = &queue.destination;
             if self.leader(queue).is_some() || queue.is_empty() {
-                self.queues[id].state = State::Ready;
+                self.queues[id].state = QueueState::Ready;
                 continue;
             }
             let code = match (topics.get(&to.topic), self.missing_partition(queue)) {

@@ -12,7 +12,7 @@ use super::{Event, Writer};
 use crate::machine::batch::{BatchId, Run};
 use crate::machine::identity::Epochs;
 use crate::machine::pipeline::{Pipeline, Sent};
-use crate::machine::queue::{QueueId, State};
+use crate::machine::queue::{QueueId, QueueState};
 use crate::machine::{CONCURRENT_BACKOFF, Rejection};
 use crate::{Outcome, ProduceError, UnwritableTopic};
 
@@ -60,7 +60,7 @@ impl Writer {
             self.remedy(first, &rejection)
         };
         let batch = first.batch();
-        let failed = Failed {
+        let failed = FailedBatch {
             queue: id,
             batch: batch.id(),
             records: batch.len(),
@@ -119,7 +119,7 @@ impl Writer {
 
     /// Carries out a remedy. The batches that are known not to be in the log have left the pipeline
     /// and wait as unsent ones, so any that it still has are in doubt.
-    fn apply(&mut self, remedy: Remedy, failed: &Failed, rejection: Rejection) {
+    fn apply(&mut self, remedy: Remedy, failed: &FailedBatch, rejection: Rejection) {
         let id = failed.queue;
         let error = rejection.error;
         match remedy {
@@ -160,7 +160,7 @@ impl Writer {
                 // rejects late requests of the old one. It would not recognize a batch in doubt
                 // under new numbers, so an application's records in doubt fail instead of being
                 // written twice. The same holds for a substitute whose records were rejected.
-                self.dissolve(id, &error);
+                self.release_pipeline(id, &error);
                 self.queues[id].pipeline.renew_epoch();
                 self.back_off(id, error);
             }
@@ -170,7 +170,7 @@ impl Writer {
                 // not recognize those in doubt then, so an application's records in them fail.
                 let topic = Arc::clone(&self.queues[id].destination.topic);
                 self.refused(Some(topic), code);
-                self.dissolve(id, &error);
+                self.release_pipeline(id, &error);
             }
             // The substitute was out of order, so the broker has an earlier transmission under its
             // number. Those are repeated unchanged until the broker acknowledges one as a
@@ -184,7 +184,7 @@ impl Writer {
                 self.results.events.push(Event::MetConcurrent);
                 let queue = &mut self.queues[id];
                 let backoff = CONCURRENT_BACKOFF.delay(queue.failures, self.jitter.next());
-                queue.state = State::BackingOff(self.now + backoff);
+                queue.state = QueueState::BackingOff(self.now + backoff);
                 queue.failures = queue.failures.saturating_add(1);
             }
             Remedy::Retry => {
@@ -215,7 +215,7 @@ impl Writer {
                     self.cluster
                         .replace_leader(&self.queues[id].destination, None);
                 }
-                self.dissolve(id, &error);
+                self.release_pipeline(id, &error);
                 self.queues[id].pipeline.renew_epoch();
             }
         }
@@ -225,7 +225,7 @@ impl Writer {
     /// `first_records` in its first part. A batch in doubt is divided within the pipeline, which
     /// finds out whether it is in the log. If that is impossible, the batches give up their
     /// sequence numbers.
-    fn divide(&mut self, failed: &Failed, first_records: usize, error: &ProduceError) {
+    fn divide(&mut self, failed: &FailedBatch, first_records: usize, error: &ProduceError) {
         let pipeline = &mut self.queues[failed.queue].pipeline;
         if let Some(in_doubt) = pipeline.first() {
             // A closed connection proves nothing about the records, so it is no reason to omit any from a batch in doubt.
@@ -236,13 +236,13 @@ impl Writer {
                     return;
                 }
             }
-            self.dissolve(failed.queue, error);
+            self.release_pipeline(failed.queue, error);
         }
         self.queues[failed.queue].rebuild(&mut self.pool, failed.batch, usize::MAX, first_records);
     }
 
     /// Fails the records of the failed batch, and of no other.
-    fn fail_batch(&mut self, failed: &Failed, error: &ProduceError) {
+    fn fail_batch(&mut self, failed: &FailedBatch, error: &ProduceError) {
         self.queues[failed.queue].reset_failures();
         self.fail(failed.queue, &error.into(), |batch, _| {
             if batch.id() == failed.batch {
@@ -272,7 +272,7 @@ impl Writer {
                 Vec::new()
             }
         });
-        self.dissolve(id, cause);
+        self.release_pipeline(id, cause);
     }
 
     /// Fails the partition's unsent records that take at least the `size` of one that the broker has just rejected. Each would cost
@@ -301,7 +301,7 @@ fn remedy_for_substitute(error: &ProduceError) -> Option<Remedy> {
 }
 
 /// The first batch of a round, as it was transmitted.
-struct Failed {
+struct FailedBatch {
     queue: QueueId,
     batch: BatchId,
     records: usize,

@@ -13,8 +13,8 @@ use crate::machine::batch::{Batch, BatchId};
 use crate::machine::brokers::{Backlog, InFlight, MAX_IN_FLIGHT};
 use crate::machine::identity::Mode;
 use crate::machine::pipeline::{Lack, Pipeline, Transmission};
-use crate::machine::queue::{Queue, QueueId, State};
-use crate::machine::{CompressionJob, Effect, Outgoing};
+use crate::machine::queue::{Queue, QueueId, QueueState};
+use crate::machine::{CompressionTask, Effect, Outgoing};
 
 impl Writer {
     /// Sends what each queue needs next: a Metadata request, a connection, a producer id or its batches.
@@ -49,8 +49,8 @@ impl Writer {
     fn tidy(&mut self) {
         (self.held, self.stalled) = (0, None);
         self.queues.tidy(|queue| {
-            if matches!(queue.state, State::BackingOff(until) if until <= self.now) {
-                queue.state = State::Ready;
+            if matches!(queue.state, QueueState::BackingOff(until) if until <= self.now) {
+                queue.state = QueueState::Ready;
             }
             // A later batch can be written only after the earlier ones, so the pipeline is
             // abandoned only when none of its records awaits a result. It is also given up if a
@@ -79,7 +79,7 @@ impl Writer {
 
     /// Whether the queue's next batch may go to `leader`.
     pub(super) fn has_batch(&self, queue: &Queue, leader: NodeId) -> bool {
-        if queue.state != State::Ready || queue.next().is_none() {
+        if queue.state != QueueState::Ready || queue.next().is_none() {
             return false;
         }
         let pipeline = &queue.pipeline;
@@ -211,7 +211,7 @@ impl Writer {
         let start = self
             .brokers
             .get(&node)
-            .and_then(|broker| broker.next_turn.as_ref());
+            .and_then(|broker| broker.first_omitted.as_ref());
         let first = match start {
             Some(start) => ids.partition_point(|id| self.queues[*id].destination < *start),
             None => 0,
@@ -245,7 +245,7 @@ impl Writer {
         }
         broker.has_compressed = false;
         if let Some(id) = omitted {
-            broker.next_turn = Some(self.queues[id].destination.clone());
+            broker.first_omitted = Some(self.queues[id].destination.clone());
         }
         (chosen, bytes)
     }
@@ -254,7 +254,7 @@ impl Writer {
     fn compress(&mut self, queue: QueueId, batch: BatchId) {
         if let Some((_, records)) = self.queues[queue].change(batch, Batch::share) {
             self.effects
-                .push(Effect::Compress(CompressionJob { queue, batch }, records));
+                .push(Effect::Compress(CompressionTask { queue, batch }, records));
         }
     }
 
@@ -315,9 +315,9 @@ impl Writer {
 
     /// Replaces a batch's records with their compressed form, unless the batch has been withdrawn
     /// meanwhile.
-    pub(crate) fn compressed(&mut self, job: CompressionJob, bytes: Vec<u8>) {
+    pub(crate) fn compressed(&mut self, task: CompressionTask, bytes: Vec<u8>) {
         let codec = self.config.compression;
         let compress = |batch: &mut Batch| batch.set_compressed(&mut self.pool, codec, bytes);
-        self.queues[job.queue].change(job.batch, compress);
+        self.queues[task.queue].change(task.batch, compress);
     }
 }

@@ -27,7 +27,7 @@ pub(crate) enum Event {
 }
 
 /// A failure, with the bytes of its batch if a receipt can still return one of the records.
-type Failed = (Failure, Option<Arc<Encoded>>);
+type FailedRuns = (Failure, Option<Arc<Encoded>>);
 
 /// Runs of one batch that have the same result.
 #[derive(Debug)]
@@ -37,7 +37,7 @@ pub(crate) struct Settled {
     pub(crate) tickets: Vec<Ticket>,
     pub(crate) to: Destination,
     /// The place of the batch's first record; or else the failure, with the batch if a receipt can still return a record.
-    pub(crate) result: Result<Written, Failed>,
+    pub(crate) result: Result<Written, FailedRuns>,
 }
 
 impl Settled {
@@ -92,7 +92,7 @@ impl Results {
         to: &Destination,
         batch: &Batch,
         runs: Vec<Run>,
-        result: Result<Written, Failed>,
+        result: Result<Written, FailedRuns>,
     ) {
         if runs.is_empty() {
             return;

@@ -8,12 +8,12 @@ use std::time::Instant;
 /// The time in which batches may be sent. It has no end until the first call of
 /// [`set_end`](Self::set_end).
 #[derive(Debug, Default)]
-pub(crate) struct Window {
+pub(crate) struct SendWindow {
     end: Option<Instant>,
     reopened: Option<Instant>,
 }
 
-impl Window {
+impl SendWindow {
     pub(super) fn is_open(&self, now: Instant) -> bool {
         self.end.is_none_or(|end| now < end)
     }

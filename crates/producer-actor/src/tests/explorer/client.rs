@@ -18,7 +18,8 @@ use super::scenario::{BACKOFF, Caller, DEADLINE, Scenario, TRANSACTION_TIMEOUT};
 use crate::intake::Receipt;
 use crate::intake::machine::Intake;
 use crate::machine::{
-    CallId, CompressionJob, Effect, Ending, Job, ProducerMachine, Request, RequestId, Response,
+    CallId, CompressionTask, Effect, Ending, ProducerMachine, Request, RequestId, Response,
+    TransactionCall,
 };
 use crate::{AbortCause, Outcome, Ticket, Transaction, TransactionError, Verdict};
 
@@ -104,7 +105,7 @@ struct Shell {
     in_flight: [VecDeque<RequestId>; PARTITIONS],
     lookups: VecDeque<RequestId>,
     call: Option<Request>,
-    compressions: VecDeque<CompressionJob>,
+    compressions: VecDeque<CompressionTask>,
     replies: VecDeque<Reply>,
     is_updating: bool,
     is_woken: bool,
@@ -188,7 +189,7 @@ impl<'a> Client<'a> {
             Input::Admit(record) => self.admit(record),
             Input::Withdraw(record) => {
                 self.intake.withdraw(&BTreeSet::from([ticket(record)]));
-                self.shell.is_woken |= self.intake.take_call();
+                self.shell.is_woken |= self.intake.take_wakeup();
             }
             Input::EndCompression => {
                 let job = self.shell.compressions.pop_front().expect("a compression");
@@ -213,7 +214,7 @@ impl<'a> Client<'a> {
             Caller::Processor => _ = self.intake.write(ticket(record), &[message]),
             Caller::Application => match self.intake.admit(
                 &message.view(),
-                crate::intake::machine::Applicant::Impatient,
+                crate::intake::machine::SenderKind::Impatient,
             ) {
                 Ok(receipt) => {
                     self.receipts.push((record, receipt));
@@ -222,7 +223,7 @@ impl<'a> Client<'a> {
                 Err(_) => self.emit(|| Output::Refused(record)),
             },
         }
-        self.shell.is_woken |= self.intake.take_call();
+        self.shell.is_woken |= self.intake.take_wakeup();
     }
 
     /// Passes an input to the machine on the actor's thread.
@@ -263,12 +264,15 @@ impl<'a> Client<'a> {
             }
             Input::Begin(transaction) => {
                 let job = match self.scenario.caller {
-                    Caller::Application => Job::Open(self.now),
+                    Caller::Application => TransactionCall::Open(self.now),
                     Caller::Processor => {
                         let records = self.scenario.records_of(transaction).iter();
                         let messages = records.map(|it| codec::message(self.scenario, it));
                         let (member, offsets) = codec::inputs(transaction);
-                        Job::Whole(Transaction::new(messages.collect(), member, offsets), None)
+                        TransactionCall::Whole(
+                            Transaction::new(messages.collect(), member, offsets),
+                            None,
+                        )
                     }
                 };
                 machine.begin(call_id(transaction), job);

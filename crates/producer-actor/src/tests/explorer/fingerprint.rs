@@ -2,6 +2,10 @@
 //!
 //! States that differ only in their history get the same hash: ids count by their order, times by their rough distance from
 //! the present, and the [`IGNORED_FIELDS`] not at all. A field or an id that these rules miss only adds states.
+//!
+//! The rules match names, so renaming a part of the machine can change them. A new field that has
+//! one of the ignored names, or a new tuple struct whose name ends in `Id`, may merge states that
+//! differ. After such a change, compare the numbers of states that the explorer prints.
 
 use std::hash::{DefaultHasher, Hasher};
 use std::time::Instant;

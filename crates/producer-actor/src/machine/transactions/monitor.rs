@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::machine::queue::{Destination, Queue, State};
+use crate::machine::queue::{Destination, Queue, QueueState};
 use crate::machine::writer::{Settled, Writer};
 use crate::{Cause, SendFailure, TransientCause, Unavailable, UnwritableTopic, WriteReport};
 
@@ -19,7 +19,7 @@ use crate::{Cause, SendFailure, TransientCause, Unavailable, UnwritableTopic, Wr
 const LONGEST_FAILURE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+pub(super) struct WriteMonitor {
     /// The partitions that have failed the transaction.
     blamed: BTreeMap<Destination, Unavailable>,
     /// When the writes began, until they end.
@@ -27,7 +27,7 @@ pub(super) struct Watch {
     timeout: Duration,
 }
 
-impl Watch {
+impl WriteMonitor {
     /// Passes the suspects to the writer. This must precede the admission of the transaction's
     /// records, so that those without a key avoid the suspects.
     pub(super) fn begin(
@@ -127,7 +127,7 @@ impl Watch {
                 // This suspect may have recovered, which another one's failure must not hide.
                 None if is_suspect && is_writing => return false,
                 // If the data can name any topic, each transaction could otherwise wait for another missing one.
-                Some(failing) if matches!(queue.state, State::BackingOff(_)) => {
+                Some(failing) if matches!(queue.state, QueueState::BackingOff(_)) => {
                     let is_unwritable = writer
                         .policy_of(queue)
                         .is_some_and(|policy| policy != UnwritableTopic::Fail);
