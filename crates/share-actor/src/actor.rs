@@ -24,7 +24,7 @@ use metadata_actor::messages::{LeaderUnknown, RefreshMetadata, SnapshotChanged};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::{debug, info, warn};
 
-use self::leader::Leader;
+use self::leader::LeaderConnection;
 use crate::machine::{Effect, GroupResponse, Input, LinkEvent, ShareMachine};
 use crate::messages::{Done, ShareCommand};
 use crate::{Acknowledged, Event, ShareConfig, ShareError, ShareReport};
@@ -220,7 +220,7 @@ impl ShareActor {
         self.connections += 1;
         let connection = self.connections;
         let actor = ctx.address();
-        let leader = Leader {
+        let leader = LeaderConnection {
             peer,
             config: Arc::clone(&self.config),
             options: self.options.clone(),

@@ -26,6 +26,7 @@
 //! - Read [`ShareMachine::next_timeout`] after each input, and pass [`Input::Timer`] at that time.
 
 mod context;
+mod fairness;
 mod ledger;
 mod membership;
 mod quota;
@@ -37,7 +38,6 @@ mod selection;
 mod session;
 #[cfg(test)]
 mod tests;
-mod turns;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

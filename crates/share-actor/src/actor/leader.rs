@@ -16,14 +16,14 @@ use tokio::time::{Instant, timeout};
 use crate::ShareConfig;
 use crate::machine::LinkEvent;
 
-pub(super) struct Leader {
+pub(super) struct LeaderConnection {
     pub(super) peer: Peer,
     pub(super) config: Arc<ShareConfig>,
     pub(super) options: LinkOptions,
     pub(super) memory: Memory,
 }
 
-impl Leader {
+impl LeaderConnection {
     /// Connects and serves requests until the first failure.
     pub(super) async fn run(
         self,

@@ -34,7 +34,7 @@ pub(super) struct Pace {
     pub(super) fetched_at: Option<Instant>,
     /// The count of all ShareFetch requests when this session last took part in a round. The lowest
     /// has waited longest.
-    turn: u64,
+    last_round: u64,
     backoff: Duration,
 }
 
@@ -156,7 +156,7 @@ fn start_round(
         // With fewer records than leaders, it takes several rounds to visit them all.
         SHORT_WAIT.div_f64(ready.len().div_ceil(limits.max_records) as f64)
     };
-    ready.sort_by_key(|session| session.pace.turn);
+    ready.sort_by_key(|session| session.pace.last_round);
     ready.truncate(limits.max_records);
     limits.max_wait = limits.max_wait.min(longest);
     // Beside a leader that has records, one record suffices to find out whether another has some too.
@@ -166,7 +166,7 @@ fn start_round(
     let mut records = limits.max_records - probes;
     let mut leaders = ready.len() - probes;
     limits.max_bytes /= ready.len() as u64;
-    let mut has_turn = false;
+    let mut has_priority_fetch = false;
     for session in ready {
         limits.max_records = 1;
         if !is_probed(session) {
@@ -175,8 +175,8 @@ fn start_round(
             leaders -= 1;
         }
         session.fetch(limits, Purpose::Round, cx);
-        session.pace.turn = cx.traffic.fetch_requests;
-        has_turn |= session.selection.is_turn();
+        session.pace.last_round = cx.traffic.fetch_requests;
+        has_priority_fetch |= session.selection.is_priority_fetch();
     }
-    !has_turn
+    !has_priority_fetch
 }

@@ -30,12 +30,12 @@ pub(super) struct Route {
     retry: Retry,
     /// Whether the latest failure is that the metadata had no leader.
     has_lacked_leader: bool,
-    placement: Placement,
+    indexed: IndexEntry,
 }
 
 /// The state of a route as the [`Index`] and the sessions last received it.
 #[derive(Debug, Clone, Copy, Default)]
-struct Placement {
+struct IndexEntry {
     /// The leader, if its address is known.
     leader: Option<NodeId>,
     /// The partition is neither excluded nor in backoff.
@@ -43,7 +43,7 @@ struct Placement {
     backoff: Option<Instant>,
 }
 
-impl Placement {
+impl IndexEntry {
     /// The leader whose session may fetch the partition.
     fn session(self) -> Option<NodeId> {
         if self.is_fetchable { self.leader } else { None }
@@ -58,7 +58,7 @@ pub(super) enum Change {
 }
 
 #[derive(Debug, Default)]
-struct Leader {
+struct LeaderPartitions {
     partitions: usize,
     /// The partitions whose last attempt has failed.
     failing: BTreeSet<PartitionKey>,
@@ -67,17 +67,17 @@ struct Leader {
 /// All routes, by leader and by the end of their backoff.
 #[derive(Debug, Default)]
 struct Index {
-    leaders: BTreeMap<NodeId, Leader>,
+    leaders: BTreeMap<NodeId, LeaderPartitions>,
     backoffs: BTreeSet<(Instant, PartitionKey)>,
     changes: Vec<(NodeId, Change)>,
 }
 
 impl Index {
     /// Replaces the route's entry with `next`, and notes the resulting changes for the sessions.
-    fn place(&mut self, key: PartitionKey, route: &mut Route, next: Placement) {
+    fn place(&mut self, key: PartitionKey, route: &mut Route, next: IndexEntry) {
         #[cfg(test)]
         super::tests::count_visit();
-        let former = std::mem::replace(&mut route.placement, next);
+        let former = std::mem::replace(&mut route.indexed, next);
         if let Some(at) = former.backoff {
             self.backoffs.remove(&(at, key));
         }
@@ -116,7 +116,7 @@ impl Route {
     /// Why the partition cannot be fetched, and for how long. The lack of a leader ends as soon as
     /// the metadata has one, because under a quota the next ShareFetch can be a minute later.
     pub(super) fn failure(&self) -> Option<(ShareError, Duration)> {
-        if self.has_lacked_leader && self.placement.leader.is_some() {
+        if self.has_lacked_leader && self.indexed.leader.is_some() {
             None
         } else {
             self.retry.failure()
@@ -192,7 +192,7 @@ impl Routes {
                 leader_epoch: -1,
                 retry: Retry::default(),
                 has_lacked_leader: false,
-                placement: Placement::default(),
+                indexed: IndexEntry::default(),
             });
             match cluster.leader(topic, key.index) {
                 // A ShareFetch response has named a newer leader than this metadata.
@@ -200,8 +200,8 @@ impl Routes {
                 Some((node, epoch)) => route.set_leader(Some(node), epoch),
                 None => route.set_leader(None, -1),
             }
-            if route.placement.leader.is_none()
-                || route.placement.leader != route.reachable_leader(cluster)
+            if route.indexed.leader.is_none()
+                || route.indexed.leader != route.reachable_leader(cluster)
             {
                 self.changed.insert(*key);
             }
@@ -217,7 +217,7 @@ impl Routes {
                 .push(Effect::Assigned(self.keys.keys().cloned().collect()));
         }
         for (key, mut route) in previous {
-            self.index.place(key, &mut route, Placement::default());
+            self.index.place(key, &mut route, IndexEntry::default());
         }
     }
 
@@ -251,12 +251,12 @@ impl Routes {
                 self.failed.insert(key);
             }
             let backoff = route.retry.not_before().filter(|at| cx.now < *at);
-            let placement = Placement {
+            let indexed = IndexEntry {
                 leader,
                 is_fetchable: backoff.is_none() && !self.excluded.contains(&route.name),
                 backoff,
             };
-            self.index.place(key, route, placement);
+            self.index.place(key, route, indexed);
         }
         // This sets the timer for the backoff that ends first.
         if let Some(&(at, _)) = self.index.backoffs.first() {

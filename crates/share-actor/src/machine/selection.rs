@@ -9,8 +9,8 @@ use std::time::Instant;
 use kafka_types::TopicPartition;
 use kafka_wire::share::{PartitionKey, ShareRequest};
 
+use super::fairness::Fairness;
 use super::routes::Partitions;
-use super::turns::Turns;
 
 #[derive(Debug, Default)]
 pub(super) struct Selection {
@@ -30,7 +30,7 @@ pub(super) struct Selection {
     removed: BTreeSet<PartitionKey>,
     /// Whether the broker has the partitions of the latest ShareFetch.
     is_established: bool,
-    pub(super) turns: Turns,
+    pub(super) fairness: Fairness,
 }
 
 impl Selection {
@@ -76,7 +76,7 @@ impl Selection {
 
     /// Whether the latest ShareFetch has omitted wanted partitions. An empty response then says
     /// nothing about those.
-    pub(super) fn is_turn(&self) -> bool {
+    pub(super) fn is_priority_fetch(&self) -> bool {
         !self.left_out.is_empty()
     }
 
@@ -94,17 +94,17 @@ impl Selection {
         let mut request = ShareRequest::default();
         for key in removed {
             self.offered.remove(&key);
-            self.turns.leave(key, now);
+            self.fairness.leave(key, now);
             if !absent.remove(&key) {
                 request.forgotten.insert(key);
             }
         }
         for (key, name) in added {
             self.offered.insert(key, name);
-            self.turns.enter(key, now);
+            self.fairness.enter(key, now);
             absent.insert(key);
         }
-        self.left_out = self.turns.left_out(&self.offered, now);
+        self.left_out = self.fairness.left_out(&self.offered, now);
         self.bulky.take_if(|key| !self.offered.contains_key(key));
         self.is_alone = self.bulky.is_some() && self.left_out.is_empty();
         if self.is_alone {
@@ -146,15 +146,15 @@ impl Selection {
         }
         if is_full || self.is_alone || bulky.is_some() {
             let served = Vec::from_iter(served.filter(|key| self.requested(key).is_some()));
-            self.turns.passed_over_all_but(served, now);
+            self.fairness.passed_over_all_but(served, now);
         } else {
-            self.turns.served_all_but(&self.left_out, now);
+            self.fairness.served_all_but(&self.left_out, now);
         }
-        if self.is_turn() && !self.is_alone {
+        if self.is_priority_fetch() && !self.is_alone {
             if is_full {
-                self.turns.ended_full(now);
+                self.fairness.ended_full(now);
             } else {
-                self.turns.ended_with_room(now);
+                self.fairness.ended_with_room(now);
             }
         }
     }

@@ -251,7 +251,7 @@ impl Session {
         self.quota.restrict(&mut limits, cx.now);
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
         self.limits = limits;
-        if self.selection.is_turn() {
+        if self.selection.is_priority_fetch() {
             limits.max_wait = Duration::ZERO;
             // An acknowledgement adds its partition to the session, unless the same request forgets it.
             for (key, ledger) in &self.ledgers {
@@ -401,11 +401,11 @@ impl Session {
                     .clone()
                     .find(|found| found.records.len() as u64 > self.limits.max_bytes / 2);
                 // A watch is full with one record, for which it has waited.
-                if is_full || !self.selection.is_turn() {
+                if is_full || !self.selection.is_priority_fetch() {
                     self.pace.has_backlog = purpose == Purpose::Round && is_full;
                 }
                 if purpose == Purpose::Round && (is_full || bulky.is_some()) {
-                    self.selection.turns.measured(cx.now - self.started);
+                    self.selection.fairness.measured(cx.now - self.started);
                 }
                 self.selection.responded(
                     served.map(|found| found.key),
@@ -423,7 +423,7 @@ impl Session {
                 self.link_limit
                     .observe(bytes, read_time, self.lock_timeout / LOCK_TO_READ_TIME);
             }
-            if bytes > 0 || !self.selection.is_turn() {
+            if bytes > 0 || !self.selection.is_priority_fetch() {
                 self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
             }
             cx.traffic.fetched(bytes, self.started, cx.now);
@@ -497,7 +497,7 @@ impl Session {
             records,
             ranges,
             deliver_by,
-            round_trip: self.selection.turns.round_trip(),
+            round_trip: self.selection.fairness.round_trip(),
         })));
         bytes
     }

@@ -48,7 +48,7 @@ impl Model {
 }
 
 #[test]
-fn the_brokers_session_has_the_wanted_partitions_or_those_whose_turn_is_due() {
+fn the_brokers_session_has_the_wanted_partitions_or_those_that_are_due_for_priority() {
     for seed in 0..300 {
         let mut random = fastrand::Rng::with_seed(seed);
         let (mut selection, mut model) = (Selection::default(), Model::default());
@@ -89,7 +89,7 @@ fn the_brokers_session_has_the_wanted_partitions_or_those_whose_turn_is_due() {
 }
 
 #[test]
-fn a_partition_with_large_batches_is_fetched_alone_between_the_turns_of_the_others() {
+fn a_partition_with_large_batches_is_fetched_alone_between_the_priority_fetches_of_the_others() {
     let (mut selection, mut now) = (Selection::default(), actor_kit::now());
     (0..3).for_each(|index| selection.add(key(index), TopicPartition::new("t", index)));
     let mut fetch = |bulky: Option<PartitionKey>| {
@@ -119,7 +119,7 @@ fn distant_requests(partitions: i32, backlogs: i32) -> Vec<Vec<i32>> {
         let requested = Vec::from_iter((0..partitions).filter(is_requested));
         let served = (requested[0] < backlogs).then(|| key(requested[0]));
         now += round_trip;
-        selection.turns.measured(round_trip);
+        selection.fairness.measured(round_trip);
         selection.responded(served.into_iter(), served.is_some(), None, now);
         requested
     }))
@@ -141,8 +141,9 @@ fn each_backlog_of_a_distant_broker_gets_half_of_its_share() {
 }
 
 #[test]
-fn a_distant_backlog_waits_for_the_rotation_and_one_turn_of_each_other() {
-    // One response passes the partition over, the rotation gets six, and four others can have their turns first.
+fn a_distant_backlog_waits_for_the_rotation_and_one_priority_fetch_of_each_other() {
+    // One response passes the partition over, the rotation gets six, and four others can have
+    // their priority fetches first.
     let longest_wait = 1 + 6 + 4;
     let served = Vec::from_iter(distant_requests(5, 5).iter().map(|request| request[0]));
     for responses in served.windows(longest_wait + 1) {
@@ -154,7 +155,7 @@ fn a_distant_backlog_waits_for_the_rotation_and_one_turn_of_each_other() {
 }
 
 #[test]
-fn empty_turns_at_a_distant_broker_stay_three_seconds_apart() {
+fn empty_priority_fetches_at_a_distant_broker_stay_three_seconds_apart() {
     for backlogs in 1..5 {
         let requests = distant_requests(5, backlogs);
         let empty = (0..requests.len()).filter(|at| requests[*at][0] >= backlogs);

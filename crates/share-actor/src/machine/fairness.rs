@@ -35,7 +35,7 @@ const MEMORY: Duration = Duration::from_secs(60);
 /// A response passes over all the partitions that it omits, or none. They therefore share one time, and only the exceptions are
 /// listed. Each offered partition is in `waiting`, in `served`, or in *the rest*.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct Fairness {
     /// Since when the partitions in neither `waiting` nor `served` have waited, if they do.
     rest_since: Option<Instant>,
     waiting: BTreeMap<PartitionKey, Instant>,
@@ -53,7 +53,7 @@ pub(super) struct Turns {
     round_trip: RoundTrip,
 }
 
-impl Turns {
+impl Fairness {
     /// Notes how long a full response has taken.
     pub(super) fn measured(&mut self, time: Duration) {
         self.round_trip.observe(time);
