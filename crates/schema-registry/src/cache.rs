@@ -29,7 +29,8 @@ struct Entries<K, V> {
 impl<K: Hash + Eq + Clone, V> Cache<K, V> {
     pub(crate) fn new(capacity: NonZeroUsize) -> Self {
         // `LruCache::new` would allocate the whole capacity.
-        let (mut values, mut lookups) = (LruCache::unbounded(), LruCache::unbounded());
+        let mut values = LruCache::unbounded();
+        let mut lookups = LruCache::unbounded();
         values.resize(capacity);
         lookups.resize(capacity);
         Self(Mutex::new(Entries { values, lookups }))

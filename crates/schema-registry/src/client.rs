@@ -109,18 +109,23 @@ impl Client {
         bytes: &'a [u8],
         header: Option<&'a [u8]>,
     ) -> Result<Payload<'a>, Error> {
-        let (size, limit) = (bytes.len(), self.0.decoding.max_payload_bytes);
+        let size = bytes.len();
+        let limit = self.0.decoding.max_payload_bytes;
         if size > limit {
             return Err(Error::malformed(format_args!(
                 "{size} bytes exceed the payload limit of {limit}"
             )));
         }
         let (id, after_id) = wire::split_id(header.unwrap_or(bytes))?;
-        // A GUID is unique across contexts.
-        let subject = subject.filter(|_| matches!(id, SchemaId::Number(_)));
+        // The subject selects the context of a numeric id. A GUID is unique across contexts.
+        let is_numeric = matches!(id, SchemaId::Number(_));
+        let subject = if is_numeric { subject } else { None };
         let schema = match self.0.schemas.loaded::<dyn Lookup>(&(id, subject)) {
             Some(schema) => schema,
-            None => (self.fetch(id, subject).await).map_err(|error| error.context(id))?,
+            None => self
+                .fetch(id, subject)
+                .await
+                .map_err(|error| error.context(id))?,
         };
         Payload::new(id, schema, after_id, header.and(Some(bytes)))
             .map_err(|error| error.context(id))
@@ -138,7 +143,9 @@ impl Client {
         let Shared { api, decoding, .. } = &*self.0;
         let subject = subject.map(|subject| subject.to_string());
         let root = api.schema(id, subject.as_deref()).await?;
-        if let Some(rules) = root.rule_set.as_ref().filter(|_| !decoding.ignores_rules) {
+        if !decoding.ignores_rules
+            && let Some(rules) = &root.rule_set
+        {
             rules.check()?;
         }
         let format = root.schema_type.unwrap_or_default();
@@ -269,7 +276,9 @@ impl ClientBuilder {
             invalid("expected http:// or https:// URLs, with any credentials percent-encoded")
         })?;
         let invalid_proxy = || invalid("expected an http:// or https:// URL for the proxy");
-        let proxy = (self.proxy.as_deref())
+        let proxy = self
+            .proxy
+            .as_deref()
             .map(|url| parse_url(url).ok_or_else(invalid_proxy))
             .transpose()?;
         let capacity = NonZeroUsize::new(self.cache_capacity)

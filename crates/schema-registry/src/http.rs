@@ -154,7 +154,8 @@ impl Api {
     }
 
     pub(crate) async fn reference(&self, reference: &Reference) -> Result<Document, Error> {
-        let (subject, version) = (&reference.subject, reference.version.to_string());
+        let subject = &reference.subject;
+        let version = reference.version.to_string();
         let path = ["subjects", subject, "versions", &version];
         // Records outlive the soft deletion of their schemas.
         let lookup = |url| self.get(url, &path, Some(("deleted", "true")));
@@ -218,12 +219,14 @@ impl Api {
         query: Option<(&str, &str)>,
     ) -> Result<T, Failure> {
         let mut url = base.clone();
-        // These methods fail only for URLs without a host, which the builder rejects.
+        // Setting the path or the credentials fails only for a URL without a host, which the
+        // builder rejects.
         if let Ok(mut segments) = url.path_segments_mut() {
             segments.pop_if_empty().extend(path);
         }
         if self.credentials.is_some() {
-            let _ = (url.set_username(""), url.set_password(None));
+            let _ = url.set_username("");
+            let _ = url.set_password(None);
         }
         if let Some((name, value)) = query {
             url.query_pairs_mut().append_pair(name, value);
@@ -252,7 +255,8 @@ impl Api {
 }
 
 async fn receive<T: DeserializeOwned>(mut response: reqwest::Response) -> Result<T, Failure> {
-    let (status, mut body) = (response.status(), Vec::new());
+    let status = response.status();
+    let mut body = Vec::new();
     while body.len() <= MAX_SCHEMA_BYTES
         && let Some(chunk) = response.chunk().await?
     {

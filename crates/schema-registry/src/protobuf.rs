@@ -92,7 +92,8 @@ impl Schema {
     }
 
     pub(crate) fn message<M: Name + Default>(&self, path: &[u8], data: &[u8]) -> Result<M, Error> {
-        let (written, expected) = (self.split_type(path)?.0, M::full_name());
+        let (written, _) = self.split_type(path)?;
+        let expected = M::full_name();
         if written.full_name() != expected.trim_start_matches('.') {
             return Err(Error::malformed(format_args!(
                 "expected message {expected}, found {}",

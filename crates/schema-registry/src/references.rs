@@ -25,7 +25,9 @@ pub(crate) async fn resolve(
         let source = is_json.then(|| (reference.subject.clone(), reference.version));
         (reference.name.clone(), source)
     };
-    let (mut ordered, mut seen, mut size) = (Vec::new(), HashSet::new(), root.schema.len());
+    let mut ordered = Vec::new();
+    let mut seen = HashSet::new();
+    let mut size = root.schema.len();
     let mut path: Vec<Resolved> = Vec::new();
     loop {
         let parent = path.last().map_or(root, |(_, document)| document);

@@ -79,7 +79,8 @@ impl<'a> Cursor<'a> {
     /// Records a fault in the data, and stops all further work. Returns the first fault.
     #[cold]
     pub(super) fn fail(&mut self, message: impl fmt::Display) -> Fault {
-        (self.allowance, self.total_allowance) = (0, 0);
+        self.allowance = 0;
+        self.total_allowance = 0;
         let first = self.failure.get_or_insert_with(|| message.to_string());
         Fault::in_data(first.clone())
     }
@@ -181,7 +182,8 @@ impl<'a> Cursor<'a> {
     pub(super) fn divert(&mut self, source: &'a Source) -> (&'a [u8], usize) {
         let resume_at = (self.data, self.values.saturating_add(1));
         if let Source::Default(default) = source {
-            (self.data, self.values) = (default, usize::MAX);
+            self.data = default;
+            self.values = usize::MAX;
         }
         resume_at
     }
@@ -199,14 +201,16 @@ impl<'a> Cursor<'a> {
     }
 
     fn varint(&mut self) -> Result<u64, Fault> {
-        let (data, mut number) = (self.data, 0);
+        let data = self.data;
+        let mut number = 0;
         for index in 0..10 {
             let Some(&byte) = data.get(index) else {
                 return Err(self.truncated());
             };
             number |= u64::from(byte & 0x7f) << (7 * index);
-            // The tenth byte holds only one bit.
-            if byte < if index == 9 { 2 } else { 0x80 } {
+            // A byte without its high bit ends the number. The tenth byte may hold only one bit.
+            let last_byte_limit = if index == 9 { 2 } else { 0x80 };
+            if byte < last_byte_limit {
                 self.data = &data[index + 1..];
                 return Ok(number);
             }
@@ -276,7 +280,8 @@ impl<'a> Cursor<'a> {
             // A big-decimal nests the unscaled number and the scale in its bytes.
             None => {
                 let rest = std::mem::replace(&mut self.data, bytes);
-                let (unscaled, scale) = (self.bytes(Length::Prefixed)?, self.long()?);
+                let unscaled = self.bytes(Length::Prefixed)?;
+                let scale = self.long()?;
                 self.data = rest;
                 decimal::format(unscaled, scale)
             }
@@ -345,12 +350,14 @@ impl<'a> Cursor<'a> {
         Ok(true)
     }
 
-    /// Charges the least cost of all the block's items, so that an excessive count fails at once.
+    /// Starts the next block of an array or a map, and returns whether there is one. Charges the
+    /// least cost of all the block's items, so that an excessive count fails at once.
     pub(super) fn next_block(&mut self, blocks: &mut Blocks) -> Result<bool, Fault> {
-        // After an error there are no further items.
-        if std::mem::replace(&mut blocks.is_finished, true) {
+        if blocks.is_finished {
             return Ok(false);
         }
+        // The flag stays set if one of the reads below fails, so that no item follows an error.
+        blocks.is_finished = true;
         let count = self.long()?;
         if count < 0 {
             // A negative count is followed by the block's size in bytes.
@@ -358,7 +365,8 @@ impl<'a> Cursor<'a> {
         }
         let count = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
         self.count(count)?;
-        (blocks.remaining, blocks.is_finished) = (count, count == 0);
+        blocks.remaining = count;
+        blocks.is_finished = count == 0;
         Ok(count > 0)
     }
 

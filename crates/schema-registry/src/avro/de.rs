@@ -73,7 +73,9 @@ impl<'a> Decoder<'a> {
         S: DeserializeSeed<'de>,
     {
         let (node, label) = self.cursor.select(id)?;
-        let (data, depth, unfinished) = (self.cursor.data, self.cursor.depth, self.unfinished);
+        let data = self.cursor.data;
+        let depth = self.cursor.depth;
+        let unfinished = self.unfinished;
         self.unfinished += 1;
         let reading = Reading {
             decoder: self,
@@ -92,7 +94,8 @@ impl<'a> Decoder<'a> {
     #[cold]
     fn skip_from(&mut self, data: &'a [u8], depth: usize, node: &'a Node) {
         if !self.cursor.has_failed() {
-            (self.cursor.data, self.cursor.depth) = (data, depth);
+            self.cursor.data = data;
+            self.cursor.depth = depth;
             // The cursor keeps a fault, and reports it at the end.
             let _ = self.cursor.skip_node(node);
         }

@@ -37,22 +37,26 @@ pub(super) fn format(mut unscaled: &[u8], scale: i64) -> Option<String> {
     Some(text)
 }
 
-/// The magnitude of a negative number is its inverted bits plus one.
+/// Writes the decimal digits of a big-endian two's complement number, without its sign.
 fn write_magnitude(text: &mut String, bytes: &[u8], is_negative: bool) -> std::fmt::Result {
     const BASE: u64 = 10_u64.pow(16);
-    let mask = if is_negative { 0xff } else { 0 };
+    // The magnitude of a negative number is its inverted bits plus one.
+    let (mask, increment): (u8, u8) = if is_negative { (0xff, 1) } else { (0, 0) };
     let bytes = bytes.iter().map(|byte| byte ^ mask);
     if bytes.len() < size_of::<u128>() {
         let number = bytes.fold(0, |number, byte| number << 8 | u128::from(byte));
-        return write!(text, "{}", number + u128::from(is_negative));
+        return write!(text, "{}", number + u128::from(increment));
     }
     // Groups of 16 digits, lowest first.
     let mut groups: Vec<u64> = Vec::new();
-    let steps = bytes.map(|byte| (256, u64::from(byte)));
-    for (factor, mut carry) in steps.chain([(1, u64::from(is_negative))]) {
+    // Each step multiplies the number by a factor and then adds a byte or, last, the increment.
+    let byte_steps = bytes.map(|byte| (256, u64::from(byte)));
+    let last_step = (1, u64::from(increment));
+    for (factor, mut carry) in byte_steps.chain([last_step]) {
         for group in &mut groups {
             let sum = *group * factor + carry;
-            (*group, carry) = (sum % BASE, sum / BASE);
+            *group = sum % BASE;
+            carry = sum / BASE;
         }
         if carry > 0 {
             groups.push(carry);

@@ -70,8 +70,12 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
+    /// Appends `value` in the binary encoding of the type `id`. Returns `None` if the value does
+    /// not have that type, or exceeds a limit.
     fn encode(&mut self, id: TypeId, value: &Value, depth: usize) -> Option<()> {
-        self.spend(if depth > MAX_DEPTH { usize::MAX } else { 1 })?;
+        // Too deep a value spends all that remains, which is how `encode_all` recognizes a limit.
+        let cost = if depth > MAX_DEPTH { usize::MAX } else { 1 };
+        self.spend(cost)?;
         let types = self.types;
         match &types[id] {
             Type::Null => value.as_null()?,
@@ -97,10 +101,12 @@ impl Encoder<'_> {
                 self.count(symbols.iter().position(|symbol| value == symbol)?);
             }
             Type::Record { fields, .. } => {
-                let (values, declared) = (value.as_object()?, self.declared);
+                let values = value.as_object()?;
+                let declared = self.declared;
                 for (index, field) in fields.iter().enumerate() {
-                    let own = || declared.get(&(id.0, index)).copied();
-                    self.encode(field.of, values.get(&field.name).or_else(own)?, depth + 1)?;
+                    let field_default = || declared.get(&(id.0, index)).copied();
+                    let value = values.get(&field.name).or_else(field_default)?;
+                    self.encode(field.of, value, depth + 1)?;
                 }
             }
             Type::Array(of) => {
@@ -109,7 +115,10 @@ impl Encoder<'_> {
                 for item in items {
                     self.encode(*of, item, depth + 1)?;
                 }
-                self.out.extend((!items.is_empty()).then_some(0));
+                // A count of 0 ends the blocks. For an empty array, it has been written above.
+                if !items.is_empty() {
+                    self.out.push(0);
+                }
             }
             Type::Map(of) => {
                 let entries = value.as_object()?;
@@ -118,12 +127,14 @@ impl Encoder<'_> {
                     self.prefixed(key.as_bytes())?;
                     self.encode(*of, value, depth + 1)?;
                 }
-                self.out.extend((!entries.is_empty()).then_some(0));
+                if !entries.is_empty() {
+                    self.out.push(0);
+                }
             }
             // Since Avro 1.12, the default belongs to the first branch that it matches.
             Type::Union(branches) => {
                 let start = self.out.len();
-                branches.iter().enumerate().find_map(|(index, branch)| {
+                for (index, branch) in branches.iter().enumerate() {
                     self.out.truncate(start);
                     self.count(index);
                     let is_text_as_number = value.is_string()
@@ -131,9 +142,12 @@ impl Encoder<'_> {
                         && branches
                             .iter()
                             .any(|id| matches!(types[*id], Type::String(_)));
-                    self.encode(*branch, value, depth + 1)
-                        .filter(|()| !is_text_as_number)
-                })?;
+                    let is_encoded = self.encode(*branch, value, depth + 1).is_some();
+                    if is_encoded && !is_text_as_number {
+                        return Some(());
+                    }
+                }
+                return None;
             }
         }
         Some(())

@@ -116,12 +116,14 @@ impl<'a> Writer<'a> {
     fn map(&mut self, value: NodeId) -> Result<(), Fault> {
         self.cursor.enter(0)?;
         self.put(b"{")?;
-        let (mut blocks, mut entries) = (Blocks::default(), Vec::new());
+        let mut blocks = Blocks::default();
+        let mut entries = Vec::new();
         let first = self.out.len();
         while self.cursor.next(&mut blocks)? {
             self.cursor.charge(ENTRY_BYTES)?;
             self.separate(entries.len())?;
-            let (start, key) = (self.out.len(), self.cursor.text(Length::Prefixed)?);
+            let start = self.out.len();
+            let key = self.cursor.text(Length::Prefixed)?;
             self.key(key)?;
             self.value(value).map_err(|fault| fault.at(Step::Entry))?;
             entries.push((key, start..self.out.len()));
@@ -144,7 +146,9 @@ impl<'a> Writer<'a> {
         let unsorted = self.out[first..].to_vec();
         self.out.truncate(first);
         for (index, (_, place)) in entries.into_iter().enumerate() {
-            self.out.extend((index > 0).then_some(b','));
+            if index > 0 {
+                self.out.push(b',');
+            }
             self.out
                 .extend(&unsorted[place.start - first..place.end - first]);
         }
@@ -184,7 +188,8 @@ impl<'a> Writer<'a> {
     /// The limit applies to the buffer's capacity. Near the limit the buffer grows more slowly than by doubling.
     #[cold]
     fn grow(&mut self, needed: usize) -> Result<(), Fault> {
-        let (capacity, length) = (self.out.capacity(), self.out.len());
+        let capacity = self.out.capacity();
+        let length = self.out.len();
         let wanted = capacity.max(512).min(self.cursor.available() / 4);
         let growth = wanted.max(length + needed - capacity);
         self.cursor.charge(growth)?;

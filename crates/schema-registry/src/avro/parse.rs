@@ -43,7 +43,8 @@ pub(super) fn parse(text: &str, references: &[&str], role: Role) -> Result<Types
 
 fn parse_with(text: &str, references: &[&str], role: Role) -> Result<Types, Error> {
     let references: Result<Vec<_>, _> = references.iter().map(|text| document(text)).collect();
-    let (references, root) = (references?, document(text)?);
+    let references = references?;
+    let root = document(text)?;
     let mut parser = Parser::default();
     for reference in &references {
         parser.parse(reference, "")?;
@@ -74,9 +75,10 @@ fn document(text: &str) -> Result<Value, Error> {
 /// Replaces `//` and `/* */` comments, which Java accepts, with spaces.
 fn without_comments(text: &str) -> Vec<u8> {
     let mut bytes = text.as_bytes().to_vec();
-    let (mut at, mut in_string) = (0, false);
+    let mut at = 0;
+    let mut in_string = false;
     while let Some(rest) = bytes.get_mut(at..).filter(|rest| !rest.is_empty()) {
-        let comment = match (in_string, &*rest) {
+        let comment_length = match (in_string, &*rest) {
             (false, [b'/', b'/', ..]) => text[at..].find('\n').or(Some(rest.len())),
             (false, [b'/', b'*', ..]) => match text[at + 2..].find("*/") {
                 Some(length) => Some(length + 4),
@@ -84,22 +86,24 @@ fn without_comments(text: &str) -> Vec<u8> {
             },
             _ => None,
         };
-        at += match (comment, rest[0]) {
+        at += match (comment_length, rest[0]) {
             (Some(length), _) => {
                 rest[..length].fill(b' ');
                 length
             }
             (None, b'\\') => 2,
-            (None, byte) => {
-                in_string ^= byte == b'"';
+            (None, b'"') => {
+                in_string = !in_string;
                 1
             }
+            (None, _) => 1,
         };
     }
     bytes
 }
 
-/// Its recursion is bounded by `serde_json`, which rejects more than 128 levels.
+/// Builds the types of a schema from its JSON. The parser's recursion is bounded by `serde_json`,
+/// which rejects more than 128 levels.
 #[derive(Default)]
 struct Parser<'a> {
     types: Vec<Type>,
@@ -245,7 +249,8 @@ impl<'a> Parser<'a> {
 
     fn record(&mut self, id: TypeId, name: Name, object: &'a Object) -> Result<Type, Error> {
         let namespace = name.full.rsplit_once('.').map_or("", |(space, _)| space);
-        let (mut fields, mut names) = (Vec::new(), HashSet::new());
+        let mut fields = Vec::new();
+        let mut names = HashSet::new();
         for field in required(object, "fields", Value::as_array)? {
             let field = field.as_object();
             let field = field.ok_or_else(|| Error::unusable("a field must be a JSON object"))?;

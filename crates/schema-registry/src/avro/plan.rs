@@ -156,7 +156,8 @@ impl<'a> Compiler<'a> {
     }
 
     fn node(&mut self, written: Place, wanted: Place) -> Node {
-        let (from, to) = (self.at(written), self.at(wanted));
+        let from = self.at(written);
+        let to = self.at(wanted);
         match (from, to) {
             (Type::Union(branches), _) => {
                 let is_choice = self.is_choice(wanted);

@@ -50,7 +50,8 @@ pub(super) fn normalize(schema: &mut Map<String, Value>) {
         let draft = if is_older { 4 } else { 7 };
         *uri = format!("http://json-schema.org/draft-0{draft}/schema#");
     }
-    // These are annotations in Java, and the second form is that of draft 3.
+    // Java treats `contentEncoding` and `contentMediaType` as annotations, and does not validate
+    // them. A boolean `required` is the syntax of draft 3.
     schema.retain(|keyword, value| {
         !matches!(
             (keyword.as_str(), value),
@@ -81,11 +82,19 @@ pub(super) fn normalize(schema: &mut Map<String, Value>) {
 
 /// Percent-encodes the characters that a URI reference must not contain, as in `#/definitions/Page[Item]`.
 pub(super) fn encode(uri: &str) -> String {
-    let (mut encoded, mut has_fragment) = (String::new(), false);
+    let mut encoded = String::new();
+    let mut has_fragment = false;
     for (index, byte) in uri.bytes().enumerate() {
         let is_allowed = match byte {
-            b'#' => !std::mem::replace(&mut has_fragment, true),
-            b'%' => (uri.as_bytes().get(index + 1..index + 3))
+            // Only the first `#` starts the fragment.
+            b'#' if has_fragment => false,
+            b'#' => {
+                has_fragment = true;
+                true
+            }
+            b'%' => uri
+                .as_bytes()
+                .get(index + 1..index + 3)
                 .is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit)),
             _ => byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@/?".contains(&byte),
         };

@@ -17,13 +17,15 @@ const SMALL: usize = 128 << 10;
 
 /// The validator's index takes this much for each token.
 const TOKEN_BYTES: usize = 32;
-/// It reserves a token for so many bytes of text, and doubles the index if they do not suffice.
+/// The validator reserves one token for this many bytes of text, and doubles its index if those
+/// tokens do not suffice.
 const TEXT_PER_TOKEN: usize = 4;
-/// To find repeated keys, it builds two lists and a hash table for the members of one object at a time.
+/// To find repeated keys, the validator builds two lists and a hash table for the members of one
+/// object at a time.
 const MEMBER_BYTES: usize = 112;
-/// To explain a mismatch, it may build the value as a tree.
+/// To explain a mismatch, the validator may build the value as a tree.
 const EXPLAINED_TOKENS: usize = 128 << 10;
-/// To explain a failed `anyOf` or `oneOf`, it stores an error for each branch and token.
+/// To explain a failed `anyOf` or `oneOf`, the validator stores an error for each branch and token.
 const EXPLAINED_TOKENS_WITH_BRANCHES: usize = 16 << 10;
 
 /// Which of the keywords that need memory a schema uses.
@@ -48,17 +50,17 @@ pub(super) fn prepare(text: &str, keywords: Keywords) -> Result<Cow<'_, str>, Er
     // This also finds syntax errors, for which the validator would build a whole tree.
     let shape: Shape = serde_json::from_str(text).map_err(Error::malformed)?;
     let length = text.len().max(shape.tokens.saturating_mul(TEXT_PER_TOKEN));
-    let needed = [
-        (length / TEXT_PER_TOKEN, TOKEN_BYTES),
-        (length, usize::from(length > text.len())),
-        (shape.most_members, MEMBER_BYTES),
-        (
-            shape.most_items,
-            usize::from(keywords.has_unique_items) * unique::ITEM_BYTES,
-        ),
-    ];
-    let needed = needed.map(|(count, bytes)| count.saturating_mul(bytes));
-    let needed = needed.into_iter().fold(0, usize::saturating_add);
+    let index_bytes = (length / TEXT_PER_TOKEN).saturating_mul(TOKEN_BYTES);
+    let member_bytes = shape.most_members.saturating_mul(MEMBER_BYTES);
+    let mut needed = index_bytes.saturating_add(member_bytes);
+    if length > text.len() {
+        // Padding the text, as below, takes a copy.
+        needed = needed.saturating_add(length);
+    }
+    if keywords.has_unique_items {
+        let item_bytes = shape.most_items.saturating_mul(unique::ITEM_BYTES);
+        needed = needed.saturating_add(item_bytes);
+    }
     let limit = text.len().saturating_mul(FACTOR).saturating_add(BASE);
     if needed > limit {
         return Err(Error::malformed(format_args!(
@@ -149,7 +151,8 @@ impl<'de> Visitor<'de> for Shape {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
-        let (mut shape, mut count) = (Self::BRACKETS, 0);
+        let mut shape = Self::BRACKETS;
+        let mut count = 0;
         while let Some(item) = items.next_element()? {
             shape.add(item);
             count += 1;
@@ -159,7 +162,8 @@ impl<'de> Visitor<'de> for Shape {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self, A::Error> {
-        let (mut shape, mut count) = (Self::BRACKETS, 0);
+        let mut shape = Self::BRACKETS;
+        let mut count = 0;
         while let Some((key, value)) = members.next_entry()? {
             shape.add(key);
             shape.add(value);

@@ -23,11 +23,15 @@ pub(super) fn is_unique<'a, F: Json>(array: &impl Array<'a, F, Node = F::Node<'a
 /// An item that is far larger than all others equals none, and is not read to its end. Otherwise, nested arrays would
 /// hash the same data at every level.
 fn has_distinct_hashes<'a, F: Json>(array: &impl Array<'a, F, Node = F::Node<'a>>) -> bool {
-    let (keys, mut max_size) = (RandomState::new(), FIRST_SIZE);
+    let keys = RandomState::new();
+    let mut max_size = FIRST_SIZE;
     let mut hashes = Vec::with_capacity(array.len());
     while hashes.len() + 1 < array.len() {
         hashes.clear();
-        let hash = |item| hash::<F>(&item, &keys, &mut { max_size });
+        let hash = |item| {
+            let mut size_left = max_size;
+            hash::<F>(&item, &keys, &mut size_left)
+        };
         hashes.extend(array.elements().filter_map(hash));
         max_size = max_size.saturating_mul(GROWTH);
     }
@@ -49,11 +53,14 @@ fn hash<F: Json>(node: &F::Node<'_>, keys: &RandomState, size: &mut usize) -> Op
             Some(keys.hash_one((earlier, hash::<F>(&item, keys, size)?)))
         })?,
         // A sum does not depend on the order of the members.
-        JsonType::Object => (node.as_object()?.members()).try_fold(0, |sum, (name, value)| {
-            let name = hash_text(name.as_ref(), keys, size)?;
-            let member = keys.hash_one((name, hash::<F>(&value, keys, size)?));
-            Some(member.wrapping_add(sum))
-        })?,
+        JsonType::Object => node
+            .as_object()?
+            .members()
+            .try_fold(0, |sum, (name, value)| {
+                let name = hash_text(name.as_ref(), keys, size)?;
+                let member = keys.hash_one((name, hash::<F>(&value, keys, size)?));
+                Some(member.wrapping_add(sum))
+            })?,
     };
     Some(keys.hash_one((kind as u8, content)))
 }

@@ -77,7 +77,8 @@ fn describe(
     root: JsonTextNode<'_>,
     properties: &HashSet<String>,
 ) -> String {
-    let (mut path, mut node) = (String::new(), Some(root));
+    let mut path = String::new();
+    let mut node = Some(root);
     for segment in error.instance_path().as_str().split('/').skip(1) {
         let key = segment.replace("~1", "/").replace("~0", "~");
         let array = node.as_ref().and_then(Node::<Text>::as_array);

@@ -203,9 +203,9 @@ impl<'de> Deserializer<'de> for Node<'_> {
         let may_be_null = match self.value {
             Value::Null => true,
             Value::Enum(symbols, _) => symbols.is_null,
-            _ => {
-                (self.message()).is_some_and(|message| message.well_known == Some(WellKnown::Value))
-            }
+            _ => self
+                .message()
+                .is_some_and(|message| message.well_known == Some(WellKnown::Value)),
         };
         if !may_be_null {
             return visitor.visit_some(self);

@@ -73,7 +73,7 @@ pub(super) struct Field {
     pub(super) type_number: i32,
     #[prost(string, tag = "6")]
     pub(super) type_name: String,
-    /// The text of the value. That of a `bytes` field has C escapes.
+    /// The default as text. The default of a `bytes` field has C escapes.
     #[prost(bytes = "vec", optional, tag = "7")]
     pub(super) default_value: Option<Vec<u8>>,
     #[prost(message, required, tag = "8")]

@@ -45,7 +45,8 @@ impl<'a> Fields<'a> {
         };
         let mut stack = context.slots.borrow_mut();
         stack.resize(base + message.fields.len(), Slot::default());
-        let (slots, mut reader) = (&mut stack[base..], Reader::new(data));
+        let slots = &mut stack[base..];
+        let mut reader = Reader::new(data);
         while !reader.is_empty() {
             let start = reader.position as u32;
             let (number, wire) = reader.tag()?;
@@ -64,7 +65,9 @@ impl<'a> Fields<'a> {
             }
             let slot = &mut slots[field.slot];
             if slot.number != number {
-                (slot.number, slot.first, slot.count) = (number, start, 0);
+                slot.number = number;
+                slot.first = start;
+                slot.count = 0;
             }
             slot.last = raw;
             slot.count += 1;
@@ -103,7 +106,10 @@ impl<'a> Fields<'a> {
         match field.shape {
             Shape::List => Value::List(none),
             Shape::Map => Value::Map(none),
-            Shape::Single => (self.context).value(field.kind, field.default.0, &field.default.1),
+            Shape::Single => {
+                let (raw, data) = &field.default;
+                self.context.value(field.kind, *raw, data)
+            }
         }
     }
 
@@ -121,7 +127,8 @@ fn scan_item<'a>(
     item: u64,
     slots: &mut [Slot],
 ) -> Result<(), Fault> {
-    let (mut field, mut content) = (None, None);
+    let mut field = None;
+    let mut content = None;
     let mut reader = Reader::new(&data[..range(item).end]);
     reader.position = range(item).start;
     while !reader.is_empty() {
@@ -135,7 +142,7 @@ fn scan_item<'a>(
             _ => {}
         }
     }
-    let Some((field, last)) = field.zip(content) else {
+    let (Some(field), Some(last)) = (field, content) else {
         return Ok(());
     };
     let slot = &mut slots[field.slot];
@@ -200,12 +207,14 @@ impl<'a> Occurrences<'a> {
 
     /// Concatenates the parts of a message, which is how Protobuf defines their merge.
     pub(super) fn join(self, context: &Context<'_>) -> Result<Vec<u8>, Fault> {
-        let (mut measured, mut size) = (self, 0);
+        let mut measured = self;
+        let mut size = 0;
         while let Some((_, raw, _)) = measured.take(context)? {
             size += range(raw).len();
         }
         context.spend(size)?;
-        let (mut parts, mut joined) = (self, Vec::with_capacity(size));
+        let mut parts = self;
+        let mut joined = Vec::with_capacity(size);
         while let Some((_, raw, data)) = parts.take(context)? {
             // A field must not continue in the next part.
             let mut part = Reader::new(&data[range(raw)]);
@@ -293,7 +302,8 @@ impl<'a> Entries<'a> {
 
     pub(super) fn collect(node: Node<'a>, occurrences: Occurrences<'a>) -> Result<Self, Fault> {
         let context = node.context;
-        let (mut elements, mut map) = (Elements::new(context, occurrences), BTreeMap::new());
+        let mut elements = Elements::new(context, occurrences);
+        let mut map = BTreeMap::new();
         while let Some(Value::Message(entry, data)) = elements.take()? {
             let fields = Fields::scan(context, entry, data)?;
             let key = match fields.get_or_default(&entry.fields[0]) {
@@ -305,7 +315,9 @@ impl<'a> Entries<'a> {
                 Value::String(key, utf8) => Key::String(text(key, utf8)?),
                 _ => return Err(Fault::corrupt("invalid type of map key")),
             };
-            if (map.insert(key, fields.get_or_default(&entry.fields[1]))).is_none() {
+            let value = fields.get_or_default(&entry.fields[1]);
+            let replaced = map.insert(key, value);
+            if replaced.is_none() {
                 context.spend(Self::ENTRY_BYTES)?;
             }
         }

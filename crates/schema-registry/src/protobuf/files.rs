@@ -75,7 +75,11 @@ impl Files {
     pub(super) fn indexed(&self) -> Option<usize> {
         let only_import = |&file: &usize| {
             let mut imports = self.public_imports(file);
-            imports.next().filter(|_| imports.next().is_none())
+            let first = imports.next()?;
+            if imports.next().is_some() {
+                return None;
+            }
+            Some(first)
         };
         std::iter::successors(Some(0), only_import)
             .take(self.all.len())

@@ -66,11 +66,13 @@ impl Printer<'_> {
             }
             Value::Message(message, data) => self.object(node.descend()?, message, data),
             Value::List(occurrences) => {
-                let (mut elements, mut index) = (Elements::new(node.context, occurrences), 0);
+                let mut elements = Elements::new(node.context, occurrences);
+                let mut index = 0;
                 self.push("[")?;
                 while let Some(element) = elements.take()? {
                     self.separate()?;
-                    (self.node(node.with(element))).map_err(|fault| fault.at_index(index))?;
+                    self.node(node.with(element))
+                        .map_err(|fault| fault.at_index(index))?;
                     index += 1;
                 }
                 self.push("]")
@@ -175,7 +177,8 @@ impl Printer<'_> {
     /// The budget pays for the buffer's capacity. Near the limit the buffer grows more slowly than by doubling.
     #[cold]
     fn grow(&mut self, needed: usize) -> io::Result<()> {
-        let (capacity, length) = (self.output.capacity(), self.output.len());
+        let capacity = self.output.capacity();
+        let length = self.output.len();
         let wanted = capacity.max(512).min(self.context.remaining() / 2);
         let growth = wanted.max(length + needed - capacity);
         self.context.spend(growth).map_err(io::Error::other)?;

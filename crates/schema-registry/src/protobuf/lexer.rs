@@ -68,7 +68,8 @@ impl<'a> Lexer<'a> {
         let (token, length) = match self.rest.chars().next() {
             None => (Token::End, 0),
             Some(quote @ ('"' | '\'')) => {
-                let (content, mut escaped) = (&self.rest[1..], false);
+                let content = &self.rest[1..];
+                let mut escaped = false;
                 let end = content.find(|letter| {
                     let is_end = letter == quote && !escaped;
                     escaped = letter == '\\' && !escaped;
@@ -108,7 +109,8 @@ pub(super) fn unescape(mut text: &[u8]) -> Vec<u8> {
         for _ in 0..most {
             let digit = text.first().and_then(|&b| char::from(b).to_digit(radix));
             let Some(digit) = digit else { break };
-            (value, *text) = (value * radix + digit, &text[1..]);
+            value = value * radix + digit;
+            *text = &text[1..];
         }
         value
     }

@@ -65,7 +65,9 @@ pub(super) fn link(files: &Files) -> Result<Plan, Error> {
     let mut top_level = Vec::new();
     for (file, source) in files.all.iter().enumerate() {
         let mut package = source.package.split('.').filter(|part| !part.is_empty());
-        let scope = (package.by_ref().take(MAX_PACKAGE_PARTS))
+        let scope = package
+            .by_ref()
+            .take(MAX_PACKAGE_PARTS)
             .try_fold(0, |scope, part| linker.child(scope, part))?;
         if package.next().is_some() {
             return Err(Error::unusable(format_args!(
@@ -80,9 +82,14 @@ pub(super) fn link(files: &Files) -> Result<Plan, Error> {
     }
     let messages = linker.link_messages()?;
     // Reversed, so that the writer's own file wins if a name is defined twice.
-    let names = messages.iter().enumerate().rev();
+    let by_name = messages
+        .iter()
+        .enumerate()
+        .rev()
+        .map(|(id, message)| (message.full_name().to_owned(), id))
+        .collect();
     Ok(Plan {
-        by_name: (names.map(|(id, message)| (message.full_name().to_owned(), id))).collect(),
+        by_name,
         messages,
         enums: linker.linked_enums,
         top_level,
@@ -106,7 +113,8 @@ impl<'a> Linker<'a> {
         if let Some(&scope) = self.scopes[parent].children.get(name) {
             return Ok(scope);
         }
-        let (scope, full_name) = (self.scopes.len(), self.qualify(parent, name)?);
+        let scope = self.scopes.len();
+        let full_name = self.qualify(parent, name)?;
         self.scopes[parent].children.insert(name, scope);
         self.scopes.push(Scope {
             parent: Some(parent),
@@ -162,11 +170,11 @@ impl<'a> Linker<'a> {
         for source in messages {
             let id = self.messages.len();
             let scope = self.define(site, &source.name, Kind::Message(id))?;
-            let (site, nested) = (Site { scope, ..site }, Vec::new());
+            let site = Site { scope, ..site };
             self.messages.push(Declared {
                 source,
                 site,
-                nested,
+                nested: Vec::new(),
             });
             self.messages[id].nested =
                 self.declare(site, &source.messages, &source.enums, &source.extensions)?;
@@ -179,7 +187,11 @@ impl<'a> Linker<'a> {
 
     /// Searches from the innermost scope outwards. A type that the file does not import is the last resort.
     fn resolve(&self, site: Site, name: &str) -> Option<Kind> {
-        let (start, path) = (name.strip_prefix('.')).map_or((site.scope, name), |path| (0, path));
+        let (start, path) = match name.strip_prefix('.') {
+            // A leading dot makes the name absolute. Scope 0 is the root.
+            Some(path) => (0, path),
+            None => (site.scope, name),
+        };
         let descend = |scope: usize, part| self.scopes[scope].children.get(part).copied();
         let mut candidates = std::iter::successors(Some(start), |&scope| self.scopes[scope].parent)
             .filter_map(|scope| path.split('.').try_fold(scope, descend))
@@ -187,7 +199,8 @@ impl<'a> Linker<'a> {
             .peekable();
         let nearest = *candidates.peek()?;
         let visible = candidates.find(|(file, _)| self.visible[site.file].contains(file));
-        Some(visible.unwrap_or(nearest).1)
+        let (_, kind) = visible.unwrap_or(nearest);
+        Some(*kind)
     }
 
     fn link_messages(&self) -> Result<Vec<Message>, Error> {
@@ -216,13 +229,17 @@ impl<'a> Linker<'a> {
         let mut sources = Vec::from_iter(&declared.source.fields);
         sources.sort_by_key(|source| source.number);
         let json_names = Vec::from_iter(sources.iter().map(|source| {
-            (source.json_name.clone()).unwrap_or_else(|| camel_case(&source.name, false))
+            source
+                .json_name
+                .clone()
+                .unwrap_or_else(|| camel_case(&source.name, false))
         }));
         let mut uses: HashMap<&str, usize> = HashMap::new();
         for name in &json_names {
             *uses.entry(name).or_default() += 1;
         }
-        let (mut fields, mut oneofs) = (Vec::new(), HashMap::new());
+        let mut fields = Vec::new();
+        let mut oneofs = HashMap::new();
         for (source, json) in sources.into_iter().zip(&json_names) {
             // Proto2 allows fields with the same JSON name, of which a JSON parser would drop one.
             let json = if uses[&**json] > 1 {
@@ -264,8 +281,8 @@ impl<'a> Linker<'a> {
         name: &str,
         json_name: &str,
     ) -> Result<Field, Error> {
-        let features =
-            (source.options.features).inherit(self.files.all[site.file].options.features);
+        let file_features = self.files.all[site.file].options.features;
+        let features = source.options.features.inherit(file_features);
         let (kind, mut wire) = self.kind(site, source, features)?;
         let shape = match kind {
             _ if source.label != descriptor::REPEATED => Shape::Single,

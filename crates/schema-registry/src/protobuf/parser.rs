@@ -46,7 +46,8 @@ struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     fn file(&mut self) -> Parsed<File> {
-        let (mut file, mut options) = (File::default(), Options::default());
+        let mut file = File::default();
+        let mut options = Options::default();
         let mut top = Message::default();
         while !self.accept(End) {
             if self.definition(&mut top, &mut options)? {
@@ -88,7 +89,9 @@ impl<'a> Parser<'a> {
             }
             self.expect(';')?;
         }
-        (file.messages, file.enums, file.extensions) = (top.messages, top.enums, top.extensions);
+        file.messages = top.messages;
+        file.enums = top.enums;
+        file.extensions = top.extensions;
         file.options.features = options.features;
         Ok(file)
     }
@@ -101,7 +104,7 @@ impl<'a> Parser<'a> {
         {
             let mut name = ahead;
             name.take();
-            // Otherwise this is a field whose type has the modifier's name.
+            // Only a definition has a name next. `export message = 1;` declares a field.
             if matches!(name.peek(), Word(_)) {
                 self.lexer = ahead;
             }
@@ -137,7 +140,9 @@ impl<'a> Parser<'a> {
             return Err(SyntaxError::Nesting);
         }
         self.depth += 1;
-        let (mut message, mut options, mut oneofs) = (Message::default(), Options::default(), 0);
+        let mut message = Message::default();
+        let mut options = Options::default();
+        let mut oneofs = 0;
         self.block(|parser| {
             if parser.accept(Word("reserved")) || parser.accept(Word("extensions")) {
                 parser.skip_to(&[';'], |_| {})?;
@@ -229,11 +234,13 @@ impl<'a> Parser<'a> {
     }
 
     fn enumeration(&mut self) -> Parsed<Enum> {
-        let (name, mut values) = (self.word()?.to_owned(), Vec::new());
+        let name = self.word()?.to_owned();
+        let mut values = Vec::new();
         self.block(|parser| {
             let name = parser.word()?;
             if parser.accept(Symbol('=')) {
-                let (name, number) = (name.to_owned(), parser.number()?);
+                let name = name.to_owned();
+                let number = parser.number()?;
                 let mut options = descriptor::EnumValueOptions::default();
                 options.json.string = parser.bracketed_options()?.json_name;
                 values.push(EnumValue {
@@ -273,7 +280,8 @@ impl<'a> Parser<'a> {
                 _ => return Err(self.expected("an option's name and `=`")),
             }
         }
-        let (mut value, mut previous) = (Vec::new(), "");
+        let mut value = Vec::new();
+        let mut previous = "";
         self.skip_to(&[',', ';', ']'], |token| match token {
             Word(word) if name == "features" => {
                 options.features.set(previous, word);
@@ -361,7 +369,8 @@ impl<'a> Parser<'a> {
         let mut bytes = None;
         while let Quoted(text) = self.lexer.peek() {
             self.lexer.take();
-            (bytes.get_or_insert_with(Vec::new)).extend(lexer::unescape(text.as_bytes()));
+            let joined = bytes.get_or_insert_with(Vec::new);
+            joined.extend(lexer::unescape(text.as_bytes()));
         }
         let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
         text.ok_or_else(|| self.expected("a string"))

@@ -65,7 +65,8 @@ impl<'a> Reader<'a> {
 
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn varint(&mut self) -> Result<u64, Fault> {
-        let (mut value, mut shift) = (0, 0);
+        let mut value = 0;
+        let mut shift = 0;
         while let Some(&byte) = self.data.get(self.position) {
             self.position += 1;
             value |= u64::from(byte & 0x7f) << shift;
@@ -106,7 +107,8 @@ impl<'a> Reader<'a> {
             Wire::Fixed64 => self.fixed().map(u64::from_le_bytes),
             Wire::Fixed32 => self.fixed().map(|bytes| u32::from_le_bytes(bytes).into()),
             Wire::Length => {
-                let (length, start) = (self.varint()?, self.position);
+                let length = self.varint()?;
+                let start = self.position;
                 if length > (self.data.len() - start) as u64 {
                     return Err(truncated());
                 }

@@ -150,7 +150,8 @@ impl Rules {
                 let Some(pair) = candidates.windows(2).find(|pair| pair[0] == rule.index) else {
                     return;
                 };
-                (rule.index, rule.is_certain) = (pair[1], false);
+                rule.index = pair[1];
+                rule.is_certain = false;
             }
             (None, Some(&index)) => self.rules.push(to.rule(index, action)),
             (None, None) => return,

@@ -13,7 +13,8 @@ use crate::memory::{FREE_VALUES, OWN_BASE, OWN_FACTOR, own_limit};
 
 /// A map may receive this many unset fields for each byte of the record. An element of a list takes at least two bytes.
 const UNSET_PER_BYTE: usize = 16;
-/// These suffice for most records, which then take one allocation.
+/// The initial capacity of the stack of slots. Most records need no more, and so take one
+/// allocation.
 const FIRST_SLOTS: usize = 32;
 
 pub(super) struct Context<'a> {
@@ -209,13 +210,13 @@ pub(super) struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
-    /// Another value at the same depth.
+    /// A node for `value` at this node's depth.
     #[inline]
     pub(super) const fn with(self, value: Value<'a>) -> Self {
         Self { value, ..self }
     }
 
-    /// The same value, one message deeper.
+    /// A node for this node's value, one message deeper.
     #[inline]
     pub(super) fn descend(self) -> Result<Self, Fault> {
         if self.depth > MAX_DEPTH {

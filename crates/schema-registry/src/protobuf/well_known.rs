@@ -53,7 +53,8 @@ impl WellKnown {
             }
             _ => return None,
         };
-        (fields.iter().map(|field| field.number).eq(1..=count)).then_some(known)
+        let numbers = fields.iter().map(|field| field.number);
+        numbers.eq(1..=count).then_some(known)
     }
 }
 
@@ -75,7 +76,10 @@ pub(super) fn form<'a>(
     };
     let inner = node.descend()?;
     let fields = Fields::scan(node.context, message, data)?;
-    let nth = |index: usize| (message.fields.get(index)).map(|field| fields.get_or_default(field));
+    let nth = |index: usize| {
+        let field = message.fields.get(index)?;
+        Some(fields.get_or_default(field))
+    };
     let text = match (known, nth(0), nth(1)) {
         (WellKnown::Wrapper, Some(value), _) => return Ok(Form::Inner(inner.with(value))),
         (WellKnown::Value, ..) => {
@@ -96,21 +100,28 @@ pub(super) fn form<'a>(
     Ok(text.map_or(Form::Object, Form::Text))
 }
 
+/// Formats a `Timestamp` by RFC 3339, in UTC. Returns `None` if it is out of range.
 fn timestamp(seconds: i64, nanos: i64) -> Option<String> {
+    const SECONDS_PER_DAY: i64 = 86_400;
+    const DAYS_PER_ERA: i64 = 146_097;
+    /// The days from 1 March of the year 0 to 1 January 1970.
+    const DAYS_BEFORE_1970: i64 = 719_468;
     let seconds = seconds.checked_add(nanos.div_euclid(NANOS_PER_SECOND))?;
     if !TIMESTAMP_SECONDS.contains(&seconds) {
         return None;
     }
     // Years start in March here, so that a leap day is the last of its year. An era has 400 years.
-    let (days, time) = (
-        seconds.div_euclid(86_400) + 719_468,
-        seconds.rem_euclid(86_400),
-    );
-    let (era, of_era) = (days / 146_097, days % 146_097);
-    let year = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year + year / 4 - year / 100);
-    let month = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * month + 2) / 5 + 1;
+    let days = seconds.div_euclid(SECONDS_PER_DAY) + DAYS_BEFORE_1970;
+    let time = seconds.rem_euclid(SECONDS_PER_DAY);
+    let era = days / DAYS_PER_ERA;
+    let day_of_era = days % DAYS_PER_ERA;
+    // Without the leap days of every 4th, 100th and 400th year, all years have 365 days.
+    let leap_days = day_of_era / 1460 - day_of_era / 36_524 + day_of_era / 146_096;
+    let year = (day_of_era - leap_days) / 365;
+    let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
+    // From March, which is month 0, the lengths of the months repeat after 5 months or 153 days.
+    let month = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * month + 2) / 5 + 1;
     let mut text = String::with_capacity(30);
     push_digits(&mut text, era * 400 + year + month / 10, 4);
     for (separator, number) in [
@@ -153,7 +164,8 @@ fn push_fraction(text: &mut String, nanos: i64) {
     push_digits(text, number, digits);
 }
 
-/// This is several times faster than `write!` with padding.
+/// Appends the last `count` digits of `number`, padded with zeros. `write!` is several times
+/// slower.
 fn push_digits(text: &mut String, mut number: i64, count: usize) {
     let mut digits = [b'0'; 9];
     for digit in digits[..count].iter_mut().rev() {
@@ -223,7 +235,9 @@ impl<'a> Any<'a> {
             return Ok(Content::Value(self.bytes));
         };
         let plan = node.context.plan;
-        let name = (str::from_utf8(url).ok()).and_then(|url| url.rsplit('/').next());
+        let name = str::from_utf8(url)
+            .ok()
+            .and_then(|url| url.rsplit('/').next());
         let Some(&id) = name.and_then(|name| plan.by_name.get(name)) else {
             return Ok(Content::Value(self.bytes));
         };

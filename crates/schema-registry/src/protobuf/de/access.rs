@@ -108,7 +108,8 @@ impl<'a> Object<'a> {
             object.open_any(message, data)?;
         } else {
             object.fields = Some(Fields::scan(node.context, message, data)?);
-            (object.declared, object.remaining) = (&message.fields, message.fields.iter());
+            object.declared = &message.fields;
+            object.remaining = message.fields.iter();
         }
         Ok(object)
     }
@@ -119,7 +120,8 @@ impl<'a> Object<'a> {
         };
         match any.content(self.node)? {
             Content::Inline(message, fields) => {
-                (self.fields, self.remaining) = (Some(fields), message.fields.iter());
+                self.fields = Some(fields);
+                self.remaining = message.fields.iter();
                 self.declared = &message.fields;
             }
             Content::Value(value) => self.extra.push((&well_known::VALUE, value)),
@@ -136,9 +138,10 @@ impl<'a> Object<'a> {
             (self.name, self.node.value) = member;
             return Ok(true);
         }
-        let (Some(fields), context) = (&self.fields, self.node.context) else {
+        let Some(fields) = &self.fields else {
             return Ok(false);
         };
+        let context = self.node.context;
         for field in &mut self.remaining {
             if let Some(value) = fields.get(field) {
                 self.node.value = value;
@@ -166,11 +169,14 @@ impl<'a> Object<'a> {
         self.advance_to_default()
     }
 
+    /// Moves to the next unset field whose default the struct receives. Returns false at the end.
     fn advance_to_default(&mut self) -> Result<bool, Fault> {
-        let (Some(to), context) = (self.recipient(), self.node.context) else {
+        let Some(to) = self.recipient() else {
             return Ok(false);
         };
-        let (declared, rules) = (self.declared, context.unset.borrow());
+        let context = self.node.context;
+        let declared = self.declared;
+        let rules = context.unset.borrow();
         let is_due =
             |&index: &usize| to.found.get(&declared[index]).is_none() && rules.delivers(&to, index);
         let Some(index) = self.deferred.clone().find(is_due) else {
@@ -179,7 +185,9 @@ impl<'a> Object<'a> {
         let field = &declared[index];
         context.spend(MEMBER_BYTES + field.default.1.len())?;
         self.node.value = to.found.default_of(field);
-        (self.name, self.unset, self.deferred.start) = (&field.name, Some(index), index + 1);
+        self.name = &field.name;
+        self.unset = Some(index);
+        self.deferred.start = index + 1;
         Ok(true)
     }
 }
@@ -239,14 +247,16 @@ impl<'de, A: MapAccess<'de, Error = Fault>> MapAccess<'de> for Stored<'_, A> {
     ) -> Result<Option<K::Value>, Fault> {
         let key = self.members.next_key_seed(seed)?;
         if key.is_some() && size_of::<K::Value>() > 0 {
-            (self.context).spend_on_result(key_bytes::<K::Value>(self.is_first))?;
+            let bytes = key_bytes::<K::Value>(self.is_first);
+            self.context.spend_on_result(bytes)?;
         }
         Ok(key)
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Fault> {
         let is_first = std::mem::take(&mut self.is_first);
-        (self.context).spend_on_result(slot_bytes::<S::Value>(is_first))?;
+        let bytes = slot_bytes::<S::Value>(is_first);
+        self.context.spend_on_result(bytes)?;
         self.members.next_value_seed(seed)
     }
 
@@ -326,7 +336,9 @@ impl<'de> SeqAccess<'de> for List<'_> {
         let Some(element) = self.elements.take()? else {
             return Ok(None);
         };
-        (self.node.context).spend_on_result(item_bytes::<S::Value>(self.index == 0))?;
+        let is_first = self.index == 0;
+        let bytes = item_bytes::<S::Value>(is_first);
+        self.node.context.spend_on_result(bytes)?;
         self.index += 1;
         match seed.deserialize(self.node.with(element)) {
             Ok(element) => Ok(Some(element)),
