@@ -74,7 +74,7 @@ pub trait Connect: Send + Sync {
     ///
     /// # Errors
     ///
-    /// Those of [`connect`](Self::connect).
+    /// The errors of [`connect`](Self::connect).
     fn connect_framed<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         self.connect(host, port)
     }

@@ -79,7 +79,8 @@ impl Connection {
             let mut reader = FrameReader::new(read, peer.clone(), max_len);
             let mut writer = FrameWriter::new(write, peer.clone());
             let meter = connector.meter(&peer);
-            (reader.meter, writer.meter) = (meter.clone(), meter.clone());
+            reader.meter = meter.clone();
+            writer.meter = meter.clone();
             let mut next_correlation_id = 0;
             let negotiating = negotiate(
                 &mut reader,
@@ -95,7 +96,8 @@ impl Connection {
                 .await
                 .map_err(|_| timed_out("the ApiVersions request", params.request_timeout))??;
             connector.negotiated(&versions);
-            let (mut authenticator, mut authenticate_at) = (None, None);
+            let mut authenticator = None;
+            let mut authenticate_at = None;
             if let Some(method) = Method::of(connector) {
                 step = SetupStep::Authentication;
                 let refusals = Arc::clone(&history.refusals);

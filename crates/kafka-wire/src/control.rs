@@ -96,7 +96,7 @@ impl ControlClient {
     ///
     /// # Errors
     ///
-    /// Those of [`Connection::open`].
+    /// The errors of [`Connection::open`].
     ///
     /// # Panics
     ///
@@ -148,7 +148,8 @@ impl ControlClient {
     ///
     /// # Errors
     ///
-    /// Those of [`call_version`](Self::call_version), and [`UnsupportedVersion`](WireError::UnsupportedVersion).
+    /// The errors of [`call_version`](Self::call_version), and
+    /// [`UnsupportedVersion`](WireError::UnsupportedVersion).
     pub async fn call<R: Request>(
         &self,
         request: &R,

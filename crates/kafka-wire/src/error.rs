@@ -165,7 +165,7 @@ pub enum WireError {
         peer: Peer,
         /// Version of the request.
         version: i16,
-        /// Its error.
+        /// The error code of the response.
         code: ErrorCode,
     },
     /// The broker responded to a request with an error code.

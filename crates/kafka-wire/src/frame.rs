@@ -202,7 +202,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             if self.body_left < READ_AHEAD {
                 // A read with room to spare shows Tokio that the socket is drained, which saves a read that fails with EAGAIN.
                 let read = self.io.read(&mut self.ahead).await;
-                (self.start, self.end) = (0, self.received(read)?);
+                self.end = self.received(read)?;
+                self.start = 0;
             } else {
                 let mut rest = (&mut *buf).limit(self.body_left);
                 let read = self.io.read_buf(&mut rest).await;

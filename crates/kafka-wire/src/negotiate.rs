@@ -144,20 +144,17 @@ where
             correlation_id,
             client_id,
         };
-        let (api, out) = (ApiKey::ApiVersions, writer.queue());
-        match expected.as_ref().filter(|_| version == CLUSTER_CHECK_SINCE) {
-            Some(expected) => header::append_body::<ApiVersionsRequest>(
-                &peer,
-                api,
-                version,
-                header,
-                out,
-                |out| {
-                    encode_checked(expected, out);
-                    Ok(())
-                },
-            )?,
-            None => header::append_request(&peer, api, version, header, &request(version), out)?,
+        let api = ApiKey::ApiVersions;
+        let out = writer.queue();
+        if version == CLUSTER_CHECK_SINCE
+            && let Some(expected) = &expected
+        {
+            header::append_body::<ApiVersionsRequest>(&peer, api, version, header, out, |out| {
+                encode_checked(expected, out);
+                Ok(())
+            })?;
+        } else {
+            header::append_request(&peer, api, version, header, &request(version), out)?;
         }
         writer.flush().await?;
         let body = read_response(reader, correlation_id).await;

@@ -48,7 +48,7 @@ impl Adaptive {
         self.history.refusals = Arc::new(Mutex::new(Refusals::new(limit)));
     }
 
-    /// Also limits the ApiVersions exchange to `request.timeout.ms`, as the Java client does.
+    /// Limits the ApiVersions exchange to `request.timeout.ms`, as the Java client does.
     #[must_use]
     pub const fn with_request_timeout(mut self, timeout: Duration) -> Self {
         self.history.initial.request_timeout = timeout;

@@ -273,7 +273,7 @@ impl TlsConnectBuilder {
         })
     }
 
-    /// The same settings for another rustls client, such as that of an OAuth token endpoint.
+    /// The builder's settings for another rustls client, such as one for an OAuth token endpoint.
     ///
     /// # Errors
     /// The settings are invalid.

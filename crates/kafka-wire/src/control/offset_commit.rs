@@ -29,7 +29,7 @@ impl ControlClient {
     ///
     /// # Errors
     ///
-    /// Those of [`call_version`](Self::call_version).
+    /// The errors of [`call_version`](Self::call_version).
     pub async fn commit_by_topic_id(
         &self,
         request: &OffsetCommitRequest,

@@ -21,14 +21,16 @@ impl ControlClient {
             min: VERSION,
             max: VERSION,
         };
-        (self.versions().choose(ApiKey::OffsetFetch, versions)).is_ok()
+        self.versions()
+            .choose(ApiKey::OffsetFetch, versions)
+            .is_ok()
     }
 
     /// Sends OffsetFetch v10, which identifies each topic by its `topic_id`. So does the response.
     ///
     /// # Errors
     ///
-    /// Those of [`call_version`](Self::call_version).
+    /// The errors of [`call_version`](Self::call_version).
     pub async fn fetch_offsets_by_topic_id(
         &self,
         request: &OffsetFetchRequest,

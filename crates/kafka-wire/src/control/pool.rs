@@ -55,8 +55,10 @@ impl Link {
 
     /// The connection. The first caller opens it while others wait; the errors are those of [`ControlClient::connect`].
     pub async fn client(&self) -> Result<&ControlClient, WireError> {
-        let (connector, id) = (&*self.options.connector, &self.options.client_id);
-        let (peer, limit) = (self.peer.clone(), self.options.setup_timeout);
+        let connector = &*self.options.connector;
+        let id = &self.options.client_id;
+        let peer = self.peer.clone();
+        let limit = self.options.setup_timeout;
         let connect = || ControlClient::connect(connector, peer, id, MAX_RESPONSE_BYTES, limit);
         self.client.get_or_try_init(connect).await
     }
@@ -85,7 +87,8 @@ impl Pool {
     #[doc(hidden)]
     pub fn share(&mut self, now: Instant, peer: Peer, options: &LinkOptions) -> Link {
         let link = self.link(peer, options);
-        (self.0).insert(link.peer.address.clone(), (link.clone(), now));
+        let address = link.peer.address.clone();
+        self.0.insert(address, (link.clone(), now));
         link
     }
 
@@ -113,7 +116,10 @@ impl Pool {
     pub fn close_idle(&mut self, now: Instant, max_idle: Option<Duration>) -> Option<Instant> {
         let expiry = |(link, used): &(Link, Instant)| {
             let is_idle = Rc::strong_count(&link.client) == 1;
-            used.checked_add(max_idle.filter(|_| is_idle)?)
+            if !is_idle {
+                return None;
+            }
+            used.checked_add(max_idle?)
         };
         self.0
             .retain(|_, entry| expiry(entry).is_none_or(|at| now < at));

@@ -69,7 +69,9 @@ impl Fields {
     }
 
     fn end_struct(&mut self) {
-        self.bytes.extend(self.is_flexible.then_some(NO_TAGS));
+        if self.is_flexible {
+            self.bytes.put_u8(NO_TAGS);
+        }
     }
 }
 
@@ -86,7 +88,8 @@ fn encode(
     };
     out.string("transactional.id", transactional_id)?;
     out.bytes.put_i16(ACKS_ALL);
-    (out.bytes).put_i32(timeout.as_millis().try_into().unwrap_or(i32::MAX));
+    let timeout_ms = timeout.as_millis().try_into().unwrap_or(i32::MAX);
+    out.bytes.put_i32(timeout_ms);
     batches.sort_by(|one, other| one.0.topic().cmp(other.0.topic()));
     let is_same_topic = |one: &Batch, other: &Batch| one.0.topic() == other.0.topic();
     out.length(batches.chunk_by(is_same_topic).count());

@@ -163,7 +163,8 @@ impl ConnectionTask {
     /// Re-authenticates within the held call's deadline, and then sends that call.
     async fn authenticate(&mut self) -> Result<(), WireError> {
         if let (Some(authenticator), Some(held)) = (&self.authenticator, &self.held) {
-            let (reader, writer) = (&mut self.reader, &mut self.writer);
+            let reader = &mut self.reader;
+            let writer = &mut self.writer;
             let authenticated = timeout_at(held.deadline, async {
                 authenticator.begin(writer);
                 writer.flush().await?;

@@ -37,7 +37,7 @@ impl ControlClient {
     ///
     /// # Errors
     ///
-    /// Those of [`call_version`](Self::call_version).
+    /// The errors of [`call_version`](Self::call_version).
     pub async fn txn_commit_by_topic_id(
         &self,
         request: &TxnOffsetCommitRequest,

@@ -218,6 +218,7 @@ impl FetchDecoder {
 }
 
 fn partition(cursor: &mut Cursor<'_>) -> Result<PartitionData, Malformed> {
+    const ABORTED_BYTES: usize = 8 + 8;
     let version = cursor.version();
     let partition = cursor.i32("partition_index")?;
     let error_code = ErrorCode(cursor.i16("error_code")?);
@@ -227,12 +228,17 @@ fn partition(cursor: &mut Cursor<'_>) -> Result<PartitionData, Malformed> {
         true => cursor.i64("log_start_offset")?,
         false => -1,
     };
-    // An entry has a producer id, a first offset and tagged fields.
-    let least = 16 + usize::from(cursor.is_flexible());
+    // An aborted transaction has a producer id and a first offset. In a flexible version, its
+    // tagged fields take at least one more byte.
+    let least = if cursor.is_flexible() {
+        ABORTED_BYTES + 1
+    } else {
+        ABORTED_BYTES
+    };
     let aborted_count = cursor.count(least, "aborted_transactions")?.unwrap_or(0);
     let start = cursor.position();
     for _ in 0..aborted_count {
-        cursor.take(16, "aborted_transactions")?;
+        cursor.take(ABORTED_BYTES, "aborted_transactions")?;
         cursor.skip_tags()?;
     }
     let aborted_transactions = Span::since(start, cursor);

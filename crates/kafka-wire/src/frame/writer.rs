@@ -69,7 +69,8 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         }
         self.part_bytes += size;
         self.parts.push_back(head.freeze());
-        (self.parts).extend(rest.into_iter().filter(|part| !part.is_empty()));
+        let non_empty = rest.into_iter().filter(|part| !part.is_empty());
+        self.parts.extend(non_empty);
     }
 
     /// The bytes that the stream has not taken yet.

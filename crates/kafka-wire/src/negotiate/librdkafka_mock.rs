@@ -9,11 +9,11 @@ use kafka_protocol::protocol::VersionRange;
 /// Each API, the maximum that the mock wrongly lists, and the newest version that it implements. A mock that lists another
 /// maximum is trusted.
 const BROKEN: [(ApiKey, i16, i16); 4] = [
-    // These three lack the compact arrays of flexible versions (KIP-482).
+    // In the next three APIs, the mock lacks the compact arrays of flexible versions (KIP-482).
     (ApiKey::OffsetCommit, 8, 7),
     (ApiKey::JoinGroup, 6, 5),
     (ApiKey::SyncGroup, 4, 3),
-    // This one lacks the list of members (KIP-345).
+    // The mock's LeaveGroup lacks the list of members (KIP-345).
     (ApiKey::LeaveGroup, 4, 2),
 ];
 

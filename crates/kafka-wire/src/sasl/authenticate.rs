@@ -89,7 +89,8 @@ impl Authenticator {
             correlation_id: FIRST_ID,
             client_id,
         };
-        let (api, mut frame) = (ApiKey::SaslHandshake, BytesMut::new());
+        let api = ApiKey::SaslHandshake;
+        let mut frame = BytesMut::new();
         header::append_request(&peer, api, version, header, &request, &mut frame)?;
         Ok(Self {
             version: versions
@@ -133,7 +134,8 @@ impl Authenticator {
     /// Records the result of an exchange, and makes a refusal retriable unless it is final.
     fn classify<T>(&self, mut result: Result<T, WireError>) -> Result<T, WireError> {
         let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-        let (broker, now) = (&self.peer.address, Instant::now().into_std());
+        let broker = &self.peer.address;
+        let now = Instant::now().into_std();
         if result.is_ok() {
             refusals.accepted(broker);
         } else if let Err(WireError::Authentication { reason, .. }) = &mut result
@@ -232,7 +234,8 @@ impl Authenticator {
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
-        let (api, version) = (ApiKey::SaslAuthenticate, self.version);
+        let api = ApiKey::SaslAuthenticate;
+        let version = self.version;
         let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from(message));
         let header = RequestHeader {
             correlation_id,

@@ -115,7 +115,8 @@ fn partition(
         acknowledge_error: error(cursor)?,
         ..PartitionResponse::default()
     };
-    let (node, epoch) = (cursor.i32("leader_id")?, cursor.i32("leader_epoch")?);
+    let node = cursor.i32("leader_id")?;
+    let epoch = cursor.i32("leader_epoch")?;
     partition.leader = (node >= 0).then_some((NodeId(node), epoch));
     cursor.skip_tags()?;
     if is_fetch {

@@ -50,7 +50,8 @@ impl Ciphertext {
         }
         if self.start > 0 {
             self.buffer.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, held);
+            self.start = 0;
+            self.end = held;
         }
         // Encryption never shortens the plaintext, so its ciphertext has at least `expected` bytes, including those held.
         let limit = expected.clamp(held + READ_AHEAD, MAX_SIZE);

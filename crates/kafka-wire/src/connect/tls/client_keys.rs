@@ -50,7 +50,8 @@ impl ClientKeys {
         identities: impl Iterator<Item = Identity>,
         provider: &CryptoProvider,
     ) -> Result<Self, Error> {
-        let (mut keys, mut errors) = (Vec::new(), Vec::new());
+        let mut keys = Vec::new();
+        let mut errors = Vec::new();
         for identity in identities {
             match ClientKey::new(identity, provider) {
                 Ok(key) => keys.push(key),

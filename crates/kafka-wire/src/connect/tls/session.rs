@@ -136,8 +136,9 @@ impl Session {
             && self.written_with_key >= BYTES_PER_KEY
             && self.connection.protocol_version() == Some(ProtocolVersion::TLSv1_3);
         loop {
+            let received = self.received.unprocessed();
             let UnbufferedStatus { mut discard, state } =
-                (self.connection).process_tls_records(self.received.unprocessed());
+                self.connection.process_tls_records(received);
             let is_done = match state? {
                 ConnectionState::ReadTraffic(records) => {
                     self.phase = Phase::Established;
@@ -158,7 +159,8 @@ impl Session {
                     false
                 }
                 ConnectionState::WriteTraffic(traffic) if is_key_due => {
-                    (is_key_due, self.written_with_key) = (false, 0);
+                    is_key_due = false;
+                    self.written_with_key = 0;
                     traffic.refresh_traffic_keys()?;
                     false
                 }
@@ -180,10 +182,12 @@ impl Session {
         }
     }
 
-    /// rustls returns its queued messages before it looks at the invalid input again.
+    /// Adds the alert that rustls has prepared after an error to `unsent`. rustls returns its
+    /// queued messages before it looks at the invalid input again.
     fn queue_alert(&mut self) {
         while self.connection.wants_write() {
-            let status = (self.connection).process_tls_records(self.received.unprocessed());
+            let received = self.received.unprocessed();
+            let status = self.connection.process_tls_records(received);
             let Ok(ConnectionState::EncodeTlsData(message)) = status.state else {
                 return;
             };

@@ -47,8 +47,10 @@ impl TlsStream {
 
     fn poll_handshake(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
-            let is_complete =
-                (self.session.handshake()).inspect_err(|_| self.send_alert(context))?;
+            let is_complete = self
+                .session
+                .handshake()
+                .inspect_err(|_| self.send_alert(context))?;
             ready!(self.poll_send_all(context))?;
             if is_complete {
                 return Poll::Ready(Ok(()));
@@ -68,7 +70,8 @@ impl TlsStream {
         if self.session.is_peer_closed() {
             return Poll::Ready(Ok(0));
         }
-        (self.session.received).poll_refill(context, &mut self.socket, expected)
+        let received = &mut self.session.received;
+        received.poll_refill(context, &mut self.socket, expected)
     }
 
     fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -108,9 +111,17 @@ impl AsyncRead for TlsStream {
         let is_body = self.framed && room > READ_AHEAD;
         let expected = if is_body { room } else { 0 };
         loop {
-            let count = (self.session.read(buf)).map_err(|error| self.fail(context, error))?;
-            // A killed broker sends no `close_notify`. Frames carry their length, so truncation is still detected.
-            if count > 0 || room == 0 || ready!(self.poll_receive(context, expected))? == 0 {
+            let count = self
+                .session
+                .read(buf)
+                .map_err(|error| self.fail(context, error))?;
+            if count > 0 || room == 0 {
+                return Poll::Ready(Ok(()));
+            }
+            let received = ready!(self.poll_receive(context, expected))?;
+            if received == 0 {
+                // A killed broker sends no `close_notify`, so its absence is no error. Frames carry
+                // their length, so truncation is still detected.
                 return Poll::Ready(Ok(()));
             }
         }
@@ -125,7 +136,9 @@ impl AsyncWrite for TlsStream {
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(context))?;
         let accepted = &buf[..buf.len().min(MAX_WRITE)];
-        (self.session.write(accepted)).map_err(|error| self.fail(context, error))?;
+        self.session
+            .write(accepted)
+            .map_err(|error| self.fail(context, error))?;
         // The next write or flush sends what the socket does not take now.
         let _ = self.poll_send(context)?;
         Poll::Ready(Ok(accepted.len()))

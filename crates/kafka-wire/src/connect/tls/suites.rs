@@ -77,7 +77,8 @@ fn usable_subset<T>(
     find: impl Fn(&str) -> Option<T>,
     exists: fn(&str) -> bool,
 ) -> Result<Vec<T>, String> {
-    let (mut usable, mut skipped) = (Vec::new(), Vec::new());
+    let mut usable = Vec::new();
+    let mut skipped = Vec::new();
     for name in names {
         match find(name) {
             Some(found) => usable.push(found),

@@ -44,7 +44,9 @@ impl Trust {
         crls: &[CertificateRevocationListDer<'_>],
         algorithms: &'static [&'static dyn SignatureVerificationAlgorithm],
     ) -> Result<Self, TlsOptionsError> {
-        let (mut anchors, mut certificates, mut ignored) = (Vec::new(), Vec::new(), 0_usize);
+        let mut anchors = Vec::new();
+        let mut certificates = Vec::new();
+        let mut ignored = 0_usize;
         for der in trusted {
             let Ok(anchor) = webpki::anchor_from_trusted_cert(&der) else {
                 ignored += 1;
