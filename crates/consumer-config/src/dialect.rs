@@ -193,9 +193,10 @@ pub(super) fn with_default_ports(servers: &str) -> String {
 impl ConsumerConfig {
     /// An empty configuration in librdkafka's dialect, for a program that is ported from rdkafka.
     ///
-    /// It has librdkafka's defaults for `isolation.level`, `allow.auto.create.topics`, `partitioner` and the assignors,
-    /// and skips the keys of unsigned tokens and token callbacks. Start with it, because the dialect decides how later
-    /// values are read.
+    /// The configuration has librdkafka's defaults for `isolation.level`,
+    /// `allow.auto.create.topics`, `partitioner` and the assignors, and skips the keys of unsigned
+    /// tokens and token callbacks. Start with it, because the dialect decides how later values are
+    /// read.
     ///
     /// ```
     /// # use consumer_config::{ConsumerConfig, IsolationLevel};

@@ -254,7 +254,7 @@ pub enum ConfigWarning {
     #[error("skipped keys that do not apply to this consumer: {}", .keys.join(", "))]
     #[non_exhaustive]
     Skipped {
-        /// Their names, sorted.
+        /// The names of the skipped keys, sorted.
         keys: Vec<String>,
     },
     /// A deserializer class is named, but cannot run.

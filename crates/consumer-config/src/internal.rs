@@ -1,6 +1,7 @@
 //! The operations that `consumer-app` needs besides the public API. They may change in any release.
 //!
-//! They are trait methods and functions, because `consumer-app` re-exports [`ConsumerConfig`] with all its inherent methods.
+//! The operations are trait methods and functions, because `consumer-app` re-exports
+//! [`ConsumerConfig`] with all its inherent methods.
 
 #[cfg(feature = "tls-core")]
 use kafka_wire::connect::tls::SuppliedProvider;

@@ -82,7 +82,7 @@ pub enum KeyStatus {
 }
 
 impl ConfigKey {
-    /// Its name. One that ends in `*` stands for all keys with that prefix.
+    /// The key's name. A name that ends in `*` stands for all keys with that prefix.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         self.name
@@ -94,7 +94,7 @@ impl ConfigKey {
         self.meaning.trim_ascii_start()
     }
 
-    /// Its type, named as in the documentation of the Java client.
+    /// The key's type, named as in the documentation of the Java client.
     #[must_use]
     pub fn type_name(&self) -> &'static str {
         match &self.slot {

@@ -61,7 +61,7 @@ use key::Slot;
 
 /// A typed consumer configuration.
 ///
-/// It starts from the Java client's defaults. Values come from [`set`](Self::set), from pairs, from the
+/// The defaults are the Java client's. Values come from [`set`](Self::set), from pairs, from the
 /// text of a `.properties` file, from `KAFKA_` environment variables, or through serde from a TOML or JSON table (flat
 /// dotted keys or nested tables; strings, numbers, booleans and lists). A value is checked against its key at once;
 /// conflicts between keys are checked by [`validate`](Self::validate), so the order of the keys does not matter.
@@ -91,7 +91,8 @@ pub struct ConsumerConfig {
     monitoring: monitoring::Monitoring,
     producer: producer::Producer,
     tls: tls::Tls,
-    /// It has no key in a section, because most builds reject it.
+    /// Whether to verify the broker's certificate. No section declares the key, because most builds
+    /// reject it.
     verifies_certificates: Option<bool>,
     sasl: sasl::Sasl,
     kerberos: kerberos::Kerberos,

@@ -124,8 +124,10 @@ impl ProducerSettings {
             errors.extend(transaction_timeout(config).err());
         }
         let mut require = |holds: bool, key, reason: &str| {
-            let reason = reason.to_owned();
-            errors.extend((!holds).then_some(ConfigError::Unusable { key, reason }));
+            if !holds {
+                let reason = reason.to_owned();
+                errors.push(ConfigError::Unusable { key, reason });
+            }
         };
         let linger = Duration::from_secs_f64(settings.linger_ms.unwrap_or(0.0) / 1e3);
         require(
@@ -211,7 +213,8 @@ fn deferred<K: Kind>(
     let Some((given_as, template)) = config.deferred.get(name) else {
         return Ok(None);
     };
-    let (key, template) = (key::find(given_as)?, template.expose());
+    let key = key::find(given_as)?;
+    let template = template.expose();
     let text = config.expanded(key.name, template)?;
     let value = kind.parse(&dialect::values::decimal(
         config.source.dialect,

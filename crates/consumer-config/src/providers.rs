@@ -159,7 +159,7 @@ impl Providers {
         for (literal, placeholder) in pieces(template) {
             value += literal;
             match placeholder {
-                // Not quoted, because the default may be a secret.
+                // The error does not quote the placeholder, because its default may be a secret.
                 Some(found)
                     if self.is_enabled(found.provider)
                         && self.has_default(found.provider, found.reference) =>

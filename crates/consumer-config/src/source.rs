@@ -91,7 +91,8 @@ pub(super) fn trim(value: &str) -> &str {
 impl ConsumerConfig {
     /// Adds an entry to the current source. Placeholders wait for [`Self::resolve`].
     pub(super) fn insert(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
-        let (key, text) = (key::find(producer::field_of(name))?, trim(value));
+        let key = key::find(producer::field_of(name))?;
+        let text = trim(value);
         match key.slot {
             _ if key.name == providers::KEY => self.source.providers.set(name, text)?,
             _ if key.is_deferred() => {
@@ -129,7 +130,9 @@ impl ConsumerConfig {
                 self.source.templates.remove(key.name);
             }
         }
-        self.source.resembles_librdkafka |= dialect::ADOPTED.contains(&key.name);
+        if dialect::ADOPTED.contains(&key.name) {
+            self.source.resembles_librdkafka = true;
+        }
         Ok(())
     }
 

@@ -7,10 +7,10 @@ pub(super) const KEY: &str = "enable.ssl.certificate.verification";
 
 /// Returns `None` if this build rejects the value, or has no use for it.
 pub(super) fn parse(text: &str) -> Option<bool> {
-    LibrdkafkaFlag
-        .parse(text)
-        .ok()
-        .filter(|_| cfg!(feature = "tls-insecure"))
+    if !cfg!(feature = "tls-insecure") {
+        return None;
+    }
+    LibrdkafkaFlag.parse(text).ok()
 }
 
 impl ConsumerConfig {

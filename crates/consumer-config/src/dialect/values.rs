@@ -29,8 +29,12 @@ pub(crate) fn parse_leniently(
 
 /// Rewrites a number in one of the dialect's other formats as a decimal integer, and leaves any other text unchanged.
 pub(crate) fn decimal(dialect: Dialect, text: &str) -> String {
-    let number = integer(text).filter(|_| dialect == Dialect::Librdkafka);
-    number.map_or_else(|| text.to_owned(), |number| number.to_string())
+    if dialect == Dialect::Librdkafka
+        && let Some(number) = integer(text)
+    {
+        return number.to_string();
+    }
+    text.to_owned()
 }
 
 /// librdkafka reads numbers with `strtol`, which also ignores any text after the digits. That stays an error here unless it leaves

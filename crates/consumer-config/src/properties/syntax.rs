@@ -10,7 +10,7 @@ const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 pub(super) struct Entry<'a> {
     /// The line on which the entry begins, counted from 1.
     pub(super) line: usize,
-    /// That line as written, without leading blanks.
+    /// The entry's first line as written, without leading blanks.
     pub(super) first_line: &'a str,
     pub(super) key: String,
     pub(super) value: String,
@@ -86,7 +86,11 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
 /// Returns the line without its continuation backslash; `None` if it does not continue on the next line.
 fn continued(line: &str) -> Option<&str> {
     let backslashes = line.len() - line.trim_end_matches('\\').len();
-    line.strip_suffix('\\').filter(|_| backslashes % 2 == 1)
+    // Each pair of backslashes is an escaped backslash.
+    if backslashes.is_multiple_of(2) {
+        return None;
+    }
+    line.strip_suffix('\\')
 }
 
 /// Splits a logical line at its first separator that is not escaped.

@@ -31,7 +31,11 @@ pub(super) fn provider(config: &ConsumerConfig) -> Result<Kerberos, ConfigError>
         config.sasl_kerberos_principal(),
         option("principal"),
     )?;
-    let jaas_keytab = option("keyTab").filter(|_| flag("useKeyTab"));
+    let jaas_keytab = if flag("useKeyTab") {
+        option("keyTab")
+    } else {
+        None
+    };
     let keytab = agreed(KEYTAB, config.sasl_kerberos_keytab(), jaas_keytab)?.map(path);
     if let Some(keytab) = keytab
         && !flag("useTicketCache")
@@ -41,8 +45,8 @@ pub(super) fn provider(config: &ConsumerConfig) -> Result<Kerberos, ConfigError>
             .map_err(|error| unusable(key, format!("cannot read the keytab {keytab}: {error}")))?;
     }
 
-    let from_keytab = (keytab.is_some() || flag("useKeyTab"))
-        .then(|| TicketSource::Keytab(keytab.map(str::to_owned)));
+    let uses_keytab = keytab.is_some() || flag("useKeyTab");
+    let from_keytab = uses_keytab.then(|| TicketSource::Keytab(keytab.map(str::to_owned)));
     let from_cache = TicketSource::Cache(option("ticketCache").map(str::to_owned));
     let using = |source| Kerberos::new(service.unwrap_or("kafka"), source);
     let kerberos = match (flag("useTicketCache"), from_keytab) {
@@ -54,7 +58,8 @@ pub(super) fn provider(config: &ConsumerConfig) -> Result<Kerberos, ConfigError>
                 "Krb5LoginModule needs useKeyTab=true or useTicketCache=true",
             ));
         }
-        // The command would have chosen the identity, so the cache may belong to someone else.
+        // librdkafka's kinit command would have chosen the principal. It is not run here, so the
+        // ticket cache may belong to another principal.
         (false, None) if config.sasl_kerberos_kinit_cmd().contains(' ') => {
             let reason = "commands are not run; set sasl.kerberos.keytab, or run kinit yourself and remove this key";
             return Err(unusable("sasl.kerberos.kinit.cmd", reason));

@@ -115,7 +115,9 @@ fn proxy(config: &ConsumerConfig) -> Result<Option<String>, ConfigError> {
             rule: "set only one".to_owned(),
         });
     }
-    let port: NonZeroU16 = (config.registry_proxy_port().unwrap_or_default().parse())
+    let port = config.registry_proxy_port().unwrap_or_default();
+    let port: NonZeroU16 = port
+        .parse()
         .map_err(|_| unusable("proxy.port", "proxy.host requires a port from 1 to 65535"))?;
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
     match host.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
@@ -128,7 +130,8 @@ fn proxy(config: &ConsumerConfig) -> Result<Option<String>, ConfigError> {
     }
 }
 
-/// Neither part is quoted, since a misplaced separator can move a secret into the name.
+/// Checks the syntax of an HTTP header. The error quotes neither the name nor the value, since a
+/// misplaced separator can move a secret into the name.
 fn check_header(name: &str, value: &str) -> Result<(), ConfigError> {
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     let is_control = |byte: u8| byte.is_ascii_control() && byte != b'\t';

@@ -54,10 +54,8 @@ fn login(config: &ConsumerConfig) -> Result<Login, ConfigError> {
     if handler != Handler::Default {
         warn!(target: LOG, "{key} has no effect, since sasl.mechanism is {mechanism}");
     }
-    let (username, password) = (
-        config.sasl_username(),
-        config.sasl_password().map(Secret::expose),
-    );
+    let username = config.sasl_username();
+    let password = config.sasl_password().map(Secret::expose);
     let module = module(config)?;
     match &module {
         Some(module) => check_login_module(module, mechanism)?,
@@ -69,10 +67,8 @@ fn login(config: &ConsumerConfig) -> Result<Login, ConfigError> {
         }
         None => {}
     }
-    let resolve = |key, value, name| match (
-        value,
-        module.as_ref().and_then(|module| module.option(name)),
-    ) {
+    let jaas_option = |name| module.as_ref()?.option(name);
+    let resolve = |key, value, name| match (value, jaas_option(name)) {
         // The values of keys are trimmed; quoted options are not.
         (Some(value), Some(option)) if str::trim(value) != option.trim() => {
             Err(ConfigError::Conflict {
@@ -108,7 +104,7 @@ fn login(config: &ConsumerConfig) -> Result<Login, ConfigError> {
 }
 
 fn check_login_module(module: &LoginModule, mechanism: SaslMechanism) -> Result<(), ConfigError> {
-    // Both have the same options; the mechanism decides how they are used.
+    // The two login modules have the same options; the mechanism decides how they are used.
     if !matches!(module.class(), "PlainLoginModule" | "ScramLoginModule") {
         return Err(unusable(
             JAAS,

@@ -53,7 +53,7 @@ pub(super) fn https_defaults(config: &ConsumerConfig) -> ConsumerConfig {
     }
 }
 
-/// The same settings for an HTTPS client.
+/// The TLS settings of `config`, for an HTTPS client.
 #[cfg(feature = "schema-registry")]
 pub(super) fn client_config(
     config: &ConsumerConfig,
@@ -61,7 +61,8 @@ pub(super) fn client_config(
     Settings::open(config)?.build(TlsConnectBuilder::client_config)
 }
 
-/// The same settings for an HTTPS client that is rebuilt for each request. Each call reads the files again, but not the pipes.
+/// The TLS settings of `config`, for an HTTPS client that is rebuilt for each request. Each call of
+/// the returned function reads the files again, but not the pipes.
 #[cfg(feature = "oidc")]
 pub(super) fn reloading_client_config(
     config: ConsumerConfig,

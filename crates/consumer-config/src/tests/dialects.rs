@@ -4,7 +4,7 @@ use super::{errors_of, given, parse, rejection, warnings, with};
 use crate::internal::ProducerSettings;
 use crate::{ConfigError, ConsumerConfig, IsolationLevel};
 
-/// The same settings from a file, JSON, `set` calls and, last, the environment.
+/// Reads the settings in `text` from a file, JSON, `set` calls and, last, the environment.
 fn from_every_source(text: &str) -> [Result<ConsumerConfig, String>; 4] {
     let pairs = || text.lines().map(|line| line.split_once('=').unwrap());
     let json = serde_json::Value::from_iter(pairs());

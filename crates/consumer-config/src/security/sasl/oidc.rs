@@ -93,7 +93,7 @@ impl Client {
         if self.secret.is_some() {
             warn!(target: LOG, "the OAuth client secret has no effect, since an assertion is configured");
         }
-        if let Some(id) = self.id.filter(|_| !is_jwt_bearer) {
+        if !is_jwt_bearer && let Some(id) = self.id {
             request.set("client_id", &id);
         }
         if let Some(scope) = &self.scope {

@@ -14,7 +14,7 @@ use crate::{ConfigError, ConsumerConfig};
 /// The released tracing target, which log filters depend on.
 const LOG: &str = "consumer_app::security::sasl::strimzi";
 
-/// These configure Strimzi's metrics, its retries and the principal that it logs.
+/// The options for Strimzi's metrics, its retries and the principal that it logs.
 const IGNORED: [&str; 11] = [
     "access.token.is.jwt",
     "config.id",
@@ -148,10 +148,8 @@ impl Settings {
             ("scope", self.take("scope")),
             ("audience", self.take("audience")),
         ];
-        let (grant_type, assertion_type) = (
-            self.take("client.credentials.grant.type"),
-            self.take("client.assertion.type"),
-        );
+        let grant_type = self.take("client.credentials.grant.type");
+        let assertion_type = self.take("client.assertion.type");
         let grant = match (
             self.loader("refresh.token")?,
             self.take("password.grant.username"),

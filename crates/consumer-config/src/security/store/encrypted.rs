@@ -17,7 +17,7 @@ use rc2::Rc2;
 use rc4::{Rc4, StreamCipher};
 use sha1::{Digest, Sha1};
 
-/// These limits keep a key derivation to seconds.
+/// The limits on iterations and on scrypt's memory keep a key derivation to seconds.
 const MAX_ITERATIONS: u32 = 10_000_000;
 const MAX_SCRYPT_BYTES: u64 = 256 << 20;
 

@@ -75,7 +75,8 @@ impl Jks {
 
     /// The keys that `password` decrypts; at least one.
     pub(super) fn identities(self, password: &str) -> Result<Vec<Identity>, String> {
-        let (mut found, mut error) = (Vec::new(), super::all_formats::NO_KEY);
+        let mut found = Vec::new();
+        let mut error = super::all_formats::NO_KEY;
         for entry in self
             .keys
             .into_iter()

@@ -48,7 +48,7 @@ impl Source {
         Ok(Some(Self { key, origin, bytes }))
     }
 
-    /// The first of several keys for the same store. Those that are set must have the same content.
+    /// The first of several keys for the same store. The keys that are set must have equal content.
     pub(super) fn one_of(
         alternatives: impl IntoIterator<Item = Option<Self>>,
     ) -> Result<Option<Self>, ConfigError> {
@@ -81,7 +81,9 @@ impl Source {
             return Ok(false);
         };
         let bytes = store::read(path).map_err(|reason| self.error(&reason))?;
-        Ok(std::mem::replace(&mut self.bytes, bytes) != self.bytes)
+        let has_changed = bytes != self.bytes;
+        self.bytes = bytes;
+        Ok(has_changed)
     }
 
     pub(super) fn parse<T>(
