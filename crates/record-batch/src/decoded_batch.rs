@@ -9,8 +9,8 @@ use crate::{BatchHeader, Headers, Record, TimestampType, legacy, v2};
 
 /// A validated and decompressed batch. Iterating over its records cannot fail.
 ///
-/// It holds the bytes that its records borrow: a slice of the response if the batch was uncompressed, and otherwise its
-/// own buffer. Cloning it copies no record.
+/// The batch holds the bytes that its records borrow: a slice of the response if it was
+/// uncompressed, and otherwise its own buffer. Cloning it copies no record.
 #[derive(Clone, Debug)]
 pub struct DecodedBatch {
     header: BatchHeader,

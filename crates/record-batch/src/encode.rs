@@ -151,7 +151,8 @@ impl Varints {
         let mut rest = zigzag(value);
         while rest >= 0x80 {
             self.bytes[self.len] = rest as u8 | 0x80;
-            (self.len, rest) = (self.len + 1, rest >> 7);
+            self.len += 1;
+            rest >>= 7;
         }
         self.bytes[self.len] = rest as u8;
         self.len += 1;

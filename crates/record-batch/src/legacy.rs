@@ -118,8 +118,10 @@ pub(crate) fn validate(
         problem,
     };
     let most = wrapper.last_offset();
-    let (mut at, mut count) = (0, 0u32);
-    let (mut first, mut last): (_, Option<i64>) = (None, None);
+    let mut at = 0;
+    let mut count = 0u32;
+    let mut first = None;
+    let mut last: Option<i64> = None;
     while at < messages.len() {
         let (offset, next) =
             check(messages, at, wrapper, check_crcs).map_err(|problem| invalid(count, problem))?;

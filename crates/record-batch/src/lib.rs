@@ -1,6 +1,7 @@
 //! A validating, zero-copy reader of Kafka record batches: v0, v1 and v2, with every codec.
 //!
-//! It reads one partition's `records` field from a Fetch response, without I/O, at three levels:
+//! The crate reads one partition's `records` field from a Fetch response, without I/O, at three
+//! levels:
 //!
 //! 1. [`scan`] and [`entries`] read only headers: the batches, the next offset to fetch, and what a [`TransactionFilter`] skips.
 //! 2. [`Decoder::decode`] verifies one batch's CRC, decompresses it and validates its records. Aborted batches are never decoded.

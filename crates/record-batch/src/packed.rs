@@ -83,7 +83,8 @@ impl<'a> Record<'a> {
     /// Appends the record, whose key and value must each be shorter than 65,535 bytes.
     #[inline]
     pub fn pack(&self, buffer: &mut Vec<u8>) {
-        let length = |field: Option<&[u8]>| field.map_or(NULL, |it| it.len() as u16).to_ne_bytes();
+        let length =
+            |field: Option<&[u8]>| field.map_or(NULL, |bytes| bytes.len() as u16).to_ne_bytes();
         let mut header = [0; Self::PACKED_HEADER];
         header[..8].copy_from_slice(&self.timestamp.to_ne_bytes());
         header[8..10].copy_from_slice(&length(self.key));

@@ -73,7 +73,8 @@ pub fn write_crc(batch: &mut [u8]) -> Result<(), BatchError> {
 fn one_batch(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader::parse(batch)?;
     let fail = |kind| Err(BatchError::batch(&header, false, kind));
-    let (needed, present) = (header.size(), batch.len());
+    let needed = header.size();
+    let present = batch.len();
     if header.magic() != 2 {
         let found = header.magic().cast_signed();
         return fail(BatchErrorKind::UnknownMagic { found });

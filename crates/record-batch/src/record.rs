@@ -65,7 +65,8 @@ impl<'a> Record<'a> {
 
     /// Copies the record into its own allocation.
     pub fn to_owned(self) -> OwnedRecord {
-        let (key, value) = (self.key.unwrap_or_default(), self.value.unwrap_or_default());
+        let key = self.key.unwrap_or_default();
+        let value = self.value.unwrap_or_default();
         let headers = self.headers.encoded();
         let mut copy = Vec::with_capacity(key.len() + value.len() + headers.len());
         copy.extend_from_slice(key);

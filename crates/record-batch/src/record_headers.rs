@@ -120,7 +120,7 @@ impl<'a> RecordHeader<'a> {
     /// The name as text.
     ///
     /// # Errors
-    /// It is not UTF-8; [`key`](Self::key) returns the bytes.
+    /// The key is not UTF-8; [`key`](Self::key) returns the bytes.
     pub fn key_str(&self) -> Result<&'a str, Utf8Error> {
         std::str::from_utf8(self.key)
     }

@@ -5,7 +5,8 @@ use crate::{BatchError, BatchHeader, Tail, entries};
 const CACHE_LINE: usize = 64;
 /// The bytes that one [`preload`] reads. They fit into the first-level cache.
 const PRELOAD: usize = 16 << 10;
-/// Up to this mean size, reading all cache lines of a batch in advance is clearly faster than waiting for that of its header.
+/// Up to this mean size, reading all cache lines of a batch in advance is clearly faster than
+/// waiting for the cache line of its header.
 const SMALL_BATCH: usize = 512;
 
 /// A summary of the entry headers in a `records` field; see [`scan`].
@@ -70,7 +71,8 @@ pub fn scan(records: &[u8], fetch_offset: i64) -> Scan {
         fetch_offset,
     };
     // Whole v2 batches are the common case, and need no error handling.
-    let (mut rest, mut cold_bytes) = (records, records.len());
+    let mut rest = records;
+    let mut cold_bytes = records.len();
     while let Some((header, _, after)) = BatchHeader::split_v2(rest) {
         scan.add(&header);
         rest = after;

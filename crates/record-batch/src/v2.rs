@@ -197,7 +197,8 @@ pub(crate) fn validate(records: &[u8], header: &BatchHeader) -> Result<Validated
             most,
         });
     };
-    let (base, last_delta) = (header.base_offset(), header.last_offset_delta());
+    let base = header.base_offset();
+    let last_delta = header.last_offset_delta();
     if base.checked_add(last_delta.into()).is_none() {
         let last_offset_delta = last_delta;
         return Err(BatchErrorKind::OffsetOverflow { last_offset_delta });

@@ -75,7 +75,8 @@ impl Gzip {
             let capacity = next_capacity(output.capacity(), needed, cap.saturating_add(1));
             output.reserve_exact(capacity - output.len());
         }
-        let (read, written) = (self.inflate.total_in(), output.len());
+        let read_before = self.inflate.total_in();
+        let written_before = output.len();
         let status = self
             .inflate
             .decompress_vec(rest, output, FlushDecompress::None)
@@ -83,11 +84,11 @@ impl Gzip {
         if output.len() > cap {
             return Err(CodecError::TooLarge);
         }
-        let read = usize::try_from(self.inflate.total_in() - read).unwrap_or(usize::MAX);
+        let read = usize::try_from(self.inflate.total_in() - read_before).unwrap_or(usize::MAX);
         *rest = rest.get(read..).unwrap_or_default();
         match status {
             Status::StreamEnd => Ok(true),
-            _ if read == 0 && output.len() == written => Err(EARLY.into()),
+            _ if read == 0 && output.len() == written_before => Err(EARLY.into()),
             _ => Ok(false),
         }
     }

@@ -91,7 +91,8 @@ pub(super) fn decompress(
 pub(super) fn max_output(input: &[u8]) -> Option<usize> {
     let mut rest = input;
     let frame = header(&mut rest, HeaderChecksum::Ignore, usize::MAX).ok()?;
-    let (mut blocks, mut most) = (0, 0_usize);
+    let mut blocks = 0;
+    let mut most = 0_usize;
     loop {
         let size = u32::from_le_bytes(take(&mut rest)?);
         let length = (size & !STORED) as usize;

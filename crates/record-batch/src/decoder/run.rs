@@ -72,11 +72,14 @@ impl Decoder {
                     if copies {
                         let size = V2_HEADER + body.len();
                         let output = output.get_or_insert_with(|| {
-                            let batches = (limits.records / count).min(rest.len() / batch.len());
-                            // Add room for one more batch, because the estimate for the last batch errs on the large
-                            // side.
-                            let expected =
-                                size.saturating_mul(batches + usize::from(!after.is_empty()));
+                            let mut batches =
+                                (limits.records / count).min(rest.len() / batch.len());
+                            if !after.is_empty() {
+                                // Add room for one more batch, because the estimate for the last
+                                // batch errs on the large side.
+                                batches += 1;
+                            }
+                            let expected = size.saturating_mul(batches);
                             let mut buffer = buffers.take(expected.min(limits.buffer_bytes));
                             buffer.clear();
                             buffer.shrink_to(limits.buffer_bytes);

@@ -1,8 +1,9 @@
 //! zstd through `ruzstd`, for builds without a C compiler.
 //!
-//! Its buffer is a second copy of the output, and grows in powers of two. A decompression bomb with a large window
-//! briefly costs three times the default cap, and up to six times a cap that is just above a power of two. A compressed
-//! block of up to 128 KiB is decoded before its size is checked.
+//! The buffer of `ruzstd` is a second copy of the output, and grows in powers of two. A
+//! decompression bomb with a large window briefly costs three times the default cap, and up to six
+//! times a cap that is just above a power of two. A compressed block of up to 128 KiB is decoded
+//! before its size is checked.
 
 use std::io::Read;
 
