@@ -186,8 +186,11 @@ impl fmt::Debug for Inner {
 struct Turn(Arc<Inner>);
 
 impl Turn {
-    /// Actix 0.13.5 empties a mailbox without yielding, and each command's end refills it. Thousands of queued commands would
-    /// therefore delay a heartbeat until the last of them.
+    /// Completes the command. While the queue is long, one command in [`BURST`] first yields to the
+    /// thread's other tasks.
+    ///
+    /// Actix 0.13.5 empties a mailbox without yielding, and each command's end refills it.
+    /// Thousands of queued commands would therefore delay a heartbeat until the last of them.
     fn end(self) {
         let done = self.0.done.load(Ordering::Acquire);
         if done % BURST == BURST - 1 && self.0.begun.load(Ordering::Acquire) > done + BURST {
@@ -230,7 +233,8 @@ mod tests {
     type Sent = Arc<Mutex<Vec<(u32, Turn)>>>;
 
     fn submit(commands: &Commands, sent: &Sent, name: u32) {
-        let (sent, turn) = (Arc::clone(sent), Turn(Arc::clone(&commands.0)));
+        let sent = Arc::clone(sent);
+        let turn = Turn(Arc::clone(&commands.0));
         let send = move || sent.lock().unwrap().push((name, turn));
         commands.0.push(Box::new(send));
     }

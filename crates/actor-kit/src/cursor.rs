@@ -34,7 +34,8 @@ impl<'a, V> Cursor<'a, V> {
         if let Some(found) = self.current.and_then(value) {
             return Some(found);
         }
-        self.rest = (self.map).range::<str, _>((Bound::Included(name), Bound::Unbounded));
+        let from_name = (Bound::Included(name), Bound::Unbounded);
+        self.rest = self.map.range::<str, _>(from_name);
         self.current = self.rest.next();
         self.current.and_then(value)
     }
