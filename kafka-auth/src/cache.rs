@@ -56,7 +56,8 @@ impl TokenCache {
         Some(self)
     }
 
-    /// Also restarts the task after a panic in the provider or a shutdown of its runtime.
+    /// Starts the task that refreshes the token, or restarts it after a panic in the provider or a
+    /// shutdown of its runtime.
     fn ensure_running(&self) {
         let mut task = self.task.lock().unwrap_or_else(PoisonError::into_inner);
         if task.as_ref().is_none_or(JoinHandle::is_finished) {
@@ -184,7 +185,8 @@ impl Refresher {
     }
 
     async fn fetch(&self) -> Result<Cached, FetchError> {
-        let (started, limit) = (Instant::now(), self.provider.timeout());
+        let started = Instant::now();
+        let limit = self.provider.timeout();
         let Issued {
             mut token,
             lifetime,

@@ -102,11 +102,13 @@ impl Conversation for Authentication {
                 let challenge = challenge.unwrap_or_default().to_vec();
                 blocking(move || exchange.respond(&challenge)).await?
             } else {
-                let (kerberos, host) = (self.kerberos.clone(), self.host.clone());
-                let turn = Arc::clone(&kerberos.kdc).lock_owned().await;
+                let kerberos = self.kerberos.clone();
+                let host = self.host.clone();
+                let kdc_guard = Arc::clone(&kerberos.kdc).lock_owned().await;
                 blocking(move || {
-                    // Held by the thread, which outlives a connection attempt that times out.
-                    let _turn = turn;
+                    // The thread holds the lock, because it outlives a connection attempt that
+                    // times out.
+                    let _kdc_guard = kdc_guard;
                     kerberos.initiate(&host).map(Some)
                 })
                 .await?

@@ -19,13 +19,15 @@ pub fn region_of(host: &str) -> Option<&str> {
     })
 }
 
-/// Also finds regions that are newer than the list.
+/// The region in a host name such as `….kafka.eu-west-1.amazonaws.com`, even if it is newer than
+/// [`REGIONS`].
 fn of_broker(host: &str) -> Option<&str> {
     let host = host.trim_end_matches('.');
     let prefix = [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"]
         .iter()
         .find_map(|suffix| host.strip_suffix(suffix))?;
     let mut labels = prefix.rsplit('.');
-    let (region, service) = (labels.next()?, labels.next()?);
+    let region = labels.next()?;
+    let service = labels.next()?;
     service.starts_with("kafka").then_some(region)
 }

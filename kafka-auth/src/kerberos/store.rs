@@ -100,7 +100,9 @@ fn acquire_from(store: &[(&CStr, CString)], principal: Option<&str>) -> Result<C
         count: 1,
         elements: &raw mut krb5,
     };
-    let (mut minor, mut name, mut credential) = (0, null_mut(), null_mut());
+    let mut minor = 0;
+    let mut name = null_mut();
+    let mut credential = null_mut();
     if let Some(principal) = principal {
         let mut text = sys::gss_buffer_desc {
             length: principal.len(),

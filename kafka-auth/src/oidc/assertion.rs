@@ -27,9 +27,9 @@ pub enum Algorithm {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Precedence {
-    /// The template's, as in Java.
+    /// The template's value, as in Java.
     Template,
-    /// The one that was set, as in librdkafka.
+    /// The value that was set, as in librdkafka.
     Claims,
 }
 

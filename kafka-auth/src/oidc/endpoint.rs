@@ -174,7 +174,8 @@ impl Endpoint {
 
     /// Sends one token request.
     pub(crate) async fn exchange(&self) -> Result<Granted, FetchError> {
-        let (endpoint, name) = (self.clone(), self.name());
+        let endpoint = self.clone();
+        let name = self.name();
         let (request, content) = blocking(move || endpoint.prepare()).await?;
         let mut response = request.send().await.map_err(|error| self.failed(error))?;
         let mut body = Vec::new();

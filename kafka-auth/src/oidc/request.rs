@@ -10,7 +10,7 @@ use crate::url_encode;
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum Grant {
-    /// Its own credentials.
+    /// The client's own credentials.
     ClientCredentials,
     /// A signed assertion (KIP-1139).
     JwtBearer(Loader<String>),

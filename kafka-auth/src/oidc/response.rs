@@ -28,7 +28,8 @@ pub(crate) struct Granted {
     pub(crate) lifetime: Duration,
 }
 
-/// Errors quote only the known error fields, because the rest of a body may hold tokens.
+/// Reads the token from a token endpoint's response. Errors quote only the known error fields,
+/// because the rest of a body may hold tokens.
 pub(super) fn parse(
     endpoint: &str,
     request: &Content,
@@ -50,7 +51,9 @@ pub(super) fn parse(
         // Google's jwt-bearer grant returns only an ID token.
         (access, id) => access.or(id),
     };
-    if let Some(token) = token.filter(|_| status.is_success()) {
+    if status.is_success()
+        && let Some(token) = token
+    {
         return Ok(Granted {
             token: token.to_owned(),
             lifetime: lifetime(token, seconds(&json["expires_in"]), now),
