@@ -10,8 +10,8 @@ use actix::dev::{MessageResponse, ToEnvelope};
 use actix::{Actor, Addr, Handler, Message};
 use tokio::sync::{Notify, oneshot};
 
-/// While the queue is longer than this, the thread's other tasks get a turn after this many commands. Shorter bursts
-/// would spread the offset lookups of concurrent seeks over more requests.
+/// While the queue is longer than this, the thread's other tasks run after this many commands.
+/// Shorter bursts would spread the offset lookups of concurrent seeks over more requests.
 const BURST: u64 = 1_024;
 
 /// A message from a handle that an actor must execute. An actor that handles `M` implements `Handler<Command<M>>` with
@@ -24,7 +24,7 @@ const BURST: u64 = 1_024;
 pub struct Command<M: Message> {
     message: M,
     result: oneshot::Sender<M::Result>,
-    turn: Turn,
+    guard: CommandGuard,
 }
 
 impl<M: Message> Message for Command<M> {
@@ -40,7 +40,7 @@ where
     pub fn handle_by<A: Actor + Handler<M>>(self, actor: &mut A, ctx: &mut A::Context) {
         let done = <A as Handler<M>>::handle(actor, self.message, ctx);
         done.handle(ctx, Some(self.result));
-        self.turn.end();
+        self.guard.end();
     }
 }
 
@@ -87,7 +87,7 @@ impl Commands {
         let command = Command {
             message,
             result,
-            turn: Turn(Arc::clone(&self.0)),
+            guard: CommandGuard(Arc::clone(&self.0)),
         };
         self.0.push(Box::new(move || actor.do_send(command)));
         receiver
@@ -183,9 +183,9 @@ impl fmt::Debug for Inner {
 /// Completes a command when dropped, which happens after the command is handled or when its actor has stopped. The next
 /// command is then sent.
 #[derive(Debug)]
-struct Turn(Arc<Inner>);
+struct CommandGuard(Arc<Inner>);
 
-impl Turn {
+impl CommandGuard {
     /// Completes the command. While the queue is long, one command in [`BURST`] first yields to the
     /// thread's other tasks.
     ///
@@ -202,7 +202,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for CommandGuard {
     fn drop(&mut self) {
         let mut queue = self.0.queue();
         queue.is_in_flight = false;
@@ -230,12 +230,12 @@ mod tests {
     }
 
     /// One mailbox that stands in for those of all actors.
-    type Sent = Arc<Mutex<Vec<(u32, Turn)>>>;
+    type Sent = Arc<Mutex<Vec<(u32, CommandGuard)>>>;
 
     fn submit(commands: &Commands, sent: &Sent, name: u32) {
         let sent = Arc::clone(sent);
-        let turn = Turn(Arc::clone(&commands.0));
-        let send = move || sent.lock().unwrap().push((name, turn));
+        let guard = CommandGuard(Arc::clone(&commands.0));
+        let send = move || sent.lock().unwrap().push((name, guard));
         commands.0.push(Box::new(send));
     }
 
@@ -283,10 +283,10 @@ mod tests {
     #[test]
     fn a_panic_while_sending_does_not_block_later_commands() {
         let (commands, sent) = (Commands::default(), Sent::default());
-        let turn = Turn(Arc::clone(&commands.0));
+        let guard = CommandGuard(Arc::clone(&commands.0));
         let panics = std::panic::AssertUnwindSafe(|| {
             commands.0.push(Box::new(move || {
-                let _turn = turn;
+                let _guard = guard;
                 panic!("a waker");
             }));
         });
@@ -329,8 +329,8 @@ mod tests {
         let (commands, sent) = (Commands::default(), Sent::default());
         submit(&commands, &sent, 0);
         for _ in 0..100_000 {
-            let turn = Turn(Arc::clone(&commands.0));
-            commands.0.push(Box::new(move || drop(turn)));
+            let guard = CommandGuard(Arc::clone(&commands.0));
+            commands.0.push(Box::new(move || drop(guard)));
         }
         handle(&sent);
         assert_eq!(commands.0.done.load(Ordering::SeqCst), 100_001);
