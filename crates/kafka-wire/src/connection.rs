@@ -1,9 +1,9 @@
 //! Opens a broker connection: connects, negotiates versions and authenticates.
 
+use super::catch_panic::catch_panic;
 use super::connect::{Connect, Probation, SetupHistory, Stream};
 use super::error::{SetupStep, WireError};
 use super::frame::{FrameReader, FrameWriter};
-use super::guarded::guarded;
 use super::negotiate::{ApiVersionsMap, negotiate};
 use super::sasl::{Authenticator, Method};
 use kafka_types::Peer;
@@ -65,7 +65,8 @@ impl Connection {
         let mut step = SetupStep::Connect;
         let opening = async {
             let address = &peer.address;
-            let connecting = guarded(|| connector.connect_framed(address.host(), address.port()));
+            let connecting =
+                catch_panic(|| connector.connect_framed(address.host(), address.port()));
             let (connected, probation) = Probation::capture(connecting).await;
             let connected = connected.unwrap_or_else(|panic| {
                 Err(io::Error::other(format!("the connector panicked: {panic}")))

@@ -11,6 +11,7 @@
 //! | [`share`] | ShareFetch and ShareAcknowledge |
 //! | [`guard`] | validation before the `kafka-protocol` crate decodes a response |
 
+mod catch_panic;
 pub mod connect;
 pub mod connection;
 pub mod control;
@@ -19,7 +20,6 @@ mod error;
 pub mod fetch;
 pub mod frame;
 pub mod guard;
-mod guarded;
 mod header;
 mod malformed;
 mod negotiate;

@@ -26,10 +26,10 @@ use super::{
     AuthenticationError, BuiltIn, Conversation, Credentials, Exchange, Mechanism, Provider, Token,
     TokenSource,
 };
+use crate::catch_panic::catch_panic;
 use crate::connect::Connect;
 use crate::control;
 use crate::frame::{FrameReader, FrameWriter};
-use crate::guarded::guarded;
 use crate::negotiate::{ApiVersionsMap, read_response};
 use crate::{ErrorCode, Peer, RequestHeader, WireError, guard, header};
 
@@ -123,7 +123,7 @@ impl Authenticator {
             self.decode(ApiKey::SaslHandshake, HANDSHAKE.max, body)?;
         self.check_handshake(&handshake)?;
         let authenticating = pin!(self.authenticate(reader, writer));
-        let result = guarded(|| authenticating).await.map_err(|panic| {
+        let result = catch_panic(|| authenticating).await.map_err(|panic| {
             self.failed(AuthenticationError::Provider(format!(
                 "the SASL mechanism panicked: {panic}"
             )))
@@ -281,7 +281,7 @@ async fn obtain(source: &dyn TokenSource) -> Result<Token, AuthenticationError> 
             }
         })
     });
-    guarded(|| obtaining).await.map_err(|panic| {
+    catch_panic(|| obtaining).await.map_err(|panic| {
         AuthenticationError::NoToken(format!("the token source panicked: {panic}"))
     })?
 }

@@ -7,7 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::Poll;
 
 /// Runs the future that `begin` returns. A panic in either becomes an error with the panic's message.
-pub(super) async fn guarded<F: Future + Unpin>(
+pub(super) async fn catch_panic<F: Future + Unpin>(
     begin: impl FnOnce() -> F,
 ) -> Result<F::Output, String> {
     // Unwind safety holds because the future is only dropped after a panic.
