@@ -72,19 +72,19 @@ struct Outgoing<T> {
     /// The version in which the response is decoded.
     layout: i16,
     limit: Duration,
-    timing: task::Timing,
+    timeout_start: task::TimeoutStart,
     /// The end of the body, which is written without a copy.
     rest: Vec<Bytes>,
     throttle: fn(&T) -> Duration,
 }
 
 impl<T> Outgoing<T> {
-    fn new(version: i16, limit: Duration, timing: task::Timing) -> Self {
+    fn new(version: i16, limit: Duration, timeout_start: task::TimeoutStart) -> Self {
         Self {
             version,
             layout: version,
             limit,
-            timing,
+            timeout_start,
             rest: Vec::new(),
             throttle: |_| Duration::ZERO,
         }
@@ -214,7 +214,7 @@ impl ControlClient {
         };
         let call = Outgoing {
             throttle,
-            ..Outgoing::new(version, limit, task::Timing::SinceProgress)
+            ..Outgoing::new(version, limit, task::TimeoutStart::SinceProgress)
         };
         self.response(self.queue::<R, _>(call, write))
     }
@@ -242,7 +242,7 @@ impl ControlClient {
     ) -> Result<T, WireError> {
         let call = Outgoing {
             layout,
-            ..Outgoing::new(version, limit, task::Timing::SinceCall)
+            ..Outgoing::new(version, limit, task::TimeoutStart::SinceCall)
         };
         self.queue::<R, T>(call, write)?
             .await
@@ -255,7 +255,7 @@ impl ControlClient {
             version,
             layout,
             limit,
-            timing,
+            timeout_start,
             rest,
             throttle,
         }: Outgoing<T>,
@@ -281,7 +281,7 @@ impl ControlClient {
         let peer = self.peer().clone();
         let call = task::Call {
             size,
-            timing,
+            timeout_start,
             frame: (frame, rest),
             correlation_id,
             api: schema.api_name(),

@@ -22,9 +22,9 @@ tokio::task_local! {
 
 /// The addresses whose last connection failed, oldest failure first.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Rotation(Arc<Mutex<VecDeque<SocketAddr>>>);
+pub(super) struct FailedAddresses(Arc<Mutex<VecDeque<SocketAddr>>>);
 
-impl Rotation {
+impl FailedAddresses {
     /// Moves failed addresses to the end. The others keep the resolver's order.
     pub(super) fn sort(&self, addresses: &mut [SocketAddr]) {
         let failed = self.failed();
@@ -33,7 +33,7 @@ impl Rotation {
 
     pub(super) fn begin(&self, address: SocketAddr) -> Probation {
         Probation {
-            rotation: self.clone(),
+            failed_addresses: self.clone(),
             address,
             passed: false,
         }
@@ -47,7 +47,7 @@ impl Rotation {
 /// Marks its address as failed when it is dropped before [`pass`](Self::pass). This covers errors, timeouts and cancellation.
 #[derive(Debug)]
 pub(crate) struct Probation {
-    rotation: Rotation,
+    failed_addresses: FailedAddresses,
     address: SocketAddr,
     passed: bool,
 }
@@ -75,7 +75,7 @@ impl Probation {
 
 impl Drop for Probation {
     fn drop(&mut self) {
-        let mut failed = self.rotation.failed();
+        let mut failed = self.failed_addresses.failed();
         failed.retain(|address| *address != self.address);
         if !self.passed {
             if failed.len() == MAX_FAILED {
@@ -92,11 +92,11 @@ mod tests {
 
     #[test]
     fn a_working_address_stays_first_and_failed_ones_take_turns() {
-        let rotation = Rotation::default();
+        let failed_addresses = FailedAddresses::default();
         let tried = [false, true, true, false, false, false, true, true].map(|works| {
             let mut addresses = [1, 2, 3].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-            rotation.sort(&mut addresses);
-            let probation = rotation.begin(addresses[0]);
+            failed_addresses.sort(&mut addresses);
+            let probation = failed_addresses.begin(addresses[0]);
             if works {
                 probation.pass();
             }

@@ -4,7 +4,7 @@
 //! coordinator meanwhile. A shorter JoinGroup timeout would cause extra rebalances, querying another broker would miss
 //! a network partition, and `TCP_USER_TIMEOUT` covers only unacknowledged data.
 
-use super::rotation::Rotation;
+use super::rotation::FailedAddresses;
 use super::{Connect, ConnectFuture, Stream};
 use std::collections::HashMap;
 use std::io;
@@ -78,7 +78,7 @@ impl Resolve for SystemResolver {
 pub struct TcpConnect {
     options: TcpOptions,
     resolver: Box<dyn Resolve>,
-    rotation: Rotation,
+    failed_addresses: FailedAddresses,
     /// The number of consecutive failed or cancelled attempts, by host and port. A success removes the entry.
     failures: Mutex<HashMap<(Box<str>, u16), u32>>,
 }
@@ -94,7 +94,7 @@ impl TcpConnect {
         Self {
             options,
             resolver,
-            rotation: Rotation::default(),
+            failed_addresses: FailedAddresses::default(),
             failures: Mutex::default(),
         }
     }
@@ -108,12 +108,12 @@ impl TcpConnect {
             io::Error::new(io::ErrorKind::NotFound, text)
         })?;
         let limit = self.setup_timeout(host, port);
-        self.rotation.sort(&mut addresses);
+        self.failed_addresses.sort(&mut addresses);
         // Count the attempt as failed until it succeeds, because this future may be dropped.
         self.record_attempt(host, port, true);
         let mut failed = Vec::new();
         for address in addresses {
-            let probation = self.rotation.begin(address);
+            let probation = self.failed_addresses.begin(address);
             match timeout(limit, self.dial(address)).await {
                 Ok(Ok(stream)) => {
                     self.record_attempt(host, port, false);

@@ -38,7 +38,7 @@ pub use self::phase::Phase;
 pub use self::provider::SuppliedProvider;
 use self::session::Session;
 use self::stream::TlsStream;
-use self::trust::Trust;
+use self::trust::TrustedCertificates;
 use self::verifier::BrokerVerifier;
 use super::{Connect, ConnectFuture, SetupHistory, Stream};
 use crate::sasl::{Credentials, Provider};
@@ -284,7 +284,7 @@ impl TlsConnectBuilder {
         let verifier = BrokerVerifier {
             trust: self
                 .verifies
-                .then(|| Trust::new(options.trusted, &self.crls, algorithms.all))
+                .then(|| TrustedCertificates::new(options.trusted, &self.crls, algorithms.all))
                 .transpose()?,
             algorithms,
             checks_names: options.checks_names,

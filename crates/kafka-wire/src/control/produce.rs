@@ -37,7 +37,7 @@ impl ControlClient {
             throttle: |response: &ProduceResponse| {
                 Duration::from_millis(response.throttle_time_ms.try_into().unwrap_or(0))
             },
-            ..Outgoing::new(version, limit, task::Timing::SinceProgress)
+            ..Outgoing::new(version, limit, task::TimeoutStart::SinceProgress)
         };
         self.response(self.queue::<ProduceRequest, _>(call, |_| encoded))
     }

@@ -20,7 +20,7 @@ pub(super) struct Call {
     /// The encoded request, including its length.
     pub(super) frame: (BytesMut, Vec<Bytes>),
     pub(super) size: usize,
-    pub(super) timing: Timing,
+    pub(super) timeout_start: TimeoutStart,
     pub(super) correlation_id: i32,
     pub(super) api: &'static str,
     pub(super) deadline: Instant,
@@ -33,7 +33,7 @@ pub(super) struct Call {
 
 /// From when a call's timeout counts, until its response begins to arrive.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Timing {
+pub(super) enum TimeoutStart {
     SinceCall,
     /// Since the oldest pending request has last advanced, or a throttle has ended.
     SinceProgress,
@@ -132,7 +132,9 @@ impl ConnectionTask {
                 },
                 written = write_some(&mut self.writer), if is_writing => {
                     if written? > self.waiting.iter().skip(1).map(|call| call.size).sum() {
-                        self.extend_deadlines(|call| call.timing == Timing::SinceProgress);
+                        self.extend_deadlines(|call| {
+                            call.timeout_start == TimeoutStart::SinceProgress
+                        });
                     }
                 }
                 () = &mut timer, if is_armed => {
@@ -148,7 +150,7 @@ impl ConnectionTask {
     fn send(&mut self, mut call: Call) {
         let (head, rest) = std::mem::take(&mut call.frame);
         self.writer.push(head, rest);
-        if call.timing == Timing::SinceProgress {
+        if call.timeout_start == TimeoutStart::SinceProgress {
             let after_throttle = self.throttled_until.checked_add(call.limit);
             call.deadline = call.deadline.max(after_throttle.unwrap_or(call.deadline));
         }
@@ -209,7 +211,7 @@ impl ConnectionTask {
                 if !throttle.is_zero() {
                     self.throttled_until = Instant::now() + throttle;
                 }
-                self.extend_deadlines(|call| call.timing == Timing::SinceProgress);
+                self.extend_deadlines(|call| call.timeout_start == TimeoutStart::SinceProgress);
                 Ok(())
             }
             mismatched => {

@@ -34,9 +34,9 @@ pub struct PartitionData {
     pub current_leader: Option<LeaderIdAndEpoch>,
     /// The epoch and offset at which the broker's log diverges from the fetcher's, if it does (KIP-595).
     pub diverging_epoch: Option<EpochEndOffset>,
-    pub(super) aborted_transactions: Span,
+    pub(super) aborted_transactions: ByteRange,
     pub(super) aborted_count: usize,
-    pub(super) records: Span,
+    pub(super) records: ByteRange,
 }
 
 /// A leader and its epoch.
@@ -59,12 +59,12 @@ pub struct EpochEndOffset {
 
 /// A byte range within the frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Span {
+pub(super) struct ByteRange {
     start: usize,
     len: usize,
 }
 
-impl Span {
+impl ByteRange {
     /// The bytes from `start` to the cursor's position.
     fn since(start: usize, cursor: &Cursor<'_>) -> Self {
         let len = cursor.position() - start;
@@ -171,7 +171,7 @@ impl FetchDecoder {
             true => TopicEntryKey::Id(cursor.uuid("topic_id")?),
             false => {
                 let len = required(cursor, "topic", Cursor::string)?.len();
-                TopicEntryKey::Name(Span::last(len, cursor))
+                TopicEntryKey::Name(ByteRange::last(len, cursor))
             }
         };
         let position = cursor.position();
@@ -202,7 +202,7 @@ impl FetchDecoder {
             if std::str::from_utf8(host).is_err() {
                 return Err(cursor.fault(position, "host", Problem::NotUtf8));
             }
-            let host = Span::last(host.len(), cursor);
+            let host = ByteRange::last(host.len(), cursor);
             let port = cursor.i32("port")?;
             cursor.string("rack")?;
             cursor.skip_tags()?;
@@ -241,7 +241,7 @@ fn partition(cursor: &mut Cursor<'_>) -> Result<PartitionData, Malformed> {
         cursor.take(ABORTED_BYTES, "aborted_transactions")?;
         cursor.skip_tags()?;
     }
-    let aborted_transactions = Span::since(start, cursor);
+    let aborted_transactions = ByteRange::since(start, cursor);
     let preferred_read_replica = match version >= RACKS_SINCE {
         true => Some(cursor.i32("preferred_read_replica")?).filter(|node| *node >= 0),
         false => None,
@@ -258,7 +258,7 @@ fn partition(cursor: &mut Cursor<'_>) -> Result<PartitionData, Malformed> {
         diverging_epoch: None,
         aborted_transactions,
         aborted_count,
-        records: Span::last(records, cursor),
+        records: ByteRange::last(records, cursor),
     };
     tagged(cursor, |tag, section| {
         match tag {

@@ -1,7 +1,7 @@
 //! A decoded Fetch response, as views that copy no records.
 
 use super::FLEXIBLE_SINCE;
-use super::response::{NAME, PartitionData, Span};
+use super::response::{ByteRange, NAME, PartitionData};
 use crate::cursor::Cursor;
 use bytes::Bytes;
 use kafka_types::ErrorCode;
@@ -32,14 +32,14 @@ pub(super) struct TopicEntry {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum TopicEntryKey {
-    Name(Span),
+    Name(ByteRange),
     Id(Uuid),
 }
 
 #[derive(Debug)]
 pub(super) struct NodeEndpointEntry {
     pub(super) node_id: i32,
-    pub(super) host: Span,
+    pub(super) host: ByteRange,
     pub(super) port: i32,
 }
 

@@ -31,14 +31,14 @@ pub(super) struct Path {
 }
 
 #[derive(Debug)]
-pub(super) struct Trust {
+pub(super) struct TrustedCertificates {
     anchors: Vec<TrustAnchor<'static>>,
     certificates: Vec<(CertificateDer<'static>, Certificate)>,
     crls: Vec<CertRevocationList<'static>>,
     algorithms: &'static [&'static dyn SignatureVerificationAlgorithm],
 }
 
-impl Trust {
+impl TrustedCertificates {
     pub(super) fn new(
         trusted: Vec<CertificateDer<'static>>,
         crls: &[CertificateRevocationListDer<'_>],

@@ -12,12 +12,12 @@ use webpki::RawPublicKeyEntity;
 
 use super::certificate::{Certificate, public_key};
 use super::rejection::{Rejection, from_webpki};
-use super::trust::{Path, Presented, Trust};
+use super::trust::{Path, Presented, TrustedCertificates};
 
 #[derive(Debug)]
 pub(super) struct BrokerVerifier {
     /// `None` accepts any certificate.
-    pub(super) trust: Option<Trust>,
+    pub(super) trust: Option<TrustedCertificates>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
     pub(super) checks_names: bool,
 }

@@ -14,12 +14,12 @@ use openssl_sys as sys;
 use rustls::CertificateError;
 use x509_cert::ext::pkix::KeyUsages;
 
-use super::{Certificate, Path, Presented, Rejection, Trust, may_constrain_names};
+use super::{Certificate, Path, Presented, Rejection, TrustedCertificates, may_constrain_names};
 
 /// 112 bits of security. Like webpki, this excludes SHA-1 signatures and RSA keys below 2048 bits.
 const SECURITY_LEVEL: c_int = 2;
 
-impl Trust {
+impl TrustedCertificates {
     pub(super) fn verify_with_openssl(
         &self,
         chain: &Presented<'_>,
