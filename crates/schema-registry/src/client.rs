@@ -13,7 +13,7 @@ use crate::cache::Cache;
 use crate::credentials::Credentials;
 use crate::http::{Api, Document};
 use crate::payload::{Payload, Schema};
-use crate::subject::{Lookup, SchemaKey};
+use crate::subject::{CacheKey, SchemaKey};
 use crate::{Error, ErrorKind, Format, SchemaId, Subject, TokenSource, references, wire};
 
 /// A registry client. Clones share the cache and the connections. It needs a Tokio runtime.
@@ -120,7 +120,7 @@ impl Client {
         // The subject selects the context of a numeric id. A GUID is unique across contexts.
         let is_numeric = matches!(id, SchemaId::Number(_));
         let subject = if is_numeric { subject } else { None };
-        let schema = match self.0.schemas.loaded::<dyn Lookup>(&(id, subject)) {
+        let schema = match self.0.schemas.loaded::<dyn CacheKey>(&(id, subject)) {
             Some(schema) => schema,
             None => self
                 .fetch(id, subject)

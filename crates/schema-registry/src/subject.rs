@@ -46,31 +46,31 @@ pub(crate) fn qualified(subject: &str, parent: Option<&str>) -> String {
 }
 
 /// The identity of a cached schema. A record's lookup borrows its topic, so that a hit does not allocate.
-pub(crate) trait Lookup: Sync {
+pub(crate) trait CacheKey: Sync {
     fn parts(&self) -> (SchemaId, Option<Subject<'_>>);
 }
 
-impl Lookup for (SchemaId, Option<Subject<'_>>) {
+impl CacheKey for (SchemaId, Option<Subject<'_>>) {
     fn parts(&self) -> (SchemaId, Option<Subject<'_>>) {
         *self
     }
 }
 
-impl Hash for dyn Lookup + '_ {
+impl Hash for dyn CacheKey + '_ {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.parts().hash(state);
     }
 }
 
-impl PartialEq for dyn Lookup + '_ {
+impl PartialEq for dyn CacheKey + '_ {
     fn eq(&self, other: &Self) -> bool {
         self.parts() == other.parts()
     }
 }
 
-impl Eq for dyn Lookup + '_ {}
+impl Eq for dyn CacheKey + '_ {}
 
-/// A [`Lookup`] that owns its subject.
+/// A [`CacheKey`] that owns its subject.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum SchemaKey {
     Id(SchemaId),
@@ -90,7 +90,7 @@ impl SchemaKey {
     }
 }
 
-impl Lookup for SchemaKey {
+impl CacheKey for SchemaKey {
     fn parts(&self) -> (SchemaId, Option<Subject<'_>>) {
         match self {
             Self::Id(id) => (*id, None),
@@ -107,8 +107,8 @@ impl Hash for SchemaKey {
     }
 }
 
-impl<'a> Borrow<dyn Lookup + 'a> for SchemaKey {
-    fn borrow(&self) -> &(dyn Lookup + 'a) {
+impl<'a> Borrow<dyn CacheKey + 'a> for SchemaKey {
+    fn borrow(&self) -> &(dyn CacheKey + 'a) {
         self
     }
 }

@@ -45,7 +45,7 @@ struct Decoder<'a> {
 
 /// Skips a value that was not read to its end. As a guard, it lets the result be written straight to the caller; a copy
 /// of a string that has just been written stalls the CPU.
-struct Reading<'d, 'a> {
+struct SkipGuard<'d, 'a> {
     decoder: &'d mut Decoder<'a>,
     node: &'a Node,
     /// The decoder's state before the value.
@@ -54,7 +54,7 @@ struct Reading<'d, 'a> {
     unfinished: usize,
 }
 
-impl Drop for Reading<'_, '_> {
+impl Drop for SkipGuard<'_, '_> {
     #[inline]
     fn drop(&mut self) {
         if self.decoder.unfinished != self.unfinished {
@@ -77,7 +77,7 @@ impl<'a> Decoder<'a> {
         let depth = self.cursor.depth;
         let unfinished = self.unfinished;
         self.unfinished += 1;
-        let reading = Reading {
+        let guard = SkipGuard {
             decoder: self,
             node,
             data,
@@ -85,7 +85,7 @@ impl<'a> Decoder<'a> {
             unfinished,
         };
         seed.deserialize(Value {
-            decoder: &mut *reading.decoder,
+            decoder: &mut *guard.decoder,
             node,
             label,
         })

@@ -95,8 +95,8 @@ impl Plan {
             ids: HashMap::new(),
             pairs: Vec::new(),
         };
-        let written = Place(Side::Writer, writer.root);
-        let wanted = reader.map_or(written, |reader| Place(Side::Reader, reader.root));
+        let written = TypeRef(Side::Writer, writer.root);
+        let wanted = reader.map_or(written, |reader| TypeRef(Side::Reader, reader.root));
         compiler.id(written, wanted);
         // Each node appends the pairs that it refers to, so a long chain of types needs no recursion.
         let mut nodes = Vec::new();
@@ -124,9 +124,9 @@ enum Side {
 
 /// A type in one of the two schemas. A dropped field pairs a writer's type with itself, and a default a reader's.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-struct Place(Side, TypeId);
+struct TypeRef(Side, TypeId);
 
-impl Place {
+impl TypeRef {
     const fn child(self, id: TypeId) -> Self {
         Self(self.0, id)
     }
@@ -135,27 +135,27 @@ impl Place {
 struct Compiler<'a> {
     writer: &'a Types,
     reader: &'a Types,
-    ids: HashMap<(Place, Place), NodeId>,
+    ids: HashMap<(TypeRef, TypeRef), NodeId>,
     /// The written and the wanted type of each node.
-    pairs: Vec<(Place, Place)>,
+    pairs: Vec<(TypeRef, TypeRef)>,
 }
 
 impl<'a> Compiler<'a> {
-    fn at(&self, Place(side, id): Place) -> &'a Type {
+    fn at(&self, TypeRef(side, id): TypeRef) -> &'a Type {
         match side {
             Side::Writer => &self.writer[id],
             Side::Reader => &self.reader[id],
         }
     }
 
-    fn id(&mut self, written: Place, wanted: Place) -> NodeId {
+    fn id(&mut self, written: TypeRef, wanted: TypeRef) -> NodeId {
         *self.ids.entry((written, wanted)).or_insert_with(|| {
             self.pairs.push((written, wanted));
             NodeId(self.pairs.len() - 1)
         })
     }
 
-    fn node(&mut self, written: Place, wanted: Place) -> Node {
+    fn node(&mut self, written: TypeRef, wanted: TypeRef) -> Node {
         let from = self.at(written);
         let to = self.at(wanted);
         match (from, to) {
@@ -214,14 +214,14 @@ impl<'a> Compiler<'a> {
             (Type::Float, _) => Node::Float,
             (Type::Double, _) => Node::Double,
             (Type::Fixed { size, .. }, _) => binary(from, to, Length::Fixed(*size)),
-            (Type::Bytes(_), _) if written == Place(Side::Writer, self.writer.root) => {
+            (Type::Bytes(_), _) if written == TypeRef(Side::Writer, self.writer.root) => {
                 binary(from, to, Length::Rest)
             }
             _ => binary(from, to, Length::Prefixed),
         }
     }
 
-    fn is_choice(&self, place: Place) -> bool {
+    fn is_choice(&self, place: TypeRef) -> bool {
         let Type::Union(branches) = self.at(place) else {
             return false;
         };
@@ -230,7 +230,7 @@ impl<'a> Compiler<'a> {
     }
 
     /// The first of the branches that fit best, if `wanted` is a union.
-    fn target(&self, written: Place, wanted: Place) -> Option<Place> {
+    fn target(&self, written: TypeRef, wanted: TypeRef) -> Option<TypeRef> {
         let Type::Union(branches) = self.at(wanted) else {
             return None;
         };
@@ -243,9 +243,9 @@ impl<'a> Compiler<'a> {
 
     fn branch(
         &mut self,
-        written: Place,
-        wanted: Place,
-        target: Option<Place>,
+        written: TypeRef,
+        wanted: TypeRef,
+        target: Option<TypeRef>,
         is_choice: bool,
     ) -> Branch {
         Branch {
@@ -260,8 +260,8 @@ impl<'a> Compiler<'a> {
     /// Lists the fields in the writer's order, and then the defaults.
     fn record(
         &mut self,
-        (written, from): (Place, &[types::Field]),
-        (wanted, to): (Place, &[types::Field]),
+        (written, from): (TypeRef, &[types::Field]),
+        (wanted, to): (TypeRef, &[types::Field]),
     ) -> Node {
         let positions: HashMap<_, _> = from.iter().map(|field| &field.name).zip(0..).collect();
         let mut targets = vec![Vec::new(); from.len()];

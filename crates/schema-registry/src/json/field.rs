@@ -33,7 +33,7 @@ pub(super) fn explain<T: DeserializeOwned>(
         return error;
     }
     let declared = RefCell::new(Vec::new());
-    let _ = T::deserialize(Probe {
+    let _ = T::deserialize(NameCollector {
         path: &path,
         declared: &declared,
     });
@@ -53,12 +53,12 @@ pub(super) fn explain<T: DeserializeOwned>(
 
 /// Leads a type along a path, to collect the names of the fields and variants that it declares there.
 #[derive(Clone, Copy)]
-struct Probe<'a> {
+struct NameCollector<'a> {
     path: &'a [&'a Segment],
     declared: &'a RefCell<Vec<&'static str>>,
 }
 
-impl IntoDeserializer<'_> for Probe<'_> {
+impl IntoDeserializer<'_> for NameCollector<'_> {
     type Deserializer = Self;
 
     fn into_deserializer(self) -> Self {
@@ -66,7 +66,7 @@ impl IntoDeserializer<'_> for Probe<'_> {
     }
 }
 
-impl<'de> Deserializer<'de> for Probe<'_> {
+impl<'de> Deserializer<'de> for NameCollector<'_> {
     type Error = value::Error;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::de::value::{MapDeserializer, SeqDeserializer, StrDeserializer};
 use serde::de::{Deserializer, Visitor};
 
-use self::access::{List, Map, Object, Stored, Target};
+use self::access::{CountedMap, List, Map, Object, Target};
 use super::fault::Fault;
 use super::json::{self, Style};
 use super::value::{Node, Value, non_finite, text};
@@ -114,11 +114,11 @@ impl Node<'_> {
             }
             (Value::Message(message, data), _) => {
                 let members = Object::open(self, message, data, Target::Map)?;
-                visitor.visit_map(Stored::new(self.context, members))
+                visitor.visit_map(CountedMap::new(self.context, members))
             }
             (Value::List(list), _) => List::visit(self, list, visitor),
             (Value::Map(map), _) => {
-                visitor.visit_map(Stored::new(self.context, Map::open(self, map)?))
+                visitor.visit_map(CountedMap::new(self.context, Map::open(self, map)?))
             }
         }
     }

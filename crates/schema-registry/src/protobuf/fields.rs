@@ -13,7 +13,7 @@ use super::value::{Context, Node, Value, text};
 
 /// What a scan found for a field, or for a oneof.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Slot {
+pub(super) struct FieldSlot {
     /// The last value, as the reader returned it.
     last: u64,
     /// The position of the first tag.
@@ -44,7 +44,7 @@ impl<'a> Fields<'a> {
             base,
         };
         let mut stack = context.slots.borrow_mut();
-        stack.resize(base + message.fields.len(), Slot::default());
+        stack.resize(base + message.fields.len(), FieldSlot::default());
         let slots = &mut stack[base..];
         let mut reader = Reader::new(data);
         while !reader.is_empty() {
@@ -125,7 +125,7 @@ fn scan_item<'a>(
     set: &Message,
     data: &'a [u8],
     item: u64,
-    slots: &mut [Slot],
+    slots: &mut [FieldSlot],
 ) -> Result<(), Fault> {
     let mut field = None;
     let mut content = None;
@@ -151,7 +151,7 @@ fn scan_item<'a>(
             "an item of a MessageSet is not a single message",
         ));
     }
-    *slot = Slot {
+    *slot = FieldSlot {
         last,
         first: 0,
         count: 1,

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::cell::{Cell, RefCell};
 
 use super::fault::Fault;
-use super::fields::{Occurrences, Slot};
+use super::fields::{FieldSlot, Occurrences};
 use super::plan::{Enum, Kind, Message, Plan, Utf8};
 use super::reader::{MAX_DEPTH, Reader, Wire, range, too_deep};
 use super::unset::Rules;
@@ -21,7 +21,7 @@ pub(super) struct Context<'a> {
     pub(super) plan: &'a Plan,
     pub(super) unset: RefCell<Rules>,
     /// The slots of all open messages, the innermost last.
-    pub(super) slots: RefCell<Vec<Slot>>,
+    pub(super) slots: RefCell<Vec<FieldSlot>>,
     /// Bounds all that can outgrow the record: buffers, names and defaults from the schema, and repeated scans.
     budget: Cell<usize>,
     /// What remains for the lists and maps of the Rust type.
@@ -46,7 +46,7 @@ impl<'a> Context<'a> {
             plan,
             unset: RefCell::new(rules),
             slots: RefCell::new(Vec::with_capacity(FIRST_SLOTS)),
-            budget: Cell::new(own_limit(data.len()) - FIRST_SLOTS * size_of::<Slot>()),
+            budget: Cell::new(own_limit(data.len()) - FIRST_SLOTS * size_of::<FieldSlot>()),
             result: Cell::new(result_bytes),
             unset_members: Cell::new(unset_members.saturating_add(FREE_VALUES)),
         })

@@ -222,13 +222,13 @@ impl<'de> MapAccess<'de> for Object<'_> {
 }
 
 /// Counts the memory of the members that a map stores. A struct's fields are in memory that its owner counts.
-pub(super) struct Stored<'a, A> {
+pub(super) struct CountedMap<'a, A> {
     context: &'a Context<'a>,
     members: A,
     is_first: bool,
 }
 
-impl<'a, A> Stored<'a, A> {
+impl<'a, A> CountedMap<'a, A> {
     pub(super) const fn new(context: &'a Context<'a>, members: A) -> Self {
         Self {
             context,
@@ -238,7 +238,7 @@ impl<'a, A> Stored<'a, A> {
     }
 }
 
-impl<'de, A: MapAccess<'de, Error = Fault>> MapAccess<'de> for Stored<'_, A> {
+impl<'de, A: MapAccess<'de, Error = Fault>> MapAccess<'de> for CountedMap<'_, A> {
     type Error = Fault;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
