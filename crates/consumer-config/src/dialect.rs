@@ -140,12 +140,12 @@ pub(super) fn are_synonyms(one: &str, other: &str) -> bool {
 /// The two keys that set the metadata refresh interval. In librdkafka, `metadata.max.age.ms` only limits the age of the cache, so it
 /// can shorten the interval but not extend it.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Refresh {
+pub(super) struct RefreshKeys {
     interval: Option<Duration>,
     max_age: Option<Duration>,
 }
 
-impl Refresh {
+impl RefreshKeys {
     /// `parsed` holds the value of `key`.
     pub(super) fn record(&mut self, key: &str, parsed: &ConsumerConfig) {
         match key {

@@ -23,7 +23,7 @@ pub(super) struct Source {
     pub(super) resembles_librdkafka: bool,
     /// The fields whose value comes from a legacy key.
     legacy: BTreeSet<&'static str>,
-    pub(super) refresh: dialect::Refresh,
+    pub(super) refresh: dialect::RefreshKeys,
     providers: providers::Providers,
     /// For each field, the names under which it was set.
     names: BTreeMap<&'static str, BTreeSet<&'static str>>,
