@@ -1,5 +1,6 @@
 //! The errors of the consumer's calls.
 
+mod debug;
 mod operation;
 mod unconfirmed;
 
@@ -19,7 +20,9 @@ pub use self::unconfirmed::Unconfirmed;
 use crate::config::{ConfigError, ConfigErrors};
 
 /// An error returned by the consumer.
-#[derive(Debug, Clone, thiserror::Error)]
+///
+/// Its `Debug` form begins with its message, so `main` can return it.
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
     /// The configuration is invalid.

@@ -12,7 +12,9 @@ use super::{Outcome, Output};
 use crate::output::InvalidOutput;
 
 /// A record was not admitted, or not acknowledged. Its [`outcome`](Self::outcome) says whether it can be in the log.
-#[derive(Debug, Clone)]
+///
+/// Its `Debug` form begins with its message, so `main` can return it.
+#[derive(Clone)]
 #[non_exhaustive]
 pub struct SendError {
     topic: Arc<str>,
@@ -21,7 +23,7 @@ pub struct SendError {
     record: Option<Record>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 enum Record {
     Unadmitted(Box<Output>),
     /// Most callers never ask for it, so it stays encoded.
@@ -220,6 +222,16 @@ impl fmt::Display for SendError {
             }
             Reason::Failed(cause) => cause.fmt(f),
         }
+    }
+}
+
+/// Begins with the `Display` text, because `main` and `unwrap` print this form. The reason follows
+/// in parentheses. The record is omitted, because it does not explain the failure.
+impl fmt::Debug for SendError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self} (")?;
+        fmt::Debug::fmt(&self.reason, f)?;
+        f.write_str(")")
     }
 }
 

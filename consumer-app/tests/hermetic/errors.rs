@@ -442,3 +442,19 @@ fn buffered_records_are_delivered_after_retention_deletes_them() {
         assert_eq!(read, (3..10).chain(25..30).collect::<Vec<_>>());
     });
 }
+
+/// `main` prints the `Debug` form of the error that it returns.
+#[test]
+fn debug_form_of_an_error_begins_with_its_message() {
+    run(async {
+        let broker = broker_with(&[0]);
+        broker.kill_node(1).await.unwrap();
+        let mut consumer = consumer(&broker);
+        consumer.assign([tp(0)]).await.unwrap();
+        let error = consumer.recv().await.unwrap_err();
+        let printed = format!("{error:?}");
+        let beginning = format!("{error} (Unreachable {{ source: ");
+        assert!(printed.starts_with(&beginning), "{printed}");
+        assert!(printed.contains("check bootstrap.servers"), "{printed}");
+    });
+}

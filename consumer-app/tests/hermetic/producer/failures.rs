@@ -200,3 +200,18 @@ fn every_receipt_resolves_after_a_drop_during_an_outage() {
         assert_eq!(failure(receipt.await).1, Outcome::NotWritten);
     });
 }
+
+/// `main` prints the `Debug` form of the error that it returns.
+#[test]
+fn debug_form_of_a_send_error_begins_with_its_message() {
+    run(async {
+        let broker = broker(1);
+        broker.kill_node(1).await.unwrap();
+        let producer = start(&broker, &[]);
+        let error = producer.send(numbered(0)).await.unwrap_err();
+        let printed = format!("{error:?}");
+        assert!(printed.starts_with(&error.to_string()), "{printed}");
+        let cause = "cannot connect to bootstrap server";
+        assert!(printed.contains(cause), "{printed}");
+    });
+}
