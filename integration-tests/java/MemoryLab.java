@@ -47,7 +47,7 @@ public final class MemoryLab {
         return IntStream.range(0, partitions).mapToObj(index -> new TopicPartition(topic, index)).toList();
     }
 
-    static long resident(String field) throws Exception {
+    private static long resident(String field) throws Exception {
         for (String line : Files.readAllLines(Path.of("/proc/self/status"))) {
             if (line.startsWith(field)) {
                 return 1024 * Long.parseLong(line.substring(field.length()).replace("kB", "").trim());

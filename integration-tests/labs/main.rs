@@ -20,8 +20,6 @@ mod scale;
 #[cfg(feature = "real-kafka")]
 mod session;
 #[cfg(feature = "real-kafka")]
-mod share;
-#[cfg(feature = "real-kafka")]
 mod soak;
 
 use std::process::{Command, ExitCode};
@@ -43,8 +41,6 @@ enum Lab {
     Processor(processor::Arguments),
     #[cfg(feature = "real-kafka")]
     Session(session::Arguments),
-    #[cfg(feature = "real-kafka")]
-    Share(share::Arguments),
     #[cfg(feature = "real-kafka")]
     Soak(soak::Arguments),
     #[cfg(feature = "real-kafka")]
@@ -109,8 +105,6 @@ fn main() -> Result<ExitCode> {
         Lab::Processor(arguments) => processor::run(arguments)?,
         #[cfg(feature = "real-kafka")]
         Lab::Session(arguments) => session::run(arguments)?,
-        #[cfg(feature = "real-kafka")]
-        Lab::Share(arguments) => share::run(arguments)?,
         #[cfg(feature = "real-kafka")]
         Lab::Soak(arguments) => soak::run(arguments)?,
         #[cfg(feature = "real-kafka")]

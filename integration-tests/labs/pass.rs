@@ -1,5 +1,6 @@
 //! The line of JSON that each timed client prints for a pass, in any language and in any lab.
 
+#[cfg(feature = "peers-lab")]
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +41,7 @@ pub(crate) struct Progress {
 
 impl Pass {
     /// Checks that it read the records that were written.
+    #[cfg(feature = "peers-lab")]
     pub(crate) fn verify(&self, records: u64, checksum: u64) -> Result<()> {
         ensure!(
             self.records == records && self.checksum == checksum.to_string(),

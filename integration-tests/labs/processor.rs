@@ -4,7 +4,7 @@
 #[cfg(feature = "avro-lab")]
 mod avro;
 mod throughput;
-pub(crate) mod timed;
+mod timed;
 
 use std::time::Duration;
 

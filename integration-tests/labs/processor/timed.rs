@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use consumer_app::Consumer;
 use consumer_app::processor::{Delivery, Order, Processor, ProcessorError};
 use integration_tests::Program;
 use integration_tests::kafka::Jars;
@@ -32,9 +31,6 @@ pub(crate) struct Task {
     pub(crate) warmup_ms: u64,
     pub(crate) end_record: u64,
     pub(crate) window_ms: u64,
-    /// The share group that our processor joins instead of a new consumer group.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) share_group: Option<String>,
 }
 
 impl Task {
@@ -49,7 +45,6 @@ impl Task {
             warmup_ms: 0,
             end_record: records,
             window_ms: 120_000,
-            share_group: None,
         }
     }
 
@@ -107,13 +102,8 @@ impl Task {
     }
 
     fn processor(&self) -> Processor {
-        let processor = match &self.share_group {
-            Some(group) => (Consumer::builder().bootstrap_servers(&self.servers))
-                .group_id(group)
-                .processor([&self.topic])
-                .share_group(),
-            None => (builder(&self.servers).processor([&self.topic])).order(Order::Key),
-        };
+        let processor = builder(&self.servers).processor([&self.topic]);
+        let processor = processor.order(Order::Key);
         processor.concurrency(self.concurrency.into())
     }
 
