@@ -1,11 +1,7 @@
 import java.time.Duration;
 import java.time.Instant;
-import java.util.Arrays;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.Properties;
-import java.util.concurrent.ThreadLocalRandom;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
@@ -22,11 +18,12 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
  * The Java side of the liveness lab. Times are nanoseconds since the Unix epoch.
  *
  * <ul>
- *   <li>{@code LivenessLab write TOPIC PARTITION,... RECORDS PERIOD_MS BOOTSTRAP_SERVERS}: produces one record per period, round-robin, each
- *       after the previous one is acknowledged. It prints for each record: {@code record PARTITION OFFSET SENT ACKNOWLEDGED}.
- *   <li>{@code LivenessLab read TOPIC PARTITIONS waits|storms|pauses [KEY=VALUE]...}: polls until it is killed. For each record it prints
- *       {@code record PARTITION OFFSET DELIVERED RESUMED}, where RESUMED is when its partition was last resumed, or 0. Each second it prints
- *       {@code requests NUMBER}, the fetch requests so far.
+ *   <li>{@code LivenessLab write BOOTSTRAP_SERVERS TOPIC PARTITIONS RECORDS PERIOD_MS}: produces one
+ *       record per period, round-robin, each after the previous one is acknowledged. For each record
+ *       it prints {@code record PARTITION OFFSET ACKNOWLEDGED} and {@code round-trip NANOSECONDS}.
+ *   <li>{@code LivenessLab read BOOTSTRAP_SERVERS TOPIC PARTITIONS GROUP_PROTOCOL}: polls until it is
+ *       killed. For each record it prints {@code record PARTITION OFFSET DELIVERED}. Each second it
+ *       prints {@code requests NUMBER}, the fetch requests so far.
  * </ul>
  */
 public final class LivenessLab {
@@ -47,12 +44,12 @@ public final class LivenessLab {
     }
 
     private static void write(List<String> arguments) throws Exception {
-        String topic = arguments.get(0);
-        int[] partitions = Arrays.stream(arguments.get(1).split(",")).mapToInt(Integer::parseInt).toArray();
-        int records = Integer.parseInt(arguments.get(2));
-        long period = Long.parseLong(arguments.get(3)) * 1_000_000;
+        String topic = arguments.get(1);
+        int partitions = Integer.parseInt(arguments.get(2));
+        int records = Integer.parseInt(arguments.get(3));
+        long period = Long.parseLong(arguments.get(4)) * 1_000_000;
         Properties properties = new Properties();
-        properties.put("bootstrap.servers", arguments.get(4));
+        properties.put("bootstrap.servers", arguments.get(0));
         properties.put("acks", "1");
         StringBuilder lines = new StringBuilder();
         try (KafkaProducer<byte[], byte[]> producer =
@@ -62,12 +59,13 @@ public final class LivenessLab {
             long next = System.nanoTime();
             for (int turn = 0; turn < records; turn++, next += period) {
                 Thread.sleep(Math.max(0, (next - System.nanoTime()) / 1_000_000));
-                int partition = partitions[turn % partitions.length];
+                int partition = turn % partitions;
                 long sent = now();
                 RecordMetadata stored = producer.send(new ProducerRecord<>(topic, partition, null, new byte[100])).get();
                 long acknowledged = now();
                 lines.append("record ").append(partition).append(' ').append(stored.offset());
-                lines.append(' ').append(sent).append(' ').append(acknowledged).append('\n');
+                lines.append(' ').append(acknowledged).append('\n');
+                lines.append("round-trip ").append(acknowledged - sent).append('\n');
             }
         }
         System.out.print(lines);
@@ -75,43 +73,25 @@ public final class LivenessLab {
     }
 
     private static void read(List<String> arguments) {
-        String topic = arguments.get(0);
-        int count = Integer.parseInt(arguments.get(1));
-        String habit = arguments.get(2);
+        String topic = arguments.get(1);
+        int count = Integer.parseInt(arguments.get(2));
         Properties properties = new Properties();
-        for (String property : arguments.subList(3, arguments.size())) {
-            String[] pair = property.split("=", 2);
-            properties.put(pair[0], pair[1]);
-        }
-        Duration wait = Duration.ofMillis(switch (habit) {
-            case "storms" -> 1;
-            case "pauses" -> 20;
-            default -> 500;
-        });
+        properties.put("bootstrap.servers", arguments.get(0));
+        properties.put("group.protocol", arguments.get(3));
+        properties.put("auto.offset.reset", "earliest");
+        properties.put("enable.metrics.push", "false");
         List<TopicPartition> all = IntStream.range(0, count).mapToObj(index -> new TopicPartition(topic, index)).toList();
-        Map<Integer, Long> resumed = new HashMap<>();
-        TopicPartition paused = null;
         long lastReport = 0;
         try (KafkaConsumer<byte[], byte[]> consumer =
                 new KafkaConsumer<>(properties, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
             consumer.assign(all);
             while (true) {
-                ConsumerRecords<byte[], byte[]> records = consumer.poll(wait);
+                ConsumerRecords<byte[], byte[]> records = consumer.poll(Duration.ofMillis(500));
                 long given = now();
                 StringBuilder lines = new StringBuilder();
                 for (ConsumerRecord<byte[], byte[]> record : records) {
                     lines.append("record ").append(record.partition()).append(' ').append(record.offset()).append(' ').append(given);
-                    lines.append(' ').append(resumed.getOrDefault(record.partition(), 0L)).append('\n');
-                }
-                if (habit.equals("pauses")) {
-                    if (paused != null) {
-                        resumed.put(paused.partition(), now());
-                        consumer.resume(List.of(paused));
-                        paused = null;
-                    } else {
-                        paused = all.get(ThreadLocalRandom.current().nextInt(count));
-                        consumer.pause(List.of(paused));
-                    }
+                    lines.append('\n');
                 }
                 if (System.nanoTime() - lastReport > 1_000_000_000) {
                     lastReport = System.nanoTime();

@@ -45,10 +45,6 @@ enum Lab {
     Soak(soak::Arguments),
     #[cfg(feature = "real-kafka")]
     Liveness(liveness::Arguments),
-    /// The consumer of `liveness`. It is no `Child`, because `--against` starts it in the same way in any release.
-    #[cfg(feature = "real-kafka")]
-    #[command(hide = true)]
-    Read(liveness::reader::Arguments),
     /// Runs a `Child`, which is written as JSON.
     #[command(hide = true)]
     Child { task: String },
@@ -66,6 +62,9 @@ enum Child {
     Processor(processor::Run),
     #[cfg(feature = "real-kafka")]
     Soak(soak::member::Task),
+    /// The bootstrap servers.
+    #[cfg(feature = "real-kafka")]
+    Liveness(String),
 }
 
 impl Child {
@@ -89,6 +88,8 @@ impl Child {
             Self::Processor(run) => run.run(),
             #[cfg(feature = "real-kafka")]
             Self::Soak(task) => soak::member::run(&task),
+            #[cfg(feature = "real-kafka")]
+            Self::Liveness(servers) => liveness::reader::run(&servers),
         }
     }
 }
@@ -109,8 +110,6 @@ fn main() -> Result<ExitCode> {
         Lab::Soak(arguments) => soak::run(arguments)?,
         #[cfg(feature = "real-kafka")]
         Lab::Liveness(arguments) => liveness::run(arguments)?,
-        #[cfg(feature = "real-kafka")]
-        Lab::Read(arguments) => liveness::reader::run(&arguments).map(|()| true)?,
         Lab::Child { task } => serde_json::from_str::<Child>(&task)?.run().map(|()| true)?,
     };
     Ok(ExitCode::from(u8::from(!all_met)))

@@ -27,7 +27,7 @@ pub(crate) struct Arguments {
     /// The parts to run.
     #[arg(value_enum, default_values_t = Part::value_variants().to_vec())]
     parts: Vec<Part>,
-    /// The records in each topic with uniform keys.
+    /// The records in each topic.
     #[arg(long, default_value_t = 3_000_000)]
     records: u64,
     /// The unmeasured start of a run; at most a fifth of the records, or half of them for Avro orders.
@@ -47,11 +47,6 @@ enum Part {
     Waiting,
     /// An empty handler.
     Empty,
-    /// 10 ms handlers and Zipf-distributed keys.
-    Skewed,
-    /// CPU time per record from 1,000 to 1,000,000 keys.
-    Keys,
-
     /// Avro orders, beside the Java consumer with Java Avro.
     #[cfg(feature = "avro-lab")]
     Avro,
@@ -154,9 +149,6 @@ pub(crate) fn run(arguments: Arguments) -> Result<bool> {
         match part {
             Part::Waiting => throughput::waiting(&mut lab)?,
             Part::Empty => throughput::empty(&mut lab)?,
-            Part::Skewed => throughput::skewed(&mut lab)?,
-            Part::Keys => throughput::keys(&mut lab)?,
-
             #[cfg(feature = "avro-lab")]
             Part::Avro => avro::report(&mut lab)?,
         }

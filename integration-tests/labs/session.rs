@@ -32,7 +32,7 @@ const TOPIC: &str = "lab";
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// The settings to run, in order.
-    #[arg(value_enum, ignore_case = true, default_value = "b")]
+    #[arg(value_enum, ignore_case = true, default_value = "c")]
     settings: Vec<Setting>,
     /// The modes, which run concurrently: ours by the policy's name (read-ahead, omit, stop, max-bytes-1, skip-node),
     /// Java's as classic-4.4.0, async-4.4.0 and async-3.9.1.

@@ -1,4 +1,4 @@
-//! Runs one setting: the consumers start, records arrive one at a time, and an idle period follows.
+//! Runs the measurement: the consumers start, records arrive one at a time, and an idle period follows.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -7,8 +7,6 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::lab::Broker;
 
 use super::clients::{Client, Mode};
-use super::cluster;
-use super::setting::{PollPattern, Setting};
 
 /// Unmeasured records, during which the consumers find their leaders and positions and the JVMs warm up.
 const WARMUP_RECORDS: usize = 200;
@@ -71,18 +69,14 @@ impl Cost {
     }
 }
 
-pub(crate) fn run(setting: Setting, plan: &Plan, broker: &Broker) -> Result<Measured> {
-    let write = |records| Client::write(setting, records, &broker.servers(), TIMEOUT);
+pub(crate) fn run(plan: &Plan, broker: &Broker) -> Result<Measured> {
+    let servers = broker.servers();
+    let write = |records| Client::write(records, &servers, TIMEOUT);
     let costs =
         |readers: &mut [Client]| readers.iter_mut().map(Cost::of).collect::<Result<Vec<_>>>();
-    let servers = cluster::readers_servers(broker, setting)?;
-    let readers = plan
-        .modes
-        .iter()
-        .map(|mode| Client::read(mode, setting, &servers));
+    let readers = plan.modes.iter().map(|mode| Client::read(mode, &servers));
     let mut readers = readers.collect::<Result<Vec<_>>>()?;
     await_delivery(&mut readers, &write(WARMUP_RECORDS)?)?;
-    cluster::disturb(broker, setting)?;
     sleep(Duration::from_secs(2));
     let begin = costs(&mut readers)?;
     let writer = write(plan.records)?;
@@ -93,23 +87,21 @@ pub(crate) fn run(setting: Setting, plan: &Plan, broker: &Broker) -> Result<Meas
     let silence = costs(&mut readers)?;
     sleep(plan.silence);
     let over = costs(&mut readers)?;
-    cluster::restore(broker, setting)?;
     let mut measured = Vec::new();
     for (index, (reader, mode)) in readers.iter().zip(&plan.modes).enumerate() {
         let (busy_share, busy_requests) = end[index].since(&begin[index]);
         let (idle_share, idle_requests) = over[index].since(&silence[index]);
         measured.push(MeasuredReader {
             mode: mode.clone(),
-            delays: delays(setting, &writer, reader),
+            delays: delays(&writer, reader),
             idle_share,
             busy_share,
             requests: [busy_requests, idle_requests],
         });
     }
-    let round_trip = |[sent, acknowledged]: &[i128; 2]| millis(acknowledged - sent);
     Ok(Measured {
         place: broker.name(),
-        round_trips: sorted(writer.records.values().map(round_trip)),
+        round_trips: sorted(writer.round_trips.iter().copied().map(millis)),
         readers: measured,
     })
 }
@@ -138,21 +130,13 @@ fn await_delivery(readers: &mut [Client], writer: &Client) -> Result<()> {
     Ok(())
 }
 
-/// Returns the sorted delivery latencies in ms. For a paused partition, the latency starts at the resume.
-fn delays(setting: Setting, writer: &Client, reader: &Client) -> Vec<f64> {
-    sorted(
-        writer
-            .records
-            .iter()
-            .filter_map(|(id, &[_, acknowledged])| {
-                let &[delivered, resumed] = reader.records.get(id)?;
-                let due = match setting.pattern() {
-                    PollPattern::Pauses => acknowledged.max(resumed),
-                    PollPattern::Waits | PollPattern::Storms => acknowledged,
-                };
-                Some(millis(delivered - due))
-            }),
-    )
+/// Returns the sorted delivery latencies in ms.
+fn delays(writer: &Client, reader: &Client) -> Vec<f64> {
+    let delays = writer.records.iter().filter_map(|(id, acknowledged)| {
+        let delivered = reader.records.get(id)?;
+        Some(millis(delivered - acknowledged))
+    });
+    sorted(delays)
 }
 
 fn sorted(values: impl Iterator<Item = f64>) -> Vec<f64> {

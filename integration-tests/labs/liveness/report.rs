@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use integration_tests::lab::{Target, percentile};
 
+use super::PERIOD;
 use super::clients::Mode;
 use super::measure::{Measured, Plan};
-use super::setting::Setting;
 
 /// The maximum median latency after the producer's acknowledgement, in ms.
 const MAX_DELAY_MS: f64 = 2.0;
@@ -14,14 +14,10 @@ const MAX_DELAY_MS: f64 = 2.0;
 const MAX_IDLE_CPU: f64 = 0.05;
 
 /// A Markdown table, a row per consumer.
-pub(crate) fn table(setting: Setting, plan: &Plan, measured: &Measured) -> String {
+pub(crate) fn table(plan: &Plan, measured: &Measured) -> String {
     let mut text = format!(
-        "Setting {}, {}: {} records, one each {:?}; then {:?} without. Delay: from the acknowledgement to the poll that gives the record, ms\n\n",
-        setting.name(),
-        measured.place,
-        plan.records,
-        setting.period(),
-        plan.silence,
+        "On {}: {} records, one each {:?}; then {:?} without. Delay: from the acknowledgement to the poll that gives the record, ms\n\n",
+        measured.place, plan.records, PERIOD, plan.silence,
     );
     text += "| | delay p50 | p90 | p99 | most | requests/s | with no data | CPU of a core | with no data |\n";
     text += "|---|--:|--:|--:|--:|--:|--:|--:|--:|\n";
@@ -52,21 +48,19 @@ fn percentiles(sorted: &[f64]) -> String {
     shown.join(" | ")
 }
 
-pub(crate) fn targets(setting: Setting, measured: &Measured) -> Vec<Target> {
+pub(crate) fn targets(measured: &Measured) -> Vec<Target> {
     let ours = measured.readers.iter().find(|one| one.mode == Mode::Ours);
     let Some(ours) = ours else {
         return Vec::new();
     };
     let median = percentile(&ours.delays, 0.5);
-    // With `fetch.min.bytes`, the broker delays records on purpose, so that wait is added to the limit.
-    let most = MAX_DELAY_MS + setting.broker_wait().as_secs_f64() * 1e3;
     let share = 100.0 * ours.idle_share;
     vec![
         Target {
             description: format!(
-                "half of the records are given within {most} ms after the producer's round trip: {median:.2} ms"
+                "half of the records are given within {MAX_DELAY_MS} ms after the producer's round trip: {median:.2} ms"
             ),
-            is_met: median <= most,
+            is_met: median <= MAX_DELAY_MS,
         },
         Target {
             description: format!(

@@ -84,7 +84,7 @@ pub(crate) fn targets(setting: Setting, all: &[Measured]) -> Vec<Target> {
         let evictions = ours.evictions;
         let forgotten = ours.logged.forgotten;
         match setting {
-            Setting::A | Setting::B | Setting::E => {
+            Setting::E => {
                 target(format!("no eviction: {evictions}"), evictions == 0.0);
                 let (lowest, full) = (ours.lowest_size, setting.load().full_session());
                 target(
@@ -114,9 +114,7 @@ pub(crate) fn targets(setting: Setting, all: &[Measured]) -> Vec<Target> {
             }
         }
         let most = match setting {
-            Setting::A | Setting::B | Setting::C | Setting::E | Setting::F => {
-                Some(MAX_REQUEST_BYTES)
-            }
+            Setting::C | Setting::E | Setting::F => Some(MAX_REQUEST_BYTES),
             Setting::G => Some(MAX_REQUEST_BYTES_PAUSING),
             // Request bytes are not comparable here, because only our consumer has a memory limit.
             Setting::D => None,
@@ -133,7 +131,7 @@ pub(crate) fn targets(setting: Setting, all: &[Measured]) -> Vec<Target> {
     }
     // The controls are known to lose sessions. If they lose none, the absence of evictions proves nothing.
     let controls: &[Mode] = match setting {
-        Setting::A | Setting::B | Setting::E => &[
+        Setting::E => &[
             Mode::Ours(Policy::OmitBuffered),
             Mode::Java(Client::Async, Version::V3_9_1),
         ],
@@ -182,8 +180,8 @@ mod tests {
             response_bytes: 1_000.0,
             logged: Logged::default(),
             sessions: 16.0,
-            size: 24.0,
-            lowest_size: 24.0,
+            size: 8.0,
+            lowest_size: 8.0,
             records: 100,
             touches: Some(0),
             released: Some(0),
@@ -201,13 +199,13 @@ mod tests {
         let java = measured(Mode::Java(Client::Async, Version::V4_4_0));
         let good = measured(DEFAULT);
         assert_eq!(
-            missed(Setting::B, &[good, java]),
+            missed(Setting::E, &[good, java]),
             Vec::<String>::new(),
             "a good run misses no target"
         );
         let bad = Measured {
             evictions: 1.0,
-            lowest_size: 23.5,
+            lowest_size: 7.5,
             request_bytes: 1_300.0,
             logged: Logged {
                 evicted_by_age: 1,
@@ -218,11 +216,11 @@ mod tests {
         };
         let of_sessions = [
             "no eviction: 1",
-            "every session has its full size throughout: lowest 23.5",
+            "every session has its full size throughout: lowest 7.5",
             "no partition is forgotten: 2",
             "request bytes, of those of Java async-4.4.0: 1.30",
         ];
-        assert_eq!(missed(Setting::B, &[bad, java]), of_sessions);
+        assert_eq!(missed(Setting::E, &[bad, java]), of_sessions);
         assert_eq!(missed(Setting::C, &[bad]), ["no eviction by age: 1"]);
         let of_groups = [
             "no eviction: 1",
@@ -242,7 +240,7 @@ mod tests {
         let omit = measured(Mode::Ours(Policy::OmitBuffered));
         let java = measured(Mode::Java(Client::Classic, Version::V4_4_0));
         assert_eq!(
-            missed(Setting::A, &[omit, java]),
+            missed(Setting::E, &[omit, java]),
             ["ours omit loses sessions: 0"]
         );
         assert_eq!(

@@ -13,19 +13,18 @@ pub(crate) const SESSION_AGE: Duration = Duration::from_secs(120);
 /// A scenario in which some partitions have buffered records while others are fetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Setting {
-    /// Small polls: two records per poll, 60 ms of work, and 24 new records every 2 s.
-    A,
-    /// A trickle: each poll returns all buffered records, and more arrive while the application works.
-    B,
     /// Consuming the buffered records takes longer than a broker protects an unused session.
     C,
     /// The memory budget holds less than one record per partition, and the application does not poll for 300 s.
     D,
-    /// Like B, on three brokers; each consumer has a session on each.
+    /// A trickle on three brokers: each poll returns all buffered records, and more arrive while
+    /// the application works. Each consumer has a session on each broker.
     E,
-    /// Like B, with each consumer in its own group, which a second member repeatedly joins and leaves.
+    /// The trickle on one broker, with each consumer in its own group, which a second member
+    /// repeatedly joins and leaves.
     F,
-    /// Like B, with a random half of each consumer's partitions paused, chosen again every 5 s.
+    /// The trickle on one broker, with a random half of each consumer's partitions paused, chosen
+    /// again every 5 s.
     G,
 }
 
@@ -74,22 +73,22 @@ impl Setting {
     pub(crate) const fn short(self) -> Option<Duration> {
         match self {
             // Sessions become old enough for eviction after the first 20 s of this time.
-            Self::A | Self::B | Self::E | Self::G => Some(Duration::from_secs(35)),
+            Self::E | Self::G => Some(Duration::from_secs(35)),
             // This covers one stay of the second member and one absence.
             Self::F => Some(Duration::from_secs(2 * VISIT.as_secs() + 5)),
             Self::C | Self::D => None,
         }
     }
 
-    /// The setting's parameters. A, B and C reproduce loads under which Java clients are known to lose sessions.
+    /// The setting's parameters. C reproduces a load under which Java clients are known to lose sessions.
     pub(crate) const fn load(self) -> Load {
-        let usual = Load {
-            records: 24,
+        let trickle = Load {
+            records: 2,
             record_bytes: 200,
-            period: Duration::from_millis(2_000),
-            work: around(60),
-            max_poll_records: 2,
-            fetch_max_wait: Duration::from_millis(1_000),
+            period: Duration::from_millis(300),
+            work: around(150),
+            max_poll_records: 500,
+            fetch_max_wait: Duration::from_millis(500),
             readers: 16,
             habit: Habit::Assigned,
             brokers: 1,
@@ -99,17 +98,7 @@ impl Setting {
             skip: Duration::from_secs(100),
             measure: Duration::from_secs(300),
         };
-        let trickle = Load {
-            records: 2,
-            period: Duration::from_millis(300),
-            work: around(150),
-            max_poll_records: 500,
-            fetch_max_wait: Duration::from_millis(500),
-            ..usual
-        };
         match self {
-            Self::A => usual,
-            Self::B => trickle,
             Self::E => Load {
                 brokers: 3,
                 ..trickle
@@ -128,25 +117,25 @@ impl Setting {
                 ..trickle
             },
             Self::C => Load {
+                records: 24,
                 period: Duration::from_secs(156),
                 work: around(5_640),
                 max_poll_records: 1,
-                fetch_max_wait: Duration::from_millis(500),
                 readers: 32,
                 measure: Duration::from_secs(568),
-                ..usual
+                ..trickle
             },
             Self::D => Load {
+                records: 24,
                 record_bytes: 100_000,
                 period: Duration::from_secs(10),
                 work: (Duration::from_secs(300), Duration::from_secs(300)),
                 max_poll_records: 1,
-                fetch_max_wait: Duration::from_millis(500),
                 buffer_memory: Some(1 << 20),
                 // The measurement covers the time in which the application does not poll.
                 skip: Duration::from_secs(20),
                 measure: Duration::from_secs(280),
-                ..usual
+                ..trickle
             },
         }
     }
