@@ -11,6 +11,7 @@ use clap::Args;
 
 mod broker;
 mod chart;
+mod comparison;
 mod distance;
 mod figures;
 mod output;

@@ -20,8 +20,12 @@ use bench::Bench;
 use entrant::Entrant;
 pub(crate) use entrant::Settings;
 use report::{CHART, Report, Run};
-use row::ROWS;
 pub(crate) use row::Row;
+use row::{Link, ROWS, Workload};
+
+/// This client's rate in this row varies threefold between runs. The benchmarks page therefore
+/// gives its median and range over nine rounds, in a table of its own.
+const VARYING_ROW: Row = Row::new(Workload::Produce, Link::Zone);
 
 /// Prints the table, and publishes it after a complete run. Returns whether every client succeeded and, unless the run was short,
 /// every target was met.
@@ -42,8 +46,7 @@ pub(crate) fn compare(arguments: &Arguments, only: &[Row]) -> Result<bool> {
         )?
     };
     let report = Report::of(&measured.runs);
-    let table = report.table(&measured.setup);
-    print!("{table}");
+    print!("{}", report.table(&measured.setup));
     fs::write(folder.join(CHART), report.chart())?;
     eprintln!("written to {}", folder.display());
     ensure!(
@@ -52,11 +55,22 @@ pub(crate) fn compare(arguments: &Arguments, only: &[Row]) -> Result<bool> {
         measured.failures.join("\n")
     );
     if is_whole {
-        let chart = format!("../integration-tests/peers/results/distance/{CHART}");
-        let block = format!("![{}]({chart})\n\n{table}", report::TITLE);
-        output::publish_block(" --distance", &block)?;
+        publish(&measured, &folder)?;
     }
     Ok(measured.setup.short || report.meets_targets())
+}
+
+/// Writes the chart, and the blocks of the benchmarks and of the page of targets.
+fn publish(measured: &Measured<Run>, folder: &Path) -> Result<()> {
+    let mut report = Report::of(&measured.runs);
+    output::publish_targets(" --distance", &report.comparison().targets())?;
+    report.omit(VARYING_ROW);
+    fs::write(folder.join(CHART), report.chart())?;
+    let chart = format!("../integration-tests/peers/results/distance/{CHART}");
+    let figures = report.comparison().figures();
+    let footer = report.footer(&measured.setup);
+    let block = format!("![{}]({chart})\n\n{figures}{footer}", report::TITLE);
+    output::publish_block(" --distance", &block)
 }
 
 fn measure(arguments: &Arguments, rows: &[Row], folder: &Path) -> Result<Measured<Run>> {

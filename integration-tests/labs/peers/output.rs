@@ -18,6 +18,8 @@ use crate::peers::{chart, table};
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/peers");
 /// The page that shows the summary, relative to [`PEERS`].
 const PAGE: &str = "../../docs/benchmarks.md";
+/// The page of this client's targets, relative to [`PEERS`].
+const TARGETS: &str = "results/targets.md";
 /// The chart of both suites, relative to [`PEERS`].
 const OVERVIEW: &str = "results/overview.svg";
 
@@ -136,8 +138,9 @@ impl Measured {
             Suite::Production => (table::cpu_time(&results), "production/results.md"),
         };
         format!(
-            "{figures}\n{}\nThe [full results]({folder}/{page}) add throughput, memory and missed targets.\n",
-            table::conditions(&self.setup, &results)
+            "{figures}\nMeasured on {}.\n{}\nThe [full results]({folder}/{page}) add throughput and memory.\n",
+            self.setup.date,
+            table::rounds_and_load(&self.setup, &results)
         )
     }
 
@@ -155,12 +158,19 @@ impl Measured {
 
 /// Replaces the block of the benchmarks page that a run with `flag` writes.
 pub(crate) fn publish_block(flag: &str, words: &str) -> Result<()> {
-    let path = Path::new(PEERS).join(PAGE);
-    let text = fs::read_to_string(&path).context(PAGE)?;
-    Ok(fs::write(
-        &path,
-        between(&text, flag, words).context(PAGE)?,
-    )?)
+    replace_block(PAGE, flag, words)
+}
+
+/// Replaces the block of the page of targets that a run with `flag` writes.
+pub(crate) fn publish_targets(flag: &str, words: &str) -> Result<()> {
+    replace_block(TARGETS, flag, words)
+}
+
+fn replace_block(page: &'static str, flag: &str, words: &str) -> Result<()> {
+    let path = Path::new(PEERS).join(page);
+    let old = fs::read_to_string(&path).context(page)?;
+    let new = between(&old, flag, words).context(page)?;
+    Ok(fs::write(&path, new)?)
 }
 
 /// The marker lines that enclose that block.
@@ -202,6 +212,17 @@ mod tests {
         assert_eq!(new, format!("before\n{begin}\n\nnew\n\n{end}\nafter\n"));
         assert_eq!(between(&new, flag, "new\n")?, new);
         assert!(between("no marks", flag, "new").is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn the_benchmarks_page_names_the_machine_of_the_recorded_runs() -> Result<()> {
+        let page = fs::read_to_string(Path::new(PEERS).join(PAGE))?;
+        for suite in [Suite::Bulk, Suite::Production] {
+            let measured: Measured = Measured::load(&suite.folder())?;
+            let machine = measured.setup.machine;
+            assert!(page.contains(&machine), "{PAGE} must name {machine}");
+        }
         Ok(())
     }
 

@@ -21,13 +21,13 @@ impl Setup {
         })
     }
 
-    /// The lines below a table, with the names and versions of its clients.
+    /// The lines below a table, with the names and versions of its clients. They omit the machine,
+    /// which the benchmarks page states once.
     pub(crate) fn footer<'a>(&self, clients: impl Iterator<Item = &'a str>) -> String {
+        let clients = Vec::from_iter(clients).join(",\n");
         format!(
-            "\nMeasured on {} with {}.\nThe clients are {}.\n",
-            self.date,
-            self.machine,
-            Vec::from_iter(clients).join(",\n")
+            "\nMeasured on {} with these clients:\n{clients}.\n",
+            self.date
         )
     }
 }

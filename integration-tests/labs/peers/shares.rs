@@ -9,10 +9,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use anyhow::{Context, Result, ensure};
 use consumer_app::producer::{Output, Producer};
 use integration_tests::kafka::{Cluster, Key, Partitioning, ProduceSpec};
-use integration_tests::lab::percentile;
+use integration_tests::lab::{outcome_cell, percentile};
 use tokio::runtime::Runtime;
 
 use crate::pass::Pass;
+use crate::peers::comparison::{Comparison, Line};
 use crate::peers::figures::{median, rounded};
 use crate::peers::peer::{self, FRANZ, OURS, Peer};
 use crate::peers::programs::Programs;
@@ -117,19 +118,25 @@ impl Report {
     }
 
     fn table(&self) -> String {
-        let labels = Member::ALL.map(Member::label).join(" | ");
-        let mut text = format!("| figure | {labels} | target |\n|---|--:|--:|--:|--:|\n");
-        for measure in Measure::ALL {
-            let cells = Member::ALL.map(|member| rounded(self.figure(measure, member)));
-            let target = match self.target(measure) {
-                Some((bound, true)) => rounded(bound),
-                Some((bound, false)) => format!("{}, **missed**", rounded(bound)),
-                None => String::new(),
-            };
-            let (label, cells) = (measure.label(), cells.join(" | "));
-            text += &format!("| {label} | {cells} | {target} |\n");
+        self.comparison().whole()
+    }
+
+    fn comparison(&self) -> Comparison {
+        Comparison {
+            headings: vec!["figure"],
+            clients: Member::ALL.map(|member| member.label().to_owned()).into(),
+            lines: Measure::ALL.map(|measure| self.line(measure)).into(),
         }
-        text
+    }
+
+    fn line(&self, measure: Measure) -> Line {
+        let figures = Member::ALL.map(|member| rounded(self.figure(measure, member)));
+        let describe = |(bound, is_met)| format!("{}: {}", rounded(bound), outcome_cell(is_met));
+        Line {
+            labels: vec![measure.label().to_owned()],
+            figures: figures.into(),
+            target: self.target(measure).map(describe),
+        }
     }
 }
 
@@ -156,10 +163,11 @@ pub(crate) fn compare(arguments: &Arguments) -> Result<bool> {
         }
     }
     let footer = Setup::now(arguments.short)?.footer(clients.values().map(String::as_str));
-    let table = report.table() + &footer;
-    print!("{table}");
+    print!("{}{footer}", report.table());
     if arguments.is_whole() {
-        output::publish_block(" --share", &table)?;
+        let comparison = report.comparison();
+        output::publish_block(" --share", &(comparison.figures() + &footer))?;
+        output::publish_targets(" --share", &comparison.targets())?;
     }
     Ok(arguments.short || report.meets_targets())
 }

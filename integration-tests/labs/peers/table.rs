@@ -86,17 +86,21 @@ pub(crate) fn report(
 }
 
 /// Two lines on the machine and the rounds.
-pub(crate) fn conditions(setup: &Setup, results: &Results<'_>) -> String {
+fn conditions(setup: &Setup, results: &Results<'_>) -> String {
+    let Setup { date, machine, .. } = setup;
+    let rounds = rounds_and_load(setup, results);
+    format!("Measured on {date} with {machine}.\n{rounds}")
+}
+
+/// How many rounds were measured, and how busy the machine was otherwise.
+pub(crate) fn rounds_and_load(setup: &Setup, results: &Results<'_>) -> String {
     let (load, most) = results.other_load();
     let rounds = match results.rounds() {
         _ if setup.short => "The run is a smoke test, not a measurement".to_owned(),
         1 => "The figures come from one round".to_owned(),
         rounds => format!("The figures are medians of {rounds} rounds"),
     };
-    format!(
-        "Measured on {} with {}.\n{rounds}. Other processes used {load:.2} cores, and at most {most:.2}.",
-        setup.date, setup.machine
-    )
+    format!("{rounds}. Other processes used {load:.2} cores, and at most {most:.2}.")
 }
 
 fn of_topic(results: &Results<'_>, topic: &str, detail: Detail) -> String {

@@ -242,12 +242,17 @@ pub(crate) fn compare(arguments: &Arguments, only: &[&Workload]) -> Result<bool>
             }
         }
     }
-    let table = report.table(&Setup::now(bench.short)?);
-    print!("{table}");
-    if on_three && arguments.is_whole() {
-        output::publish_block(" --write 1KiB-zstd", &table)?;
-    } else if only.is_empty() && arguments.is_whole() {
-        output::publish_block(" --write", &table)?;
+    let comparison = report.comparison();
+    let footer = report.footer(&Setup::now(bench.short)?);
+    print!("{}{footer}", comparison.whole());
+    if arguments.is_whole() && (on_three || only.is_empty()) {
+        let flag = if on_three {
+            " --write 1KiB-zstd"
+        } else {
+            " --write"
+        };
+        output::publish_block(flag, &(comparison.figures() + &footer))?;
+        output::publish_targets(flag, &comparison.targets())?;
     }
     Ok(bench.short || report.meets_targets())
 }

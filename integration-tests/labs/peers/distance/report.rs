@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::entrant::{Column, Settings};
 use super::row::{Row, Target};
 use crate::peers::chart::{self, Entry, Panel, Role};
+use crate::peers::comparison::{Comparison, Line};
 use crate::peers::figures::{median, rounded};
 use crate::peers::peer::Program;
 use crate::peers::setup::Setup;
@@ -72,6 +73,11 @@ impl<'a> Report<'a> {
         report
     }
 
+    /// Removes a row from the table and the chart.
+    pub(super) fn omit(&mut self, row: Row) {
+        self.rows.remove(&row);
+    }
+
     fn cell(&self, row: Row, column: Column) -> Option<Cell> {
         Some(Cell::of(self.rows.get(&row)?.get(&column)?))
     }
@@ -114,25 +120,33 @@ impl<'a> Report<'a> {
     }
 
     pub(super) fn table(&self, setup: &Setup) -> String {
+        self.comparison().whole() + &self.footer(setup)
+    }
+
+    pub(super) fn comparison(&self) -> Comparison {
         let columns = BTreeSet::from_iter(self.rows.values().flat_map(BTreeMap::keys).copied());
-        let mut text = format!(
-            "| rate (peak memory in MB) | {} | target |\n|---|{}---|\n",
-            Vec::from_iter(columns.iter().map(Column::to_string)).join(" | "),
-            "--:|".repeat(columns.len())
-        );
-        for &row in self.rows.keys() {
-            let cells = columns.iter().map(|column| match self.cell(row, *column) {
-                Some(Cell { rate, memory }) => format!("{} ({memory:.0})", rounded(rate)),
-                None => "-".to_owned(),
-            });
-            text += &format!(
-                "| {} | {} | {} |\n",
-                row.label(),
-                Vec::from_iter(cells).join(" | "),
-                self.verdict(row).unwrap_or_default()
-            );
+        let lines = self.rows.keys().map(|row| self.line(*row, &columns));
+        Comparison {
+            headings: vec!["rate (peak memory in MB)"],
+            clients: columns.iter().map(Column::to_string).collect(),
+            lines: lines.collect(),
         }
-        text += &setup.footer(self.clients.values().copied());
+    }
+
+    fn line(&self, row: Row, columns: &BTreeSet<Column>) -> Line {
+        let figures = columns.iter().map(|column| match self.cell(row, *column) {
+            Some(Cell { rate, memory }) => format!("{} ({memory:.0})", rounded(rate)),
+            None => "-".to_owned(),
+        });
+        Line {
+            labels: vec![row.label()],
+            figures: figures.collect(),
+            target: self.verdict(row),
+        }
+    }
+
+    pub(super) fn footer(&self, setup: &Setup) -> String {
+        let text = setup.footer(self.clients.values().copied());
         let cells = self.rows.values().flat_map(BTreeMap::values);
         match cells.map(Vec::len).max() {
             Some(rounds @ 2..) => text + &format!("The figures are medians of {rounds} rounds.\n"),

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use integration_tests::lab::outcome_cell;
+
 use super::{Kind, MOST_MEMORY, Measure, ROUND_TRIP, WORKLOADS, Workload};
+use crate::peers::comparison::{Comparison, Line};
 use crate::peers::figures::{median, rounded};
 use crate::peers::peer::Program;
 use crate::peers::setup::Setup;
@@ -79,33 +82,34 @@ impl Report {
             .all(|(_, is_met)| is_met)
     }
 
-    pub(super) fn table(&self, setup: &Setup) -> String {
-        let labels = Vec::from_iter(self.clients.keys().map(|program| program.label()));
-        let mut text = format!(
-            "| workload | figure | {} | target |\n|---|---|{}--:|\n",
-            labels.join(" | "),
-            "--:|".repeat(labels.len())
-        );
-        for row in rows() {
-            let cells = Vec::from_iter(
-                self.clients
-                    .keys()
-                    .map(|program| self.figure(row, *program).map(rounded).unwrap_or_default()),
-            );
-            let target = match self.target(row) {
-                Some((bound, true)) => rounded(bound),
-                Some((bound, false)) => format!("{}, **missed**", rounded(bound)),
-                None => String::new(),
-            };
-            if cells.iter().any(|cell| !cell.is_empty()) {
-                text += &format!("| {} | {} | {target} |\n", heading(row), cells.join(" | "));
-            }
+    /// The table of the rows that were measured.
+    pub(super) fn comparison(&self) -> Comparison {
+        let clients = self.clients.keys().map(|it| it.label().to_owned());
+        let is_measured = |line: &Line| line.figures.iter().any(|cell| !cell.is_empty());
+        let lines = rows().map(|row| self.line(row)).filter(is_measured);
+        Comparison {
+            headings: vec!["workload", "figure"],
+            clients: clients.collect(),
+            lines: lines.collect(),
         }
-        text + &setup.footer(self.clients.values().map(String::as_str))
+    }
+
+    fn line(&self, row: Row) -> Line {
+        let cell = |program: &Program| self.figure(row, *program).map(rounded).unwrap_or_default();
+        let describe = |(bound, is_met)| format!("{}: {}", rounded(bound), outcome_cell(is_met));
+        Line {
+            labels: labels(row),
+            figures: self.clients.keys().map(cell).collect(),
+            target: self.target(row).map(describe),
+        }
+    }
+
+    pub(super) fn footer(&self, setup: &Setup) -> String {
+        setup.footer(self.clients.values().map(String::as_str))
     }
 }
 
-fn heading((workload, measure): Row) -> String {
+fn labels((workload, measure): Row) -> Vec<String> {
     let Workload {
         kind, size, codec, ..
     } = workload;
@@ -129,7 +133,7 @@ fn heading((workload, measure): Row) -> String {
         Measure::Rate => "MB/s",
         Measure::Memory => "peak memory in MB",
     };
-    format!("{what} | {unit}")
+    vec![what, unit.to_owned()]
 }
 
 #[cfg(test)]
