@@ -11,6 +11,7 @@ use std::{env, fs};
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
+use consumer_app::config::KeyStatus;
 use consumer_app::inspector::Inspector;
 use consumer_app::processor::{BoxError, Delivery, Output};
 use consumer_app::testing::{self, TestBroker};
@@ -62,6 +63,12 @@ fn features(names: &mut BTreeSet<String>) {
 /// Reads the generated reference pages, which the `documentation` tests compare with the code.
 fn keys_and_metrics(names: &mut BTreeSet<String>) {
     names.extend(consumer_app::ConsumerConfig::keys().map(|key| format!("key {}", key.name())));
+    // For some unset keys, the page shows the value that applies instead.
+    for key in consumer_app::ConsumerConfig::keys() {
+        if key.status() == KeyStatus::Supported && key.default_value().is_none() {
+            names.insert(format!("key {} = none", key.name()));
+        }
+    }
     for page in ["../docs/configuration.md", "../docs/metrics.md"] {
         let mut group = "";
         for line in fs::read_to_string(page).unwrap().lines() {

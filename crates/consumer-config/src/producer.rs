@@ -1,6 +1,9 @@
 //! The keys of a producer, and of a processor's outputs.
 //!
 //! A consumer may share its file with any other producer, so their values stay text until a producer or such a processor starts.
+//!
+//! The keys are unset by default. A description ends with `Default: ` and the value that applies
+//! then, which the configuration reference shows in its column of defaults.
 
 use std::time::Duration;
 
@@ -23,22 +26,24 @@ section! {
     /// Outputs.
     Producer in producer, None;
 
-    /// The codec of a producer's records and a processor's outputs; `none` by default, and for `inherit`.
+    /// The codec of a producer's records and a processor's outputs; `inherit` means `none`.
+    /// Default: `none`.
     "compression.type" => pub compression_type: Option<String> as Option<&str> = Unchecked(CODEC), None;
 
-    /// The most bytes of outputs in one Produce request; 16 MiB by default. A processor sends a larger output alone, and a
-    /// producer rejects it.
+    /// The most bytes of outputs in one Produce request. A processor sends a larger output alone,
+    /// and a producer rejects it. Default: `16777216`, or `1000000` in librdkafka's dialect.
     "max.request.size" => pub max_request_size: Option<String> as Option<&str> = Unchecked(REQUEST_SIZE), None;
 
-    /// How an output's key selects its partition, as in librdkafka. The default is `murmur2_random`, which is Java's.
+    /// How an output's key selects its partition, as in librdkafka. `murmur2_random` is Java's
+    /// partitioner. Default: `murmur2_random`, or `consistent_random` with `librdkafka()`.
     "partitioner" => pub partitioner: Option<String> as Option<&str> = Unchecked(PARTITIONER), None;
 
-    /// After this time the broker aborts the transaction of an exactly-once processor that has crashed; 10 s by default, and
-    /// 60 s for a producer.
+    /// After this time the broker aborts the transaction of an exactly-once processor that has
+    /// crashed. Default: `10000`, or `60000` for a producer.
     "transaction.timeout.ms" => pub transaction_timeout_ms: Option<String> as Option<&str> = Unchecked(TRANSACTION_TIMEOUT), None;
 
-    /// The prefix of an exactly-once processor's transactional id; `group.id` by default. Each instance appends its own
-    /// suffix. A producer uses the id unchanged.
+    /// The prefix of an exactly-once processor's transactional id. Each instance appends its own
+    /// suffix. A producer uses the id unchanged. Default: the `group.id`, or none for a producer.
     "transactional.id" => pub transactional_id: Option<String> as Option<&str> = Unchecked(Text::SENT), None;
 }
 
@@ -72,38 +77,45 @@ macro_rules! deferred {
 }
 
 deferred! {
-    /// The most bytes in a batch of several records, before compression; 1000000 by default.
+    /// The most bytes in a batch of several records, before compression. Default: `1000000`.
     "batch.size" => batch_size: usize = Number::size(0);
 
-    /// The longest time from a record's admission until its result; 120 s by default. It must exceed `linger.ms`. In
-    /// librdkafka's dialect, the default is 300 s, and 0 means no timeout.
+    /// The longest time from a record's admission until its result. It must exceed `linger.ms`. In
+    /// librdkafka's dialect, 0 means no timeout. Default: `120000`, or `300000` in librdkafka's
+    /// dialect.
     "delivery.timeout.ms" => delivery_timeout: Duration = Span::int_ms(0);
 
     /// A producer rejects `true`. To exclude gaps, await each send or use a transaction.
+    /// Default: `false`.
     "enable.gapless.guarantee" => gapless: bool = LibrdkafkaFlag;
 
-    /// If unset, a producer is idempotent whenever the cluster permits it. With `true`, sends fail when it does not.
+    /// Whether a producer is idempotent. If you set `true`, sends fail when the cluster does not
+    /// permit that. Default: on if the cluster permits it.
     "enable.idempotence" => idempotence: bool = LibrdkafkaFlag;
 
-    /// How long a batch waits for more records; 0 by default. The value may have a fraction.
+    /// How long a batch waits for more records. The value may have a fraction. Default: `0`.
     "linger.ms" => linger_ms: f64 = Number::double(0.0, i32::MAX as f64);
 
-    /// How long `enqueue` waits for memory, and a transaction for the brokers; 60 s by default.
+    /// How long `enqueue` waits for memory, and a transaction for the brokers. Default: `60000`.
     "max.block.ms" => max_block: Duration = Span::long_ms(0);
 
-    /// The most Produce requests in flight to one broker. A producer uses at most 5, the default, and 1 without idempotence.
+    /// The most Produce requests in flight to one broker. A producer uses at most 5, and 1 without
+    /// idempotence. Default: `5`.
     "max.in.flight.requests.per.connection" => max_in_flight: usize = Number::size(1);
 
-    /// Replaces the default of `max.request.size`, also for a processor. In librdkafka's dialect, it is 1000000 by default.
+    /// Replaces the default of `max.request.size`, also for a processor. Default: none, or
+    /// `1000000` in librdkafka's dialect.
     "message.max.bytes" => message_max_bytes: usize = REQUEST_SIZE;
 
-    /// A producer's memory in KiB. It takes precedence over `buffer.memory`.
+    /// A producer's memory in KiB. It takes precedence over `buffer.memory`. Default: the size of
+    /// `buffer.memory`.
     "queue.buffering.max.kbytes" => queue_kibibytes: usize = Number::size(2);
 
-    /// The most records that a producer holds; 0, the default, means no limit.
+    /// The most records that a producer holds; 0 means no limit. Default: `0`.
     "queue.buffering.max.messages" => queue_records: usize = Number::size(0);
 
     /// A producer rejects `true`, because two-phase commit (KIP-939) is not supported.
+    /// Default: `false`.
     "transaction.two.phase.commit.enable" => two_phase_commit: bool = LibrdkafkaFlag;
 }
 

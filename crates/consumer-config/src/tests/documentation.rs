@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::Path;
 
-use crate::compat;
 use crate::key::{ConfigKey, KeyStatus, SECTIONS};
+use crate::{compat, producer};
 
 const HEAD: &str = "\
 # Configuration
@@ -17,7 +17,8 @@ A consumer accepts any value for the keys under Outputs and Producer; a producer
 processor applies only those under Outputs, and `message.max.bytes`.
 Consumers and processors skip `partitioner.class` and `partitioner.ignore.keys`, but a producer rejects them unless they
 have Java's default.
-Where the default column says none, the key is unset, and the last column gives any value that applies instead.
+Under Outputs and Producer, the default column gives the value that applies while a key is unset. Elsewhere, none means
+that the key is unset, and the last column gives any value that applies instead.
 
 This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-config documentation`.
 ";
@@ -66,9 +67,18 @@ fn list(title: &str, items: impl Iterator<Item = String>) -> String {
     text
 }
 
+/// Splits a key's description from its last sentence, if that states the value of the unset key.
+fn split_default(key: &ConfigKey) -> (&'static str, Option<&'static str>) {
+    match key.meaning().split_once(" Default: ") {
+        Some((meaning, default)) => (meaning, Some(default.trim_end_matches('.'))),
+        None => (key.meaning(), None),
+    }
+}
+
 fn field_row(key: &ConfigKey) -> [String; 4] {
+    let (meaning, effective_default) = split_default(key);
     let default = match key.default_value() {
-        None => "none".to_owned(),
+        None => effective_default.unwrap_or("none").to_owned(),
         Some(value) if value.is_empty() => "empty".to_owned(),
         Some(value) => format!("`{value}`"),
     };
@@ -80,7 +90,7 @@ fn field_row(key: &ConfigKey) -> [String; 4] {
         format!("`{}`", key.name()),
         default,
         values,
-        key.meaning().to_owned(),
+        meaning.to_owned(),
     ]
 }
 
@@ -132,6 +142,14 @@ fn page() -> String {
         .map(|(reason, keys)| format!("{}: {reason}.", keys.join(", ")));
     page += &list("Rejected keys", rejected);
     page
+}
+
+#[test]
+fn each_key_of_a_producer_states_its_effective_default() {
+    for key in producer::KEYS.iter().chain(producer::DEFERRED_KEYS) {
+        let (_, default) = split_default(key);
+        assert!(default.is_some(), "{}", key.name());
+    }
 }
 
 #[test]
