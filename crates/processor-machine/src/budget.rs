@@ -3,18 +3,22 @@
 //! Each partition has a reserved share, and the rest is a pool for any of them. A record is admitted only if it fits, so no partition
 //! can take another's share.
 
-/// This fraction of the free memory stays out of the pool, for partitions that are assigned while the others are full.
+/// One part in this many of the free memory stays out of the pool, for partitions that are assigned
+/// while the others are full.
 const HEADROOM: u64 = 16;
 
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
+    /// The memory of all partitions together, in bytes.
     limit: u64,
     /// The sum of the shares, unless the partitions hold too much for that.
     shares: u64,
     /// The bytes that each partition may hold without the pool.
     share: u64,
+    /// The bytes that any partition may use beyond its share.
     pool: u64,
     used: u64,
+    /// The bytes that the partitions hold beyond their shares.
     pool_used: u64,
 }
 
@@ -30,8 +34,9 @@ impl Budget {
         .divided(&[])
     }
 
-    /// Moves half of the shares to the pool if one record's `outputs` exceed a share, since those of idle partitions would stay unused.
-    /// Returns whether the budget must be [divided](Self::divided) again.
+    /// Moves half of the shares to the pool if one record's `outputs` exceed a share, since the
+    /// shares of idle partitions would stay unused. Returns whether the budget must be
+    /// [divided](Self::divided) again.
     pub(crate) const fn favour_pool(&mut self, outputs: u64) -> bool {
         if outputs <= self.share {
             return false;
@@ -42,12 +47,12 @@ impl Budget {
         has_changed
     }
 
-    /// Whether each of these partitions could have a larger share, if they held less.
+    /// Whether each of this many partitions could have a larger share, if they held less.
     pub(crate) fn is_share_reduced(&self, partitions: usize) -> bool {
         self.share < self.shares / partitions.max(1) as u64
     }
 
-    /// The same budget for partitions that hold these bytes.
+    /// Divides the budget among partitions that already hold the bytes in `held`.
     pub(crate) fn divided(&self, held: &[u64]) -> Self {
         let Self { limit, shares, .. } = *self;
         let count = held.len().max(1) as u64;
@@ -55,6 +60,7 @@ impl Budget {
         let ceiling = limit - limit.saturating_sub(used) / HEADROOM;
         let beyond = |share| -> u64 { held.iter().map(|held| held.saturating_sub(share)).sum() };
         let mut share = shares / count;
+        // A partition keeps what it holds, so the shares shrink until they fit beside the excess.
         while share > 0 && share * count + beyond(share) > ceiling {
             share /= 2;
         }
@@ -80,10 +86,12 @@ impl Budget {
         self.used
     }
 
+    /// Adds `bytes` to `held`, which is one partition's count, and to the totals.
     pub(crate) const fn charge(&mut self, held: &mut u64, bytes: u64) {
         self.set(held, *held + bytes);
     }
 
+    /// Subtracts `bytes` from `held`, which is one partition's count, and from the totals.
     pub(crate) const fn release(&mut self, held: &mut u64, bytes: u64) {
         self.set(held, *held - bytes);
     }

@@ -42,7 +42,8 @@ impl Version {
         }
     }
 
-    /// The most bytes of a body in `limit` characters.
+    /// The most bytes of a body that fit into `limit` characters. Base64 takes four characters for
+    /// three bytes.
     pub(crate) fn capacity(self, limit: usize) -> usize {
         let characters = limit
             .min(LONGEST_METADATA)
@@ -84,10 +85,10 @@ pub struct Finished {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Unreadable {
-    /// Its prefix is unknown.
+    /// The metadata has an unknown prefix.
     #[error("it was written by another client or a newer version")]
     Foreign,
-    /// Its encoding or its checksum is wrong.
+    /// The metadata has a wrong encoding or checksum.
     #[error("it is damaged, or belongs to another offset or partition")]
     Damaged,
 }
@@ -126,6 +127,8 @@ impl Finished {
         (text, count)
     }
 
+    /// Encodes as much as fits into `limit` characters, from the lowest offset on.
+    ///
     /// The ranges end before any entry that does not fit, because its key's records would otherwise count as finished (K2).
     pub(crate) fn fit(&self, partition: &TopicPartition, committed: i64, limit: usize) -> Fitted {
         let Some(first) = self.entries.first() else {
@@ -134,6 +137,7 @@ impl Finished {
         let capacity = Version::V3.capacity(limit);
         // Each range takes at least two bytes.
         let ends = self.ranges.iter().take(capacity / 2).map(|range| range.end);
+        // A cut is an offset at which the list may end. The highest one that fits is used.
         let mut cuts = Vec::from_iter(ends.chain(self.entries.iter().map(|entry| entry.from)));
         cuts.retain(|cut| *cut > first.from);
         cuts.sort_unstable();
@@ -188,6 +192,7 @@ impl Finished {
         let version = if time_bytes > 0 && body.len() <= capacity {
             Version::V2
         } else {
+            // Without room for the time of failure, the metadata is written as version 1.
             body.drain(..time_bytes);
             Version::V1
         };
@@ -233,6 +238,7 @@ impl Finished {
         Self::parse(version, &body, committed).ok_or(Unreadable::Damaged)
     }
 
+    /// Reads a body whose checksum was right. Returns `None` if it breaks a rule of the format.
     fn parse(version: Version, mut body: &[u8], committed: i64) -> Option<Self> {
         let nanos = match version {
             Version::V1 => None,
@@ -308,7 +314,8 @@ fn take_entries(body: &mut &[u8], committed: i64) -> Option<Vec<KeyEntry>> {
     Some(entries)
 }
 
-/// Adds the checksum and the prefix.
+/// Turns a body into the metadata for the offset `at`: adds the checksum, encodes both, and adds
+/// the prefix.
 pub(crate) fn seal(version: Version, mut body: Vec<u8>, name: &TopicPartition, at: i64) -> String {
     body.extend(checksum(version, &body, name, at));
     version.prefix().to_owned() + &URL_SAFE_NO_PAD.encode(body)
@@ -331,10 +338,12 @@ pub(crate) fn unseal(
     (*sum == checksum(version, body, name, at)).then(|| body.to_vec())
 }
 
-/// Covers the partition and the committed offset too, because tools that move or translate offsets may keep their metadata.
+/// The checksum covers the partition and the committed offset too, because tools that move or
+/// translate offsets may keep their metadata.
 fn checksum(version: Version, body: &[u8], name: &TopicPartition, at: i64) -> [u8; CHECKSUM_BYTES] {
     let mut crc = crc32fast::Hasher::new();
-    // Without the prefix, a changed one would shift the fields of a body that still verifies.
+    // If the checksum omitted the prefix, a changed version would shift the fields of a body that
+    // still verifies.
     if version != Version::V1 {
         crc.update(version.prefix().as_bytes());
     }
@@ -357,17 +366,19 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
+/// Writes the leader epoch plus 1, or 0 if it is unknown.
 pub(crate) fn put_epoch(out: &mut Vec<u8>, epoch: Option<i32>) {
     let epoch = epoch.and_then(|epoch| u64::try_from(epoch).ok());
     put_varint(out, epoch.map_or(0, |epoch| epoch + 1));
 }
 
+/// Reads what [`put_epoch`] wrote. The outer `None` means that the bytes are malformed.
 pub(crate) fn take_epoch(bytes: &mut &[u8]) -> Option<Option<i32>> {
     let epoch = take_varint(bytes)?.checked_sub(1);
     epoch.map(i32::try_from).transpose().ok()
 }
 
-/// Reads at most 63 bits.
+/// Reads an unsigned LEB128 number of at most 63 bits.
 pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     let mut value = 0;
     for shift in (0..63).step_by(7) {

@@ -11,13 +11,14 @@ pub trait Keyed: Debug + Send + Sync {
     /// The raw key; `None` if it is null.
     fn key(&self) -> Option<&[u8]>;
 
-    /// The milliseconds since 1970, for reports.
+    /// The record's timestamp in milliseconds since 1970, for reports.
     fn timestamp(&self) -> Option<i64> {
         None
     }
 }
 
-/// The first 128 bits of a key's SHA-256. It is part of the [commit metadata](crate::commit_metadata), so it can never change.
+/// The first 128 bits of a key's SHA-256. The [commit metadata](crate::commit_metadata) stores it,
+/// so its definition can never change.
 ///
 /// A key that shares the fingerprint of a stuck one would have its records repeated, even under exactly-once. With 64 bits, a
 /// producer could compute such a pair of keys.

@@ -22,7 +22,7 @@ impl HandlerTime {
         self.counts.iter().sum()
     }
 
-    /// Their total duration.
+    /// The total duration of the calls.
     pub const fn sum(&self) -> Duration {
         self.sum
     }

@@ -15,7 +15,8 @@ pub struct Laggards {
 }
 
 impl Laggards {
-    /// Whether the task may skip its full check this time. A small assignment never does.
+    /// Whether a partition of the latest full check still `lags`, so that the task may skip its
+    /// full check this time. With a small assignment, the result is always `false`.
     pub fn remain(&mut self, mut lags: impl FnMut(&TopicPartition) -> bool) -> bool {
         if self.sweep.is_due(self.checked) {
             return false;

@@ -42,14 +42,14 @@ const HEARTBEAT_WAIT: Duration = Duration::from_secs(15);
 /// What the open transaction has taken.
 #[derive(Debug, Default)]
 struct Draft {
-    /// A record that has timed out alone must wait.
+    /// In this transaction, the records that have timed out alone must wait.
     is_resting: bool,
     scope: Scope,
     /// Whether the current partition may add outputs that no broker has accepted yet.
     takes_untried: bool,
     /// What is left of the size limit.
     room: u64,
-    /// The partitions with staged records that have yet to take their share of `room`.
+    /// The partitions with staged records that have yet to take their part of `room`.
     claimants: u64,
     records: usize,
     /// Why records that could have committed were left out.
@@ -62,8 +62,8 @@ struct Draft {
 enum Scope {
     #[default]
     All,
-    /// Only outputs that a broker has accepted before, and those of trusted partitions. Otherwise each further rejection would make
-    /// the producer write them again.
+    /// Only outputs that a broker has accepted before, and the outputs of trusted partitions.
+    /// Otherwise each further rejection would make the producer write the accepted outputs again.
     Accepted,
 }
 
@@ -79,7 +79,8 @@ pub(crate) enum Choice {
     Stop,
 }
 
-/// Why a partition has taken fewer records than it could commit. Among partitions, the greater one counts.
+/// Why a partition has taken fewer records than it could commit. If partitions have different
+/// reasons, the later variant counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cutoff {
     /// A resumed partition commits its first record alone, which shows nothing about the size limit.
@@ -87,7 +88,7 @@ pub(crate) enum Cutoff {
     SizeLimit,
 }
 
-/// What the transactions so far have shown.
+/// Decides what each transaction takes, from what the earlier transactions have shown.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct TransactionPlanner {
@@ -97,10 +98,14 @@ pub struct TransactionPlanner {
     failed_partitions: FailedPartitions,
     size: SizeLimit,
     outages: Outages,
-    /// The partitions that the size limit has left out entirely. They go first, in this order.
+    /// The partitions that the size limit has left out entirely. They go first in the next
+    /// transaction, in this order.
     starved: VecDeque<TopicPartition>,
+    /// The input partitions whose topic the coordinator has rejected, and until when they are left
+    /// out.
     omitted_until: BTreeMap<TopicPartition, Instant>,
-    /// A record that has timed out alone waits until then, so that the others get half of the time if they need it.
+    /// A record that has timed out alone waits until this time, so that the other records get half
+    /// of the time if they need it.
     rest_until: Instant,
     /// The latest transaction has delayed all partitions for a whole timeout, so the next should be quick.
     has_timed_out: bool,
@@ -160,7 +165,8 @@ impl TransactionPlanner {
         true
     }
 
-    /// Begins a transaction, and returns those of the [uncommitted](Scheduler::take_uncommitted) `partitions` that it may include, in the order of their selection.
+    /// Begins a transaction. Returns which of the [uncommitted](Scheduler::take_uncommitted)
+    /// `partitions` it may include, in the order of their selection.
     pub fn begin<T>(
         &mut self,
         scheduler: &mut Scheduler<T>,
@@ -186,7 +192,8 @@ impl TransactionPlanner {
             ..Draft::default()
         };
         let starved: BTreeMap<_, _> = self.starved.drain(..).zip(0_usize..).collect();
-        // A small claim goes before a large one, which gets the rest of its share. Its outputs are also written first.
+        // A partition with few staged bytes goes before one with many, which can then use the room
+        // that is left over. The outputs are written in this order too.
         partitions.sort_by_cached_key(|partition| {
             let claim = scheduler.claim(partition);
             if claim > 0 {
@@ -195,13 +202,15 @@ impl TransactionPlanner {
             let starved_place = starved.get(partition).copied().unwrap_or(usize::MAX);
             (starved_place, claim)
         });
+        // The timeout has just delayed all partitions, so this transaction is kept small.
         if std::mem::take(&mut self.has_timed_out) && self.draft.claimants > 1 {
             self.draft.room /= 4;
         }
         partitions
     }
 
-    /// Turns to the next partition with staged records, and returns the most bytes for it.
+    /// Begins the selection from the next partition with staged records, and returns the most bytes
+    /// that it may take.
     pub(crate) fn next_share(&mut self, partition: usize) -> u64 {
         self.draft.takes_untried =
             self.draft.scope == Scope::All || self.failed_partitions.trust(partition);
@@ -223,6 +232,8 @@ impl TransactionPlanner {
         if is_risky && !draft.takes_untried {
             return Choice::Skip;
         }
+        // A partition's first record may exceed its share, and the transaction's first record the
+        // whole limit. A large record could otherwise never commit.
         let fits = match taken {
             0 => draft.records == 0 || record.weight() <= draft.room,
             _ => taken.saturating_add(record.weight()) <= share,

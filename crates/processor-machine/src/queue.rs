@@ -22,7 +22,8 @@ pub(crate) use self::writes::{Pick, Room};
 use crate::segments::Receipt;
 use crate::sorted::{SortedMap, shrink};
 
-/// Records with the same value run one after another. A hash collision only costs concurrency.
+/// The hash of a record's key. Records with the same value run one after another, so a collision
+/// only costs concurrency.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct OrderKey(NonZeroU64);
@@ -34,7 +35,7 @@ impl OrderKey {
     }
 }
 
-/// An [`OrderKey`] is already a keyed hash.
+/// Uses an [`OrderKey`] as its own hash, because it is already a keyed hash.
 #[derive(Default)]
 pub(crate) struct Identity(u64);
 
@@ -59,6 +60,7 @@ pub struct PendingRecord<T> {
     /// The record's identity in its partition's tracker.
     pub receipt: Receipt,
     pub(crate) key: Option<OrderKey>,
+    /// What the record counts against the budget.
     pub(crate) bytes: u64,
     /// Failures that count towards `max_attempts`.
     pub failures: u32,
@@ -74,13 +76,13 @@ pub struct PendingRecord<T> {
     pub(crate) is_failing: bool,
     /// The record counts as a failing key of its topic.
     pub(crate) is_in_outage: bool,
-    /// The handler chose its latest backoff.
+    /// The handler chose the length of the record's latest backoff.
     pub(crate) has_delay: bool,
     /// After its backoff, the record joins a call with others. In a sink, it does not hold its key meanwhile.
     pub(crate) is_delayed: bool,
-    /// The most records of a call that includes it.
+    /// The most records of a call that includes this record.
     pub(crate) batch_limit: u32,
-    /// The number of its first failed call, for the circuit breaker; 0 if there was none.
+    /// The number of the record's first failed call, for the circuit breaker; 0 if there was none.
     pub(crate) first_failure: u64,
 }
 
@@ -110,7 +112,7 @@ impl<T> PendingRecord<T> {
         }
     }
 
-    /// Whether it was in a failed call whose cause is still being searched for.
+    /// Whether the record was in a failed call whose cause is still being searched for.
     pub(crate) const fn is_suspect(&self) -> bool {
         self.batch_limit != UNLIMITED
     }
@@ -177,17 +179,21 @@ impl<T> Batch<T> {
 pub(crate) enum Dispatch {
     /// A call has one record, which takes its key only when it is next.
     Single,
-    /// A call has records of one partition. It chooses among the first jobs of all keys, so those take their keys on arrival.
+    /// A call has records of one partition. It chooses among the first records of all keys, so
+    /// records take their keys on arrival.
     Batch,
     /// All jobs of a key are fresh, so that one of a sink's [writes] can take them together.
     Sink,
 }
 
+/// One partition's waiting records. A record is *fresh* if it may have its first attempt, and
+/// *blocked* if an earlier record holds its key.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     /// Jobs that may have their first attempt, by their numbers.
     fresh: SortedMap<PendingRecord<T>>,
-    /// The newest jobs, whose keys have yet to be examined. Calls that follow each other then find no key held.
+    /// The newest records, whose keys have yet to be examined. Examining them late lets calls that
+    /// follow each other find no key held.
     arrived: VecDeque<PendingRecord<T>>,
     /// Failed calls whose backoff has ended.
     retries: Retries<T>,
@@ -200,6 +206,7 @@ pub(crate) struct Queue<T> {
     suspects: usize,
     /// The number of the latest job that [`examine`](Self::examine) has made fresh.
     examined: Option<u64>,
+    /// Flips with each [`pop_alternating`](Self::pop_alternating).
     is_arrivals_turn: bool,
 }
 
@@ -253,6 +260,7 @@ impl<T> Queue<T> {
         }
     }
 
+    /// Takes the oldest arrived record whose key is free, and blocks the arrived records before it.
     #[inline]
     fn next_arrived(&mut self) -> Option<PendingRecord<T>> {
         shrink(&mut self.arrived);
@@ -329,7 +337,7 @@ impl<T> Queue<T> {
         self.blocked.behind_failures()
     }
 
-    /// Returns since when the job's key has been failing.
+    /// Notes a failure of the record's key, and returns since when that key has been failing.
     pub(crate) fn key_failed(&mut self, job: &PendingRecord<T>, now: Onset) -> Onset {
         job.key.map_or(now, |key| self.blocked.key_failed(key, now))
     }
@@ -478,7 +486,8 @@ impl<T> Queue<T> {
         Some(Batch { first, rest })
     }
 
-    /// A job has left for good, so the next one of its key may start.
+    /// Passes the key of a record that has left the queue to the next record of that key, or frees
+    /// the key if there is none.
     pub(crate) fn release(&mut self, job: &PendingRecord<T>) {
         if self.dispatch == Dispatch::Sink && (job.holds_key || job.is_delayed) {
             self.unblock_after(job);
@@ -494,6 +503,7 @@ impl<T> Queue<T> {
         } else {
             self.blocked.forget_failure(key);
             self.held_keys.remove(&key);
+            // The budget does not count unused capacity.
             if self.held_keys.capacity() > 64 + 8 * self.held_keys.len() {
                 self.held_keys.shrink_to_fit();
             }

@@ -22,9 +22,9 @@ pub fn output_bytes(outputs: &[Message]) -> u64 {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Staged<T> {
-    /// What the transaction writes for it.
+    /// What the transaction writes for the record.
     pub outputs: SmallVec<[Message; 1]>,
-    /// How it has ended.
+    /// How the record has ended.
     pub how: Finish,
     offset: (i64, PhantomData<T>),
 }

@@ -147,44 +147,80 @@ impl Limits {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Scheduler<T> {
+    // The assignment and the calls, which this module owns.
     limits: Limits,
+    /// The state of each partition, by the id that the methods pass around.
     partitions: Slab<Partition<T>>,
     by_name: BTreeMap<TopicPartition, usize>,
-    /// For the revoked partitions that the same rebalance may return. A commit stores only the first failure of the lowest record.
+    /// The first failures in the revoked partitions that the same rebalance may return. A commit
+    /// stores only the first failure of the lowest record.
     revoked_failures: BTreeMap<TopicPartition, FirstFailures>,
-    changes: Changes,
-    waiters: Waiters,
-    reviews: Reviews,
-    /// The parked partitions that need a turn, each with when it was last served.
-    recalled: Vec<(u64, TopicPartition)>,
-    /// The number of the latest new topic.
+    /// The id of the latest new topic.
     topics: usize,
-    routes: Vec<Route>,
-    limiter: Option<Limiter>,
-    backoffs: Backoffs<T>,
-    delays: Delays,
-    jitter: Jitter,
-    budget: Budget,
-    staging: Staging,
-    written: Vec<Written<T>>,
-    /// Makes the `T` of a packed record.
-    blank: Option<fn() -> T>,
-    overdraft: Option<Overdraft>,
-    sequence: u64,
-    /// The number of the latest call or lookup.
+    /// The number of the latest call, or of the latest lookup of a partition's end.
     calls: u64,
+    /// The records in all running calls.
     running_records: usize,
-    acquisition: Option<Acquisition>,
     handler_time: HandlerTime,
-    is_intake_due: bool,
+    /// See [`set_suspended`](Self::set_suspended).
     is_suspended: bool,
-    /// No more records will come, so no sink waits for its batch to fill.
-    is_flushing: bool,
-    life: Life,
     /// See [`revision`](Self::revision).
     revision: u64,
-    /// The draining partitions that may still start calls.
+
+    // The slots and their limits, which `route` owns.
+    /// The state of each route, by its [`RouteId`].
+    routes: Vec<Route>,
+    /// The rate limit of all routes together.
+    limiter: Option<Limiter>,
+
+    // The intake, which `admission` owns.
+    /// The memory for unfinished records. `staging` also charges their outputs to it.
+    budget: Budget,
+    overdraft: Option<Overdraft>,
+    /// Makes the `T` of a packed record.
+    blank: Option<fn() -> T>,
+    /// Rises with each admitted record and each claim to the overdraft, and so orders them across
+    /// partitions.
+    sequence: u64,
+    /// See [`is_intake_due`](Self::is_intake_due).
+    is_intake_due: bool,
+
+    // The partitions that a round, a review or a commit visits.
+    /// The partitions that have changed. `changes` owns them.
+    changes: Changes,
+    /// The full partitions that wait for memory. `waiters` owns them.
+    waiters: Waiters,
+    /// The pending pauses, and what the latest review has found. `pauses` owns them.
+    reviews: Reviews,
+    /// The partitions with deferred leases that need a turn, each with when it was last served.
+    /// `rounds` owns them.
+    recalled: Vec<(u64, TopicPartition)>,
+
+    // The failed calls in backoff, which `retries` owns.
+    backoffs: Backoffs<T>,
+    /// Spreads the backoffs, including a sink's waits between failed writes.
+    jitter: Jitter,
+
+    // The partitions whose next record is not due, which `delay` owns.
+    delays: Delays,
+
+    // The records whose outputs are not durable yet, which `staging` owns.
+    staging: Staging,
+    /// The records that acknowledgements have finished, until the caller takes them.
+    written: Vec<Written<T>>,
+
+    // The end of the input, which `sink` owns.
+    /// No more records will come, so no sink waits for its batch to fill.
+    is_flushing: bool,
+
+    // The state of a share group, which `acquisition` owns. A consumer group has none.
+    acquisition: Option<Acquisition>,
+
+    // Revocations and the shutdown, which `drain` owns.
+    life: Life,
+    /// The draining partitions that may still start calls, the earliest deadline first.
     closing: BTreeSet<(Closing, usize)>,
+
     #[cfg(test)]
     pub(crate) probe: invariants::Probe,
 }
@@ -260,12 +296,15 @@ impl<T> Scheduler<T> {
         self.budget = self.divide_budget();
     }
 
-    /// Forgets the partitions that a rebalance has not returned. Another owner may finish their records, and an operator may replay them.
+    /// Forgets the first failures of the partitions that a rebalance has not returned. Another
+    /// owner may finish their records, and an operator may replay them.
     #[doc(hidden)]
     pub fn end_rebalance(&mut self) {
         self.revoked_failures.clear();
     }
 
+    /// Adds the state of a new partition, and returns its id. The partitions of a topic share one
+    /// topic id.
     fn insert(&mut self, name: TopicPartition, route: RouteId) -> usize {
         let first = TopicPartition::new(name.topic(), i32::MIN);
         let sibling = self.by_name.range(first..).next();
@@ -317,6 +356,7 @@ impl<T> Scheduler<T> {
         for (id, mut job) in discarded {
             self.remove(id, &mut job);
         }
+        // A partition outlives its revocation while a call or a transaction still has its id.
         let unused = self.by_name.extract_if(.., |_, id| {
             let partition = &self.partitions[*id];
             partition.tracker().is_none() && partition.running + partition.selections == 0
@@ -492,10 +532,13 @@ impl<T> Scheduler<T> {
         self.grant_permits(call.route, now);
     }
 
+    /// Finishes, discards or retries one partition's records of a call that has ended.
     fn settle_part(&mut self, owner: Owner, mut batch: Batch<T>, end: CallEnd<'_>) {
         let CallEnd { call, outcome, now } = end;
         let id = owner.partition;
         self.end_part(id, &mut batch, end);
+        // A call that has outlasted a revocation finishes nothing: its partition may have been
+        // assigned again, and the new assignment reads these records itself.
         if self.partitions[id].revocations != owner.revocations {
             for job in batch.jobs_mut() {
                 self.remove(id, job);
@@ -552,6 +595,7 @@ impl<T> Scheduler<T> {
         self.partitions[id].charge_slot(duration, spacing);
     }
 
+    /// Stops counting a record that needs no further call, and releases its key and the overdraft.
     fn remove(&mut self, id: usize, job: &mut PendingRecord<T>) {
         self.uncount(id, job);
         self.end_overdraft(job);
@@ -570,7 +614,8 @@ impl<T> Scheduler<T> {
         self.budget.release(&mut partition.bytes, job.bytes);
     }
 
-    /// Every change of a partition, except the start of a call, ends with this.
+    /// Lists the partition as changed, and derives its state. Every change of a partition, except
+    /// the start of a call, ends with this.
     #[inline]
     fn refresh(&mut self, id: usize) {
         self.changes.add(id);
@@ -578,25 +623,40 @@ impl<T> Scheduler<T> {
     }
 
     /// Updates what is derived from a partition's state, which other partitions can affect without a change of its own.
+    ///
+    /// The order of the steps matters, because most of them read what an earlier one has written. A
+    /// step that read an outdated value could leave a ready partition without a claim to a slot,
+    /// and nothing would wake it.
     fn derive(&mut self, id: usize) {
         let partition = &mut self.partitions[id];
         let route = &self.routes[partition.route.0];
+        // Between two calls of a long turn nothing else starts, and the turn's end derives the
+        // state.
         if route.turn.is_between(id) {
             return;
         }
         #[cfg(test)]
         self.probe.visit();
-        // The running call of a long turn would block the records of its key, although it has ended before the next one starts.
+        // The keys come first. Until a record is examined it counts as fresh even if its key is
+        // held, and the gate cannot see it.
+        //
+        // A long turn skips this step. Its running call would block the records of its key,
+        // although that call ends before the next one starts.
         if route.turn.partition() != Some(id) {
             let is_probing = partition.permits.is_probing();
             let wanted = if is_probing { usize::MAX } else { 1 };
             partition.queue.examine(wanted);
         }
+        // The check for crowding, the gate and the intake all compare the partition's bytes with
+        // its share, so those bytes must be current before them.
         partition.charge_waste(&mut self.budget);
 
+        // The request for room can end the partition's wait for a success, which decides how much
+        // room `request_records` requires.
         if !partition.assigned.failures.is_empty() {
             self.request_room(id);
         }
+        // The gate precedes the permits, because a retry behind a closed gate requests no permit.
         if self.may_gate_change(id) {
             self.refresh_gate(id);
         }
@@ -604,12 +664,15 @@ impl<T> Scheduler<T> {
             acquisition.changed(id, &mut self.partitions[id]);
         }
         self.request_permits(id);
+        // The gate and the permits together decide which records may start, and thus the wait.
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
         let fresh = partition.startable_fresh();
         route.fresh = route.fresh - partition.counted_fresh + fresh;
         partition.counted_fresh = fresh;
         partition.wait = partition.wait_with(fresh, self.staging.wait());
+        // The intake reads both `route.fresh` and the wait. A partition that expects records from
+        // the next round keeps its claim, or a slow partition would take its slot meanwhile.
         let is_expected = self.request_records(id);
 
         let partition = &mut self.partitions[id];
@@ -618,6 +681,8 @@ impl<T> Scheduler<T> {
         let was_active = partition.is_active;
         partition.is_active = has_turn || partition.running > 0;
         if !was_active {
+            // The slot time orders the claims, so the head start is limited before the claim is
+            // set.
             let earliest = route.slot_time.saturating_sub(HEAD_START);
             partition.slot_time = partition.slot_time.max(earliest);
         }
@@ -630,6 +695,7 @@ impl<T> Scheduler<T> {
         } else {
             route.turns.remove(id);
         }
+        // The collector comes last, because it reads the wait, the gate and the permits.
         if route.is_sink() {
             self.collect(id);
         }

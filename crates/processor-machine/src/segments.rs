@@ -54,7 +54,7 @@ pub(crate) enum Contents<'a> {
     Own(Option<Arc<dyn Keyed>>),
 }
 
-/// The first three fields are distances from the segment's `base`.
+/// One record in its segment. The first three fields are distances from the segment's `base`.
 #[derive(Debug)]
 struct Entry {
     offset: i32,
@@ -86,14 +86,18 @@ struct Segment {
     base: Reception,
     entries: Vec<Entry>,
     bytes: Vec<u8>,
+    /// The records that have their own allocations.
     own: Vec<Option<Arc<dyn Keyed>>>,
+    /// The number of finished entries.
     finished: usize,
     /// The index of the first unfinished entry.
     first: usize,
 }
 
 impl Segment {
-    /// The distances of a further entry with a record of `length` bytes, if that fits or the segment may grow to `limit` bytes.
+    /// The distances from `base` in offset, number and microseconds for a further entry with a
+    /// record of `length` bytes. Returns `None` if the record needs a new segment. A small segment
+    /// may grow to `limit` bytes.
     #[inline]
     fn distances(&self, new: &Reception, length: usize, limit: usize) -> Option<(i32, u32, u32)> {
         let base = &self.base;
@@ -179,7 +183,7 @@ impl<'a> Stored<'a> {
         self.entry.key
     }
 
-    /// Its part of the segment's memory; 0 unless it is packed.
+    /// The record's part of the segment's memory; 0 unless it is packed.
     pub(crate) const fn bytes(self) -> u64 {
         self.entry.bytes()
     }
@@ -206,6 +210,7 @@ impl<'a> Stored<'a> {
         Some((own.key(), own.timestamp()))
     }
 
+    /// The raw key, which may be null. The outer `None` means that the record was dropped.
     pub(crate) fn key(self) -> Option<Option<&'a [u8]>> {
         Some(self.fields()?.0)
     }
@@ -227,7 +232,7 @@ pub(crate) struct Segments {
     unfinished: usize,
     /// The memory of the finished packed records.
     waste: u64,
-    /// The entries of the other finished records.
+    /// The number of entries of finished records that had their own allocations.
     tombstones: usize,
     /// The records that are about to be pushed.
     pub(crate) expected: usize,
@@ -321,7 +326,7 @@ impl Segments {
         }
     }
 
-    /// The index of the last segment whose base is not after a record.
+    /// The index of the last segment whose base `is_before` the wanted record, or else 0.
     #[inline]
     fn segment(&self, is_before: impl Fn(Receipt) -> bool) -> usize {
         let after = self
@@ -368,7 +373,8 @@ impl Segments {
         Some((&mut entry.state, entry.key))
     }
 
-    /// Like [`holes`](Self::holes), this needs offsets that ascend.
+    /// The unfinished record at `offset`. Like [`holes`](Self::holes), this needs offsets that
+    /// ascend.
     pub(crate) fn at_offset(&self, offset: i64) -> Option<Stored<'_>> {
         let segment = self.list.get(self.segment(|base| base.offset <= offset))?;
         let distance = i32::try_from(offset.checked_sub(segment.base.receipt.offset)?).ok()?;
@@ -407,6 +413,8 @@ impl Segments {
             let span = entries[entries.len() - 1]
                 .offset
                 .abs_diff(entries[0].offset);
+            // If no offset is missing or finished, the segment is one hole. Otherwise each
+            // unfinished entry is a hole of its own.
             let is_whole = segment.finished == segment.first && span as usize == entries.len() - 1;
             let runs = entries.chunks(if is_whole { entries.len() } else { 1 });
             let offset = |entry: &Entry| segment.base.receipt.offset + i64::from(entry.offset);
@@ -427,7 +435,8 @@ impl Segments {
         }
     }
 
-    /// Does nothing unless the record is here and unfinished.
+    /// Marks a record as finished, and frees its segment if it was the last. Does nothing unless
+    /// the record is here and unfinished.
     #[inline]
     pub(crate) fn finish(&mut self, number: u64) {
         let Some((at, index)) = self.find(number) else {
@@ -460,7 +469,8 @@ impl Segments {
         }
     }
 
-    /// No budget counts tombstones, but each unfinished record's overhead allows for one.
+    /// The tombstones beyond one per unfinished record. No budget counts tombstones, but each
+    /// unfinished record's overhead allows for one.
     pub(crate) const fn excess_tombstones(&self) -> usize {
         self.tombstones.saturating_sub(self.unfinished)
     }

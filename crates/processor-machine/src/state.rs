@@ -6,11 +6,11 @@ use producer_actor::PackedMessages;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Finish {
-    /// Its handler has succeeded.
+    /// The record's handler has succeeded.
     Succeeded,
-    /// It was given up without a trace.
+    /// The record was given up without a trace.
     Skipped,
-    /// It was given up as a dead letter.
+    /// The record was given up as a dead letter.
     DeadLettered,
 }
 
@@ -18,21 +18,24 @@ pub enum Finish {
 pub(crate) enum State {
     /// The record is waiting, running or in backoff.
     Pending,
-    /// Its outputs are in the producer, or it waits for those of an earlier record of its key.
+    /// The record's outputs are in the producer, or it waits for those of an earlier record of its
+    /// key.
     Writing(Write),
-    /// That write was withdrawn, so that the record can be given up. It keeps its place among the writes of its key.
+    /// The record's write was withdrawn, so that the record can be given up. It keeps its place
+    /// among the writes of its key.
     Recalled(Write),
-    /// Its outputs wait for a transaction to commit them.
+    /// The record's outputs wait for a transaction to commit them.
     Staged(Outputs),
     Finished,
 }
 
+/// The write of one record's outputs or dead letter, outside a transaction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Write {
     pub(crate) unacknowledged: u32,
     /// What the write adds to the record's memory.
     pub(crate) bytes: u32,
-    /// Its place among the writes of its key.
+    /// The write's place among the writes of its key.
     pub(crate) place: u32,
     /// The record's earlier writes, whose results may still arrive.
     pub(crate) recalls: u8,
@@ -42,17 +45,19 @@ pub(crate) struct Write {
     pub(crate) holds_key: bool,
 }
 
-/// With the small fields first, [`State`] needs no separate tag.
+/// A record's outputs that wait for a transaction. With the small fields first, [`State`] needs no
+/// separate tag.
 #[doc(hidden)]
 #[derive(Debug, Clone)]
 #[repr(C)]
 pub struct Outputs {
     pub how: Finish,
-    /// They are in the open transaction.
+    /// The outputs are in the open transaction.
     pub(crate) is_selected: bool,
-    /// Brokers have accepted them, in a transaction that another record's rejection has aborted.
+    /// Brokers have accepted the outputs, in a transaction that another record's rejection has
+    /// aborted.
     pub(crate) is_accepted: bool,
-    /// How often they have timed out in a transaction of their own.
+    /// How often the outputs have timed out in a transaction of their own.
     pub(crate) timeouts: u8,
     pub messages: PackedMessages,
 }

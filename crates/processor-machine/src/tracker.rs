@@ -69,12 +69,14 @@ pub struct Tracker {
     /// The number of the latest receipt.
     pub(crate) receptions: u64,
     pub(crate) overtakers: Overtakers,
+    /// The latest folded checkpoint, for as long as later commits can extend it.
     fold: OnceLock<Box<Fold>>,
     restored: Restored,
+    /// The highest leader epoch of the restored ranges, and of the records before a forward jump.
     restored_epoch: Option<i32>,
     /// When each record with a retry deadline first failed.
     failing_since: BTreeMap<Receipt, WallTime>,
-    /// The same from an earlier assignment, until each record is received.
+    /// The first failures from an earlier assignment, until each record is received again.
     restored_failures: FirstFailures,
     /// Under transactions, the end of the offsets whose outputs are committed. Every commit must keep the ranges below it.
     written_end: i64,
@@ -85,7 +87,7 @@ pub struct Tracker {
 }
 
 impl Tracker {
-    /// For a share group, where it only reports the [`oldest`](Self::oldest) record.
+    /// A tracker for a share group, where it only reports the [`oldest`](Self::oldest) record.
     pub fn unordered() -> Self {
         Self {
             is_unordered: true,
@@ -112,42 +114,60 @@ impl Tracker {
     /// Offsets that will be delivered again, or that belong to a deleted topic, are forgotten. Other unfinished records stay so.
     pub fn follow(&mut self, to: Position, cause: JumpCause) {
         let known = self.position.map(|known| known.offset);
+        // After a takeover, the consumer looks up the committed offset that the tracker was
+        // restored from. Treating that as a jump would restart the retry deadlines.
         if cause == JumpCause::Lookup && known == Some(to.offset) {
             return;
         }
+        // The fold and the inherited failures describe the offsets as they were before the jump.
         self.fold = OnceLock::new();
         self.restored_failures.clear();
         let is_new_topic = cause == JumpCause::NewTopic;
         let is_rewind = is_new_topic || known > Some(to.offset);
         if is_rewind {
+            // The broker delivers these offsets again, and after a truncation or in a new topic
+            // they name other records. The old receptions become stale, so that the end of an old
+            // call neither holds a commit back nor finishes a record that no handler has seen.
             let from = if is_new_topic { i64::MIN } else { to.offset };
             self.stale.retain(|records| records.len() > 0);
             self.stale.push(self.unfinished.split_off(Some(from)));
+            // What was known about the offsets from there on must not apply to the new records.
             self.overtakers.rewind(from);
             self.written_end = self.written_end.min(from);
             self.foreign_end = self.foreign_end.min(from.max(0));
             self.restored_epoch = None;
         } else {
+            // The new position may have no epoch, but a commit must still name the highest epoch of
+            // its ranges. The next owner would otherwise take the log for rewritten, and repeat
+            // them.
             let epoch = self.position.and_then(|known| known.leader_epoch);
             self.restored_epoch = self.restored_epoch.max(epoch);
         }
         if cause == JumpCause::TopicIdChange {
+            // The records before the position may be those of the previous topic. If a commit
+            // listed them as finished, the next owner would skip the new topic's records at those
+            // offsets.
             self.foreign_end = to.offset;
         }
-        // An entry would bring back the records of its key that the jump has passed.
+        // The keys of the offsets that the jump has passed are unknown. An entry that began before
+        // them would make the next owner deliver the passed records of its key (K3).
         if known < Some(to.offset) || cause == JumpCause::TopicIdChange {
             self.overtakers.add_unknown(to.offset);
         }
-        // An application that seeks expects every record from there on, and another topic's commit proves nothing.
+        // An application that seeks expects every record from there on, and a commit for another
+        // topic or a truncated log proves nothing. The restored ranges would skip those records.
+        // Only a forward lookup keeps them: it is a reset within the same log.
         if is_rewind || cause != JumpCause::Lookup {
             self.restored = Restored::default();
         }
+        // `advance` never moves back, so the old position is forgotten first.
         self.position = None;
         self.advance(to);
     }
 
-    /// Discards the restored ranges if a log that ends at `end` is another than their owner has read, such as a lagging mirror.
-    /// Returns whether it has. Call it before the first record is received.
+    /// Discards the restored ranges if the log, which ends at `end`, is not the one that their
+    /// owner has read. A lagging mirror is such a log. Returns whether they were discarded. Call it
+    /// before the first record is received.
     ///
     /// A later leader of the same log may report a lower end for a moment. Its new records have a higher epoch, which reveals them.
     pub(crate) fn check_log_end(&mut self, end: Position) -> bool {
@@ -162,7 +182,8 @@ impl Tracker {
         is_foreign
     }
 
-    /// From a restored commit to the end of what its owner had finished, if that is beyond it.
+    /// The offsets from a restored commit to the end of what its owner had finished; `None` if it
+    /// had finished nothing after the commit.
     pub fn read_ahead(&self) -> Option<Range<i64>> {
         Some(self.position?.offset..self.restored.end()?)
     }
@@ -206,6 +227,7 @@ impl Tracker {
         };
         let previous = self.position;
         let is_received = self.is_received(offset);
+        // If the key is unknown, any entry may cover the record, so it is handled again.
         let is_restored = self.is_restored(offset, leader_epoch)
             && match raw_key() {
                 Some(key) => !self.restored.excepts(offset, key),
@@ -244,6 +266,8 @@ impl Tracker {
         Some(receipt)
     }
 
+    /// Gives a received record its first failure from an earlier assignment, and forgets those of
+    /// the offsets before it.
     #[cold]
     fn restore_failure(&mut self, receipt: Receipt) {
         let passed = self
@@ -256,7 +280,8 @@ impl Tracker {
         }
     }
 
-    /// The first failures of its unfinished records, including those that it has yet to receive again.
+    /// The first failures of the unfinished records, including the records that have yet to be
+    /// received again.
     pub(crate) fn first_failures(&self) -> FirstFailures {
         let own = self
             .failing_since
@@ -274,7 +299,7 @@ impl Tracker {
         }
     }
 
-    /// All records before `to` have been received.
+    /// Notes that all records before `to` have been received. The position never moves back here.
     #[inline]
     pub fn advance(&mut self, to: Position) {
         if self.position.is_some_and(|known| to.offset < known.offset) {
@@ -305,6 +330,7 @@ impl Tracker {
         {
             self.fold.take();
         }
+        // The record overtakes an unfinished one, so no entry of its key may begin before it (K3).
         if !self.is_unordered
             && self
                 .first()
@@ -351,7 +377,7 @@ impl Tracker {
             .or_else(|| stale.find_map(|records| records.state_mut(number)))
     }
 
-    /// Returns the record's part of its segment's memory.
+    /// Changes the record's state, and returns its part of its segment's memory.
     #[inline]
     pub(crate) fn set_state(&mut self, number: u64, state: State) -> Option<u64> {
         let (current, _) = self.state_mut(number)?;
@@ -390,7 +416,8 @@ impl Tracker {
         *since = now.min(*since);
     }
 
-    /// The record needs no further attempt. Its time of failure would take room in the metadata, which its commit may lack.
+    /// Forgets the first failure of a record that needs no further attempt. That time would take
+    /// room in the metadata, which its commit may lack.
     #[inline]
     pub(crate) fn end_deadline(&mut self, receipt: Receipt) {
         if !self.failing_since.is_empty() {

@@ -24,13 +24,13 @@ impl WallTime {
         Self(since_epoch.as_nanos().min(i64::MAX as u128) as u64)
     }
 
-    /// `None` before 1970.
+    /// The time that lies `duration` earlier; `None` if that is before 1970.
     pub(crate) fn before(self, duration: Duration) -> Option<Self> {
         let nanos = u64::try_from(duration.as_nanos()).ok()?;
         self.0.checked_sub(nanos).map(Self)
     }
 
-    /// Zero if `earlier` is later.
+    /// The time since `earlier`; zero if `earlier` is later.
     pub const fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }

@@ -25,7 +25,8 @@ impl FailedPartitions {
         }
     }
 
-    /// Notes a rejection. `was_rewrite` says that its transaction had outputs that were accepted before.
+    /// Notes a rejected output of the input `partition`. `was_rewrite` says that its transaction
+    /// had outputs that were accepted before.
     pub(super) fn add(&mut self, partition: usize, was_rewrite: bool, now: Instant) {
         let was_trusted = self.partitions.insert(partition);
         if was_trusted && was_rewrite {
@@ -34,6 +35,7 @@ impl FailedPartitions {
         self.latest = Some(now);
     }
 
+    /// Whether the partition's untried outputs may share a transaction with accepted ones.
     pub(super) fn trust(&self, partition: usize) -> bool {
         !self.is_widespread && !self.partitions.contains(&partition)
     }

@@ -29,16 +29,18 @@ enum Role {
     Holding,
     /// The retry is due, and the transaction has no record for the partition.
     Due,
+    /// The transaction writes to the partition.
     Retried,
 }
 
-/// By partition. `None` stands for the whole topic.
+/// A topic's outages, by partition. `None` stands for the whole topic.
 type Partitions = BTreeMap<Option<i32>, UnavailableOutput>;
 
 #[derive(Debug, Default)]
 pub(super) struct Outages(BTreeMap<Arc<str>, Partitions>);
 
 impl Outages {
+    /// Gives each outage its role in a new transaction, and forgets the old outages.
     pub(super) fn begin(&mut self, now: Instant) {
         self.retain(|outage| {
             outage.role = if outage.retry_at <= now {
@@ -50,7 +52,8 @@ impl Outages {
         });
     }
 
-    /// Whether a record with these outputs must wait.
+    /// Whether a record with these outputs must wait. If so, notes that records wait for those
+    /// outages.
     pub(super) fn hold(&mut self, outputs: &PackedMessages) -> bool {
         let mut is_held = false;
         self.visit([outputs], |outage| {
@@ -130,11 +133,12 @@ impl Outages {
             partitions.insert(key, outage);
         }
         self.retain(|outage| {
-            // One transaction retries them together, instead of one each.
+            // One transaction retries all these partitions together, instead of one each.
             if matches!(outage.role, Role::Closed | Role::Holding) {
                 outage.retry_at = outage.retry_at.max(latest);
             }
-            // The producer writes to suspects first, and reports each one that fails.
+            // A retry that is not in the report has succeeded, if the writes began at all: the
+            // producer writes to suspects first, and reports each one that fails.
             outage.role != Role::Retried || report.write_time.is_none()
         });
         is_omitted
@@ -150,6 +154,7 @@ impl Outages {
         self.outages().map(|outage| &outage.found)
     }
 
+    /// An unavailable partition that a record has needed in this transaction.
     pub(super) fn needed(&self) -> Option<&Unavailable> {
         let is_needed =
             |outage: &&UnavailableOutput| matches!(outage.role, Role::Holding | Role::Retried);

@@ -16,10 +16,11 @@ const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
 /// A record fails when it has timed out alone this often.
 const MAX_TIMEOUTS: u8 = 3;
 
-/// The same under a quota, which other clients may have used up for a while.
+/// Replaces [`MAX_TIMEOUTS`] under a quota, which other clients may have used up for a while.
 const MAX_THROTTLED_TIMEOUTS: u8 = 5;
 
-/// A record counts as alone if the others have at most this fraction of the transaction's bytes.
+/// A record counts as alone if the others have at most one part in this many of the transaction's
+/// bytes.
 const COMPANY: u64 = 16;
 
 /// After a search for rejections that left outputs unwritten, the size limit keeps at least one
@@ -35,9 +36,9 @@ const BACKOFF: Backoff = Backoff {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Ending {
-    /// It has committed, or had nothing to commit.
+    /// The transaction has committed, or had nothing to commit.
     Committed,
-    /// It could not finish within its timeout.
+    /// The transaction could not finish within its timeout.
     TimedOut,
     /// The group coordinator has rejected the membership.
     Fenced,
@@ -74,9 +75,11 @@ impl Ending {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NextTransaction {
-    /// This one has left nothing to commit but the [held](TransactionPlanner::held) records, whose retry is due at this time.
+    /// The transaction has left nothing to commit but the [held](TransactionPlanner::held) records,
+    /// whose retry is due at this time.
     Complete(Option<Instant>),
-    /// At once: this one has left records out, or was aborted for a cause that the next omits.
+    /// At once: the transaction has left records out, or was aborted for a cause that the next one
+    /// omits.
     Now,
     /// At this time, and no earlier.
     Backoff(Instant),
@@ -86,7 +89,7 @@ pub enum NextTransaction {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Conclusion {
-    /// When the next one begins.
+    /// When the next transaction begins.
     pub next: NextTransaction,
     /// The records whose outputs cannot be written, in the order of the transaction.
     pub rejections: Vec<Rejection>,
@@ -96,11 +99,11 @@ pub struct Conclusion {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Rejection {
-    /// The index of its selection.
+    /// The index of the record's selection.
     pub selection: usize,
     /// The record.
     pub receipt: Receipt,
-    /// Why it fails.
+    /// Why the record fails.
     pub cause: RejectionCause,
 }
 
@@ -108,10 +111,10 @@ pub struct Rejection {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RejectionCause {
-    /// One of them is invalid.
+    /// One of the outputs is invalid.
     #[error(transparent)]
     Output(ProduceError),
-    /// They take longer than the timeout, even in a transaction of their own.
+    /// The outputs take longer than the timeout, even in a transaction of their own.
     #[error(
         "its {outputs} outputs of {bytes} bytes were not written within {} ms (transaction.timeout.ms) in {attempts} transactions \
          of their own; raise that timeout{}, or return fewer outputs",
@@ -120,15 +123,15 @@ pub enum RejectionCause {
     )]
     #[non_exhaustive]
     TooSlow {
-        /// Their number.
+        /// The number of outputs.
         outputs: usize,
-        /// Their size.
+        /// The size of the outputs.
         bytes: usize,
-        /// The timeout.
+        /// The transaction timeout.
         timeout: Duration,
         /// The transactions that had no other record.
         attempts: u8,
-        /// Whether a broker throttled the last one.
+        /// Whether a broker throttled the last of those transactions.
         is_throttled: bool,
     },
 }
@@ -137,7 +140,7 @@ pub enum RejectionCause {
 #[derive(Debug, Default)]
 struct Progress {
     written: u64,
-    /// Each partition's records before its first unwritten output.
+    /// The bytes of each partition's records before its first unwritten output.
     leading: u64,
     rejections: Vec<Rejection>,
 }
@@ -157,6 +160,7 @@ impl TransactionPlanner {
             _ => attribute(selections, report),
         };
         let mut rejections = progress.rejections;
+        // An abort is corrected if the next transaction leaves out its cause.
         let mut is_corrected = self.outages.end(report, now);
         self.size.note_throttle(report, now);
         if self.draft.records == 0 {
@@ -175,7 +179,8 @@ impl TransactionPlanner {
                     self.failed_partitions
                         .add(partition, accepted_before > 0, now);
                 }
-                // What lies beyond the search's reach would be written needlessly, again and again.
+                // The producer limits the time in which it searches for rejected outputs. Outputs
+                // beyond that limit would be written needlessly, again and again.
                 if !report.unwritten.is_empty() && report.requests > 0 {
                     self.size
                         .lower_to(progress.leading.max(progress.written / LEAST_SEARCH_PARTS));
@@ -209,6 +214,8 @@ impl TransactionPlanner {
         Conclusion { next, rejections }
     }
 
+    /// When the next transaction begins. `is_corrected` says that it leaves out the cause of this
+    /// one's abort, and so needs no backoff.
     fn next(&mut self, is_committed: bool, is_corrected: bool, now: Instant) -> NextTransaction {
         if !is_committed && !is_corrected {
             let delay = BACKOFF.delay(self.failures, self.jitter.next());
@@ -223,8 +230,9 @@ impl TransactionPlanner {
         NextTransaction::Complete(earlier(rest_end, self.outages.next_retry()))
     }
 
-    /// Counts a timeout against the record that has nearly all `bytes` of the transaction, if the brokers were taking its outputs without
-    /// an error. From then on the record is alone.
+    /// Counts a timeout against the record that has nearly all `bytes` of the transaction, if the
+    /// brokers were taking its outputs without an error. From then on, that record gets a
+    /// transaction of its own. Returns its rejection once it has timed out too often.
     fn blame_lone_record<T>(
         &mut self,
         selections: &mut [&mut Selection<T>],
@@ -281,7 +289,8 @@ fn count_accepted<T>(selections: &[&mut Selection<T>]) -> usize {
     records.filter(|record| record.outputs.is_accepted).count()
 }
 
-/// Maps the report's indices to records. After a rejection, it marks those whose outputs were all accepted.
+/// Finds the records to which the report's rejected and unwritten outputs belong. After a
+/// rejection, also marks the records whose outputs were all accepted.
 fn attribute<T>(selections: &mut [&mut Selection<T>], report: &WriteReport) -> Progress {
     let mut progress = Progress::default();
     let mut end = 0;
@@ -291,6 +300,8 @@ fn attribute<T>(selections: &mut [&mut Selection<T>], report: &WriteReport) -> P
         let mut is_leading = true;
         for record in &mut selection.taken {
             let outputs = record.outputs.messages.count();
+            // The report numbers the outputs of the whole transaction. This record's end before
+            // `end`.
             end += outputs;
             let failure_count = rejected.partition_point(|failure| failure.index < end);
             let failures = &rejected[..failure_count];

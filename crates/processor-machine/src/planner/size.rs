@@ -1,8 +1,10 @@
 //! Limits the size of transactions to what the brokers can take within the timeout.
 //!
-//! The limit starts small, because the first backlog would otherwise meet a quota or a slow broker with all its size. It then follows
-//! the measured rate, whenever it has held records back. That rate takes a broker's fixed delay for an effect of size, so a limit that the
-//! rate does not raise is raised on trial. A trial fails if the writes then take longer, and makes the next one wait four times as long.
+//! The limit starts small, because the first backlog would otherwise meet a quota or a slow broker
+//! with all its size. Whenever the limit has held records back, it follows the measured rate. That
+//! rate mistakes a broker's fixed delay for an effect of size, so a limit that the rate does not
+//! raise is raised on trial. A trial fails if the writes then take longer, and makes the next one
+//! wait four times as long.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +18,8 @@ const FIRST_LIMIT: u64 = 256 * 1024;
 /// The most that one transaction multiplies the limit by.
 const MAX_GROWTH: u64 = 8;
 
-/// It is below the weight of a record that must stay alone.
+/// The highest limit. It is below the [weight](crate::Taken::weight) of a record that must stay
+/// alone.
 const MAX_LIMIT: u64 = u64::MAX / 4;
 
 /// The most commits between two trials.
@@ -34,6 +37,7 @@ pub(super) struct SizeLimit {
     trial_wait: u32,
     /// The limit and the write time before the current trial.
     trial: Option<(u64, Duration)>,
+    /// Until this time, a broker's quota counts as limiting the rate.
     quota_until: Option<Instant>,
 }
 
@@ -52,14 +56,16 @@ impl SizeLimit {
         self.bytes
     }
 
-    /// Applies to every transaction, before its outcome.
+    /// Notes whether a broker has throttled the transaction. Call it for every transaction, before
+    /// reporting the outcome.
     pub(super) fn note_throttle(&mut self, report: &WriteReport, now: Instant) {
         if !report.throttle_time.is_zero() {
             self.quota_until = Some(now + report.throttle_left + QUOTA_WINDOW);
         }
     }
 
-    /// All `bytes` of a transaction were written in time, and the limit has kept it from taking more.
+    /// Adapts the limit after a transaction whose `bytes` were all written in time, and which the
+    /// limit has kept from taking more.
     pub(super) fn filled(&mut self, bytes: u64, report: &WriteReport, now: Instant) {
         // A small transaction beside one large record does not test the limit.
         let is_full = bytes >= self.bytes / 4;
@@ -67,6 +73,7 @@ impl SizeLimit {
         let write_time = report.write_time.unwrap_or_default();
         let others = report.total_time.saturating_sub(write_time);
         let budget = (report.timeout * 3 / 4).saturating_sub(others);
+        // The bytes that could be written in three quarters of the timeout, at the measured rate.
         let fit = scale(bytes, budget, write_time + report.throttle_left);
         let limit = self.bytes.max(bytes);
         let trial = if is_full { self.trial } else { None };
@@ -110,7 +117,8 @@ impl SizeLimit {
         }
     }
 
-    /// A transaction of `bytes` has timed out after `written` of them.
+    /// Lowers the limit after a transaction of `bytes` has timed out with only `written` of them
+    /// written.
     pub(super) fn timed_out(&mut self, bytes: u64, written: u64, report: &WriteReport) {
         // If the writes never began, or were quick, a coordinator or a lookup has taken the time.
         let Some(write_time) = report.write_time else {
@@ -129,6 +137,7 @@ impl SizeLimit {
         self.lower_to(limit);
     }
 
+    /// Lowers the limit. If a trial was running, it has failed.
     pub(super) fn lower_to(&mut self, limit: u64) {
         if self.trial.take().is_some() {
             self.trial_wait = (self.trial_wait * 4).clamp(4, MAX_TRIAL_WAIT);

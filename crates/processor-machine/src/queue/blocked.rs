@@ -21,7 +21,7 @@ pub(super) struct Blocked<T> {
     records: usize,
     /// The first failure of each key that has had no success since, for as long as that key has jobs.
     failing: BTreeMap<OrderKey, Onset>,
-    /// The jobs in the lists of those keys.
+    /// The number of blocked records whose keys are failing.
     behind_failures: usize,
 }
 
@@ -47,7 +47,7 @@ impl<T> Blocked<T> {
         self.lists.get(&key)?.front()
     }
 
-    /// The key of a job, and the number of older jobs of that key.
+    /// Finds a record. Returns its key, and the number of older records of that key.
     pub(super) fn find(
         &self,
         is_wanted: impl Fn(&PendingRecord<T>) -> bool,
@@ -105,7 +105,7 @@ impl<T> Blocked<T> {
         }
     }
 
-    /// Returns since when the key has been failing.
+    /// Notes a failure of the key, and returns since when it has been failing.
     pub(super) fn key_failed(&mut self, key: OrderKey, now: Onset) -> Onset {
         match self.failing.entry(key) {
             Entry::Occupied(entry) => *entry.get(),

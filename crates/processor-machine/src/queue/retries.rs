@@ -17,6 +17,7 @@ const FIRST_RETRY_PARTS: u64 = 16;
 pub(crate) struct Rank {
     /// The queue's progress when the entry joined, plus its cost.
     finish: u64,
+    /// Orders the entries of equal `finish` by their arrival.
     ticket: u64,
     cost: u64,
 }
@@ -34,7 +35,7 @@ impl Rank {
     };
 }
 
-/// Ranks the entries of a fair queue. Those of equal cost keep the order of their arrival.
+/// Ranks the entries of a fair queue. Entries of equal cost keep the order of their arrival.
 #[derive(Debug, Default)]
 pub(crate) struct Ranks {
     /// The cost that each entry would have been served, if all were served at once.
@@ -57,7 +58,7 @@ impl Ranks {
         self.progress.saturating_add(cost) < rank.finish
     }
 
-    /// Serves the first of this many entries.
+    /// Advances the progress when the first of this many `entries`, which has `rank`, is served.
     pub(crate) fn serve(&mut self, rank: Rank, entries: usize) {
         let shared = self.progress + rank.cost.div_ceil(entries as u64);
         // Many long retries can have the same finish. If the progress reached that, a short one would have to wait for all of them.
@@ -66,7 +67,7 @@ impl Ranks {
 }
 
 impl<T> Batch<T> {
-    /// The time for which its latest call held a slot.
+    /// The time for which the batch's latest call held a slot.
     fn slot_micros(&self) -> u64 {
         u64::from(self.first.slot_micros) * self.len() as u64
     }
@@ -95,7 +96,7 @@ impl<T> Retries<T> {
         self.records
     }
 
-    /// In the order of their retries.
+    /// The failed calls, in the order of their retries.
     pub(super) fn calls(&self) -> impl Iterator<Item = &Batch<T>> {
         self.calls.values()
     }
@@ -154,7 +155,7 @@ impl<T> Retries<T> {
         let rank = self.by_age.remove(&number)?;
         let batch = self.calls.remove(&rank)?;
         self.records -= batch.len();
-        // An empty map keeps its last node.
+        // An empty map keeps its last node, which the budget does not count.
         if self.records == 0 {
             *self = Self::new();
         }

@@ -57,8 +57,9 @@ impl<T> Queue<T> {
         self.acquit_if(|_| true);
     }
 
-    /// The same, except for the batches of `run_batches` that have met an outage. Those are never halved, so the records that joined
-    /// one would be stuck for as long as one of its keys is down.
+    /// Like [`acquit_all`](Self::acquit_all), except for the batches of `run_batches` that have met
+    /// an outage. Those are never halved, so the records that joined one would be stuck for as long
+    /// as one of its keys is down.
     pub(crate) fn acquit(&mut self) {
         let is_sink = self.dispatch == Dispatch::Sink;
         self.put_back_retries_while(|job| is_sink || !job.is_in_outage);

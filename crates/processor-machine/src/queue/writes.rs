@@ -15,7 +15,8 @@ pub(crate) struct Room {
     records: usize,
     bytes: u64,
     taken: usize,
-    /// The `batch_limit` of its first record. It takes only records with the same, which keeps the halves of a failed write apart.
+    /// The `batch_limit` of the write's first record. The write takes only records with the same
+    /// limit, which keeps the halves of a failed write apart.
     batch_limit: Option<u32>,
 }
 
@@ -33,7 +34,8 @@ impl Room {
         self.taken >= self.records
     }
 
-    /// The first record fits whatever its size.
+    /// Counts a record if it fits into the write, and returns whether it does. The first record
+    /// fits whatever its size.
     #[inline]
     fn take(&mut self, batch_limit: u32, bytes: u64) -> bool {
         let first_limit = *self.batch_limit.get_or_insert(batch_limit);
@@ -58,9 +60,10 @@ impl Room {
 pub(crate) enum Pick {
     /// The oldest ones, which continues the search among the suspects.
     Oldest,
-    /// Those that are no suspects.
+    /// The records that are not suspects.
     Unsuspected,
-    /// Those that have never been written, which may have other keys than those that keep failing.
+    /// The records that have never been written. They may have other keys than the records that
+    /// keep failing.
     Untried,
 }
 
@@ -129,7 +132,7 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Makes the jobs fresh again that have waited for this one.
+    /// Makes the records fresh again that have waited for this one's key.
     pub(super) fn unblock_after(&mut self, job: &PendingRecord<T>) {
         let Some(key) = job.key else { return };
         let delayed = &mut self.unclaimed.delayed;
@@ -149,6 +152,8 @@ impl<T> Queue<T> {
         room: &mut Room,
         size: impl Fn(u64) -> u64,
     ) -> Option<Batch<T>> {
+        // Each fresh record is either blocked, because its key is held elsewhere, or overtaken,
+        // because the write leaves it or an earlier one of its key out, or added to the write.
         let mut jobs = Vec::new();
         let mut own_keys = Keys::default();
         let vacant = room.records.saturating_sub(room.taken);

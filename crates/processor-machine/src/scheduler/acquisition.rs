@@ -38,17 +38,20 @@ const SLOW_FACTOR: u32 = 4;
 #[derive(Debug, Clone, Copy, Default)]
 struct Failing {
     records: usize,
-    /// Those that no success has made up for.
+    /// The failing records that no success has made up for.
     run: usize,
 }
 
-/// What a share group's calls have shown, in all partitions together. Reading a log spends no delivery attempts, so it needs none.
+/// What a share group's calls have shown, in all partitions together. A consumer group spends no
+/// delivery attempts, so it has no such state.
 #[derive(Debug, Default)]
 pub(super) struct Acquisition {
     failing: Failing,
     latest_outcome: Option<Outcome>,
-    /// The scheduler keeps each partition that ever had a record, so a scan of all would make every poll pay for the idle ones.
+    /// The partitions with unfinished records. The scheduler keeps each partition that ever had a
+    /// record, so a scan of all would make every poll pay for the idle ones.
     pub(super) occupied: Index<()>,
+    /// The partitions, by the mean duration of their calls.
     pub(super) call_times: Index<Duration>,
 }
 
@@ -58,7 +61,7 @@ pub(super) struct Acquired {
     failing: Failing,
     /// The running records that are not failing.
     on_trial: usize,
-    /// The partition's own.
+    /// The partition's id.
     id: usize,
 }
 
@@ -91,8 +94,12 @@ impl<T> Partition<T> {
         }
     }
 
-    /// A poll cannot limit the records per partition, so one response can have a record for every slot. Those beyond the partition's
-    /// allowance wait for its first success, and leave their slots to the other partitions.
+    /// Whether the partition uses all slots of its allowance, while that is less than the route's
+    /// slots.
+    ///
+    /// A poll cannot limit the records per partition, so one response can have a record for every
+    /// slot. The records beyond the partition's allowance wait for its first success, and leave
+    /// their slots to the other partitions.
     fn is_at_allowance(&self, route: &Route) -> bool {
         let slots = route.concurrency();
         let allowance = route.allowance(self.acquired.id, slots);
@@ -105,9 +112,9 @@ impl<T> Partition<T> {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct SlowPartitions {
-    /// Their names, the slowest last.
+    /// The names of the slow partitions, the slowest last.
     pub names: Vec<TopicPartition>,
-    /// The records that they may add before they have half of the slots.
+    /// The records that the slow partitions may add before they have half of the slots.
     pub room: usize,
 }
 
@@ -147,6 +154,8 @@ impl Acquisition {
         tolerance(route).saturating_sub(failing.run).max(least)
     }
 
+    /// Counts the records that a call has made fail for the first time, or lets its success shorten
+    /// the runs of failing records.
     pub(super) fn call_ended<T>(
         &mut self,
         acquired: &mut Acquired,
@@ -228,7 +237,8 @@ impl<T> Scheduler<T> {
                 waiting += partition.untried();
             }
         }
-        // A due retry takes a free slot at once, so the others would never be acquired if it counted in full.
+        // A due retry takes a free slot at once. Retries count for at most half of the slots, or no
+        // new record would ever be acquired.
         let first_calls = route.first_attempts.min(on_trial);
         let retries = (route.running - first_calls + due_retries).min(route.concurrency() / 2);
         let slots = route.concurrency().saturating_sub(first_calls + retries);
@@ -303,6 +313,7 @@ impl<T> Scheduler<T> {
             .is_none_or(|found| found.jobs == found.acquired.failing.records)
     }
 
+    /// Whether a share group must acquire no records of the partition for now.
     pub(super) fn is_held_back(&self, partition: &Partition<T>) -> bool {
         let Some(acquisition) = &self.acquisition else {
             return false;
@@ -315,7 +326,8 @@ impl<T> Scheduler<T> {
         } else {
             RUN.max(route.capacity() / self.partitions.len())
         };
-        // The shares make up one half of the memory, so records that may stay for long must not exceed the other.
+        // The shares make up one half of the memory, so records that may stay for long must not
+        // exceed the other half.
         let is_hoarding = (failing.records > 0 || partition.detached + partition.stage.count > 0)
             && partition.bytes >= budget.share()
             && budget.used() >= budget.free();

@@ -44,13 +44,14 @@ pub enum OverloadSignal {
     Slow(Duration),
 }
 
-/// A strain that no lower limit relieves: calls fail at a limit of 1, or stay slow at half the limit.
+/// An overload that no lower limit relieves: calls fail at a limit of 1, or stay slow at half the
+/// limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Floor {
-    /// When that was first observed.
+    /// When the overload was first observed.
     pub since: Instant,
-    /// The strain.
+    /// How the overload shows.
     pub cause: OverloadSignal,
     until: Instant,
 }
@@ -79,7 +80,8 @@ pub(super) struct Adaptive {
     limit: usize,
     /// The most calls that the limit has allowed so far.
     peak: usize,
-    /// The limit at which the next strain is expected, or 0 if the capacity is unknown. Steps grow with the distance above it.
+    /// The limit at which the next overload is expected, or 0 if the capacity is unknown. Steps
+    /// grow with the distance above it.
     ceiling: usize,
     /// The successes that the recent rejections still require. A quota rejects nothing early in its period, however high the limit.
     owed: usize,
@@ -93,7 +95,7 @@ pub(super) struct Adaptive {
     decrease: Option<(Instant, u64)>,
     /// When the dependency last served a call.
     served_at: Option<Instant>,
-    /// The highest number of such a call.
+    /// The highest number of a call that the dependency has served.
     highest_served: u64,
     /// When a call last started or ended.
     active_at: Option<Instant>,
@@ -164,6 +166,7 @@ impl Adaptive {
         }
     }
 
+    /// When the running calls count as hanging, if none starts or ends after `from`.
     fn after_stall(&self, from: Instant) -> Option<Instant> {
         let expected = self.target.stated().max(self.median);
         from.checked_add(expected.saturating_mul(2).max(SHORTEST_STALL))
@@ -209,6 +212,8 @@ impl Adaptive {
         }
     }
 
+    /// Notes a successful call that has used the dependency. If it started after a temporary limit
+    /// was set, that limit ends.
     fn served(&mut self, number: u64, time: Duration, now: Instant) {
         let target = self.target.stated();
         self.served_at = Some(now);
@@ -233,6 +238,7 @@ impl Adaptive {
         }
     }
 
+    /// Changes the limit according to the median of the round that has just ended.
     fn end_round(&mut self, median: Median, now: Instant) {
         let limit = self.limit;
         let used = self.round.busiest().min(self.limit);
@@ -257,6 +263,8 @@ impl Adaptive {
         }
     }
 
+    /// Lowers the limit after a timeout: by a tenth if later calls succeed with a margin, and
+    /// otherwise by half. A call that started before the latest decrease lowers nothing.
     pub(super) fn timed_out(&mut self, call: &Call, now: Instant) {
         let is_overtaken = self.highest_served > call.number;
         let timeout = now - call.started;
@@ -295,7 +303,8 @@ impl Adaptive {
                 return self.limit();
             }
             if self.decrease.is_none_or(|(_, stale)| call.number > stale) {
-                // Unpaid rejections show that the previous decrease was too small.
+                // Rejections whose successes are still owed show that the previous decrease was too
+                // small.
                 let excess = (self.owed / SUCCESSES_PER_REJECTION).min(self.limit / 2);
                 let tenths = self.limit + self.tenths;
                 self.lower(self.limit - (tenths / 10).max(excess).max(1), now);
@@ -312,7 +321,8 @@ impl Adaptive {
         slots
     }
 
-    /// The rejections have become an outage, after which the capacity is unknown.
+    /// Returns to the initial limit once the rejections have become an outage, after which the
+    /// capacity is unknown.
     pub(super) fn restart(&mut self, now: Instant) {
         self.search_from(INITIAL);
         self.report(OverloadSignal::Overloaded, FAILURE_REPORT, now);
@@ -324,6 +334,7 @@ impl Adaptive {
         self.set_limit(limit);
     }
 
+    /// Sets the limit and forgets the capacity, so that the limit rises in large steps.
     fn search_from(&mut self, limit: usize) {
         self.ceiling = 0;
         self.owed = 0;
@@ -336,6 +347,7 @@ impl Adaptive {
         self.round.restart(self.limit);
     }
 
+    /// Reports for the next `time` that no lower limit relieves the overload.
     fn report(&mut self, cause: OverloadSignal, time: Duration, now: Instant) {
         let since = self.floor(now).map_or(now, |floor| floor.since);
         self.floor = Some(Floor {

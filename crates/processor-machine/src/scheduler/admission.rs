@@ -36,7 +36,7 @@ pub struct Quota {
     pub max_records: usize,
     /// The memory that those records may take.
     pub bytes: u64,
-    /// The records that it may take, if its route has a delay.
+    /// The records that the partition may take, if its route has a delay.
     pub due: Option<Due>,
 }
 
@@ -56,19 +56,21 @@ pub enum Oversized {
 struct Room {
     /// The size of the largest record that fits.
     total: u64,
-    /// The part of it that one round may take, which leaves some of the pool to the round's other partitions.
+    /// The part of `total` that one round may take, which leaves some of the pool to the round's
+    /// other partitions.
     round: u64,
 }
 
-/// The one record beyond the budget. It is its partition's only job.
+/// The one record beyond the budget. Its partition has no other pending record.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Overdraft {
     pub(super) partition: usize,
     pub(super) number: u64,
     pub(super) bytes: u64,
-    /// The end of its latest backoff.
+    /// The end of the record's latest backoff.
     pub(super) retry_at: Option<Instant>,
-    /// The consumer's position has jumped since, so it will not offer the record as the same one again.
+    /// The consumer's position has jumped since the record was admitted, so the consumer will not
+    /// offer it as the same record again.
     is_passed: bool,
 }
 
@@ -79,7 +81,7 @@ pub(super) struct Deferred {
     failures: u32,
     retries: u32,
     first_failure: u64,
-    /// `None` once its backoff has ended.
+    /// The end of the record's backoff; `None` once that has passed.
     pub(super) retry_at: Option<Instant>,
 }
 
@@ -122,7 +124,9 @@ impl<T> Partition<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// Reading ahead is no reason to use the pool, and a stopped route would only keep it from the others.
+    /// The bytes that the partition may add now. Only a partition that is running low may use the
+    /// pool: reading ahead is no reason for it, and a stopped route would only keep the pool from
+    /// the others.
     fn room(&self, id: usize) -> Room {
         let partition = &self.partitions[id];
         let route = self.route_of(id);
@@ -228,7 +232,8 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// A partition that an outage has stopped reads ahead, so that probes can reach keys behind the failing ones.
+    /// Whether the partition should take records now. One that an outage has stopped reads ahead,
+    /// so that probes can reach keys behind the failing ones.
     pub(super) fn wants_records(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
         partition.is_reading()
@@ -237,7 +242,8 @@ impl<T> Scheduler<T> {
             && !self.is_full(id)
     }
 
-    /// Wakes the intake if the partition needs a round or a resume. Returns whether it has run out of records that the next round brings.
+    /// Wakes the intake if the partition needs a round or a resume. Returns whether the partition
+    /// has run out of records and expects more from the next round.
     pub(super) fn request_records(&mut self, id: usize) -> bool {
         let partition = &self.partitions[id];
         if (partition.assigned.backlog == Backlog::None && !partition.assigned.is_paused)
@@ -254,7 +260,8 @@ impl<T> Scheduler<T> {
             return false;
         }
         let is_empty = partition.queue.len() == 0;
-        // Otherwise the handlers have enough to do until the next periodic round.
+        // While the route has many fresh records, the handlers have enough to do until the next
+        // periodic round.
         self.is_intake_due |=
             is_empty || self.route_of(id).fresh < self.route_of(id).low_water(&self.limits);
         is_empty && !partition.permits.is_probing() && partition.wait != Some(Wait::SideWrites)
@@ -276,7 +283,9 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Begins the turn of a partition that has leased records, and has begun a batch of `batch_bytes`.
+    /// Returns how much a partition with leased records may take in this round; `None` if it takes
+    /// nothing. `batch_bytes` is the fetched size of the batch that the consumer has begun to
+    /// deliver.
     ///
     /// `view` is called only if its route has a delay, so other routes read no clock.
     pub fn quota(
@@ -328,7 +337,8 @@ impl<T> Scheduler<T> {
         let Some(tracker) = &mut partition.assigned.tracker else {
             return;
         };
-        // The consumer may have delivered records after the end, which were dropped. Following it would commit them.
+        // The consumer may have delivered records after a job's end, which were dropped. Following
+        // its position would commit them although no handler has seen them.
         if tracker.next_offset() == Some(bound)
             && to.offset >= bound
             && matches!(cause, JumpCause::Lookup | JumpCause::TopicIdChange)
@@ -404,6 +414,8 @@ impl<T> Scheduler<T> {
         if (is_known && !is_deferred) || offset >= partition.bound() || self.fits(id, bytes) {
             return Oversized::Deliver;
         }
+        // Only an empty partition may claim the overdraft. Any other frees memory when its records
+        // finish.
         if partition.records() == 0 && !self.route_of(id).is_stopped() {
             self.sequence += 1;
             let assigned = &mut self.partitions[id].assigned;
@@ -424,7 +436,8 @@ impl<T> Scheduler<T> {
         Oversized::Wait
     }
 
-    /// Drops the copy of the overdraft if it cannot start, and keeps its attempts.
+    /// Drops the copy of the overdraft if it cannot start, and keeps its attempts. The record stays
+    /// unfinished, and the consumer offers it again.
     pub(super) fn defer_overdraft(&mut self) {
         let Some(overdraft) = self.overdraft else {
             return;
@@ -447,6 +460,8 @@ impl<T> Scheduler<T> {
         self.remove(id, &mut job);
         let partition = &mut self.partitions[id];
         match &mut partition.assigned.tracker {
+            // The consumer will not offer this reception again, so it would hold the commits back
+            // permanently.
             Some(tracker) if overdraft.is_passed => tracker.finish(job.receipt),
             tracker => {
                 if let Some(tracker) = tracker {

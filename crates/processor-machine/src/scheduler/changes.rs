@@ -26,7 +26,7 @@ impl Sweep {
     }
 }
 
-/// A task that has its own list.
+/// A list of partitions, which one task works through.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum List {
     /// The partitions whose next commit may differ from their latest.
@@ -45,6 +45,7 @@ const LISTS: usize = 5;
 
 /// The lists that every change of a partition concerns.
 const FOLLOWERS: [List; 3] = [List::Commit, List::Review, List::Waiters];
+/// The bits of the [`FOLLOWERS`], which must be the first variants of [`List`].
 const FOLLOWER_BITS: u8 = (1 << FOLLOWERS.len()) - 1;
 
 impl List {
@@ -62,7 +63,8 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    /// Every call passes here several times, and nearly always finds its partition listed.
+    /// Adds a changed partition to all [`FOLLOWERS`]. Every call passes here several times, and
+    /// nearly always finds its partition listed.
     #[inline]
     pub(super) fn add(&mut self, id: usize) {
         if self
@@ -123,11 +125,13 @@ impl<T> Scheduler<T> {
         self.partitions.len()
     }
 
+    /// The ids of all partitions.
     pub(super) fn all(&self) -> Vec<usize> {
         self.partitions.iter().map(|(id, _)| id).collect()
     }
 
-    /// The partitions that have changed since the latest review or that it watches, and those that free memory lets continue.
+    /// The partitions that the next review must visit, and the partitions that free memory lets
+    /// continue. With `includes_all`, all partitions.
     pub(super) fn unsettled(&mut self, includes_all: bool) -> Vec<usize> {
         if includes_all {
             return self.all();

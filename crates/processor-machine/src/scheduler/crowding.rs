@@ -29,8 +29,9 @@ use crate::tracker::Tracker;
 /// Stuck records crowd a partition at this fraction of its commit metadata. The rest is for the records that pass them.
 const METADATA_PART: (usize, usize) = (3, 4);
 
-/// The same for its share of the memory. The shares are half of the memory, so a member has room for the stuck records of another too.
-/// It must read all of those before a record can succeed.
+/// Stuck records crowd a partition at this fraction of its share of the memory. The shares are half
+/// of the memory, so a member also has room for the stuck records of another member. It must read
+/// all of those before a record can succeed.
 const MEMORY_PART: (u64, u64) = (2, 3);
 
 /// A record's end is near if it has at most this many attempts left. Many more are a way to wait for a recovery, like a deadline.
@@ -40,7 +41,8 @@ const FEW_ATTEMPTS: u32 = 16;
 /// error that passes must still get its retries.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// The same if no call has succeeded since. That suggests an outage, but it is also how a bad record stops the only key.
+/// Replaces [`GRACE`] if no call has succeeded since the key began to fail. That suggests an
+/// outage, but it is also how a bad record stops the only key.
 const LONG_GRACE: Duration = Duration::from_secs(10);
 
 /// What a route does when failures are about to fill a partition.
@@ -61,7 +63,7 @@ pub(super) struct Setback<'a> {
     pub(super) fault: Fault<'a>,
     pub(super) blame: Blame,
     pub(super) attempts_left: u32,
-    /// The rest of its retry deadline.
+    /// The rest of the record's retry deadline.
     pub(super) time_left: Option<Duration>,
 }
 
@@ -70,6 +72,7 @@ pub(super) struct Setback<'a> {
 enum Obstacle {
     /// No waiting record may end yet.
     NoRecord,
+    /// A record could end, but only once another call has succeeded.
     NoSuccess,
 }
 
@@ -139,12 +142,13 @@ impl<T> Scheduler<T> {
         self.partitions[id].is_metadata_crowded(self.limits.metadata) || self.is_memory_crowded(id)
     }
 
-    /// The limit is the partition's share, or more while the others leave theirs unused.
+    /// Whether stuck records crowd the partition's memory. That memory is its share, or more while
+    /// the others leave theirs unused.
     fn is_memory_crowded(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
         let budget = &self.budget;
         let staged = partition.stage.behind_unfinished();
-        // These outputs keep the partition's other records from starting.
+        // Outputs that wait for a stuck record keep the partition's other records from starting.
         if staged > 0 && self.gate(id) != Backpressure::Open {
             return true;
         }
@@ -161,7 +165,7 @@ impl<T> Scheduler<T> {
         stuck_bytes.saturating_mul(MEMORY_PART.1) >= (bytes + free).saturating_mul(MEMORY_PART.0)
     }
 
-    /// Lets a partition with failed records wait for its turn to hurry one, if it is crowded.
+    /// Lets a crowded partition wait for its turn to hurry a retry.
     #[cold]
     pub(super) fn request_room(&mut self, id: usize) {
         let Partition {
@@ -197,6 +201,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Hurries one retry of the partition, if it is still crowded and has a record that may end.
     #[cold]
     fn relieve(&mut self, id: usize, now: Instant) {
         let partition = &mut self.partitions[id];
@@ -230,7 +235,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Takes the oldest retry that is due, if its record's end is near. In a full outage, that would only add dead letters.
+    /// Takes the oldest retry that is due, if its record's end is near and a later call has
+    /// succeeded. In a full outage, hurrying would only add dead letters.
     fn take_ending(&mut self, id: usize, now: Instant) -> Result<Hurried<T>, Obstacle> {
         let Partition {
             assigned,
@@ -282,6 +288,8 @@ impl<T> Scheduler<T> {
         Ok(Hurried { batch, calls: 2 })
     }
 
+    /// Spends the credit of one success, if the key has been failing for long enough to be given
+    /// up.
     fn pay_for_sacrifice(&mut self, id: usize, onset: Onset, now: Instant) -> Result<(), Obstacle> {
         if now < onset.at + GRACE {
             return Err(Obstacle::NoRecord);

@@ -30,7 +30,7 @@ const CLOCK_STEP: Duration = Duration::from_secs(1);
 /// The resolution of timestamps.
 const MILLISECOND: Duration = Duration::from_millis(1);
 
-/// While this stays the same, each offset of a partition names the same record.
+/// Identifies a partition's log. While it stays the same, each offset names the same record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogId {
@@ -85,7 +85,8 @@ pub struct Due {
 }
 
 impl Due {
-    /// The selection among the records of this leader epoch. Those of a later leader were not there to be seen.
+    /// Narrows the selection for the records of this leader epoch. The records of a later leader
+    /// did not exist when the log end was seen.
     #[doc(hidden)]
     #[inline]
     #[must_use]
@@ -112,7 +113,7 @@ pub(super) struct Delay {
     pub(super) until: Option<Instant>,
 }
 
-/// The delays of all partitions together. An `id` is a partition's.
+/// The delays of all partitions together. Each `id` in its methods is a partition's id.
 #[derive(Debug, Default)]
 pub(super) struct Delays {
     /// When the next record of each delayed partition is due.
@@ -153,7 +154,8 @@ impl Delays {
             .retain(|_, (_, since)| self.now < Some(*since + RETENTION));
     }
 
-    /// Another record is next after a jump of the position. After a rewind, the offsets that were seen may be those of another log.
+    /// Ends the wait after a jump of the position, because another record is next. After a rewind,
+    /// the offsets that were seen may be those of another log.
     pub(super) fn reset<T>(&mut self, id: usize, partition: &mut Partition<T>, is_rewind: bool) {
         self.set(id, partition, None);
         if is_rewind {
@@ -195,6 +197,7 @@ impl<T> Scheduler<T> {
         self.partitions[id].assigned.tracker.is_some().then_some(id)
     }
 
+    /// Records the log end of a partition whose route has a delay.
     fn see(&mut self, id: usize, view: LogView) {
         if let Some(delay) = self.route_of(id).limits.delay {
             self.delays.now = Some(view.now);

@@ -38,9 +38,9 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// A sink's writes that have failed as a whole since its latest success.
 #[derive(Debug, Default)]
 pub(super) struct FailedWrites {
-    /// Those with an outage.
+    /// The failed writes that have met an outage.
     outages: u32,
-    /// Those with several records and an ordinary error.
+    /// The failed writes that had several records and an ordinary error.
     errors: u32,
     /// The errors have suggested an outage, and no record that had failed alone has succeeded since.
     is_recovery_awaited: bool,
@@ -86,7 +86,8 @@ impl FailedWrites {
         self.errors >= OUTAGE_FAILURES
     }
 
-    /// Records that had failed are now written. Returns whether that ends an outage which only ordinary errors have shown.
+    /// Notes that records which had failed are now written. Returns whether that ends an outage
+    /// which only ordinary errors have shown.
     pub(super) const fn repeated_successfully(&mut self) -> bool {
         std::mem::replace(&mut self.is_recovery_awaited, false)
     }
@@ -107,7 +108,8 @@ pub(super) struct Dependency {
     overload: Option<Rejections>,
     /// The time in which failed calls have used more than half of the slots. Each such call moves its end.
     crowded: Option<Range<Instant>>,
-    /// A call counts only when it has failed, so that time may continue until the running ones would have.
+    /// Until when `crowded` is reported. A call counts only once it has failed, so this allows time
+    /// for the running calls to fail too.
     crowded_until: Option<Instant>,
 }
 
@@ -129,7 +131,7 @@ impl Dependency {
         }
     }
 
-    /// A call has succeeded. Returns whether it has closed the breaker after a long outage.
+    /// Notes a successful call. Returns whether it has closed the breaker after a long outage.
     #[inline]
     pub(super) fn succeeded(&mut self, call: &Call, now: Instant) -> bool {
         self.overload
@@ -139,7 +141,8 @@ impl Dependency {
             .is_some_and(|breaker| breaker.succeeded(call, &self.budget, now))
     }
 
-    /// A call has returned an error, or has timed out.
+    /// Notes a call that has returned an error or has timed out, for
+    /// [`crowded_since`](Self::crowded_since).
     pub(super) fn failed(&mut self, call: &Call, slots: usize, now: Instant) {
         // A call whose output is rejected has returned its slot long ago.
         if matches!(call.stage, Stage::Detached | Stage::WithoutSlot) {
@@ -150,6 +153,8 @@ impl Dependency {
         let from = earlier
             .as_ref()
             .map_or(call.started, |time| time.end.max(call.started));
+        // The failed calls are laid end to end, as if they shared half of the slots. If they then
+        // reach beyond the present, they have used more than that half.
         let end = from + time.mul_f64(2.0 / slots as f64);
         let start = earlier
             .filter(|time| time.end >= call.started)
@@ -168,8 +173,8 @@ impl Dependency {
         (now < until).then_some(crowded.start)
     }
 
-    /// A call was rejected for load. Returns until when the route should wait if it has no slot left to give up; `None` if the
-    /// rejections have become an outage.
+    /// Notes a call that was rejected for load. Returns until when the route should wait if it has
+    /// no slot left to give up; `None` if the rejections have become an outage.
     pub(super) fn rejected(&mut self, call: &Call, now: Instant) -> Option<Instant> {
         let since = self.overload.map_or(now, |overload| overload.since);
         let latest_call = call.number;

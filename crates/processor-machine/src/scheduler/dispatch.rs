@@ -30,6 +30,7 @@ impl<T> Scheduler<T> {
         let own = &mut self.routes[route.0];
         let records = waiting.max(own.fresh);
         call.turn_place = own.turn.call_started(id, call.number, records, now);
+        // The later calls of a long turn leave the derived state to the end of the turn.
         if call.turn_place <= 1 {
             self.derive(id);
         }

@@ -19,7 +19,7 @@ const SAFETY_FACTOR: u32 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Stop {
-    /// The application has requested it, or a job is done.
+    /// The application has requested the stop, or a job is done.
     Requested,
     /// An error has occurred, and the handler still works.
     Error,
@@ -27,6 +27,7 @@ pub enum Stop {
     NoHandler,
 }
 
+/// How far a shutdown has come. A scheduler only moves to later variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Life {
     Running,
@@ -42,11 +43,12 @@ pub(super) enum Life {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Drain {
-    /// None; it only waits for the running calls.
+    /// No waiting record; the drain only waits for the running calls.
     Running,
-    /// Those that a sink has collected.
+    /// The records that a sink has collected.
     Collected,
-    /// All, including retries, because the commit cannot list the records that have overtaken them.
+    /// All waiting records, including retries, because the commit cannot list the records that have
+    /// overtaken them.
     All,
 }
 
@@ -59,6 +61,7 @@ pub(super) struct Closing {
 }
 
 impl Closing {
+    /// The latest time at which a call may start and still be expected to end by the deadline.
     fn last_start(self, route: &Route, life: Life) -> Option<Instant> {
         // A share group's record that does not start has wasted its attempt, so a call that just fits is worth the risk.
         let factor = match life {
@@ -103,6 +106,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// The outcome of a call that has ended without a result.
     pub(super) const fn abandonment(&self) -> Outcome {
         match self.life {
             Life::UsingUpAcquired => Outcome::GivenUp,
@@ -117,6 +121,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Lets the partition start no further call.
     fn shut(&mut self, id: usize) {
         self.revision += 1;
         self.partitions[id].assigned.is_open = false;
@@ -149,7 +154,8 @@ impl<T> Scheduler<T> {
             // A record whose outputs or letter are unacknowledged at the deadline is repeated like one whose call is cancelled.
             Drain::All if !write_time.is_zero() => {
                 let needed = (route.recent_call_time() + write_time).saturating_mul(SAFETY_FACTOR);
-                // The latest write may have waited for an election. Those of the first half show the current time.
+                // The latest write may have waited for an election. The writes in the first half of
+                // the drain show how long a write takes now.
                 Some(needed.min(half))
             }
             Drain::All => Some(Duration::ZERO),

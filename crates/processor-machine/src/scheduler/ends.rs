@@ -6,7 +6,8 @@ use super::Scheduler;
 use super::partition::Partition;
 use crate::tracker::Tracker;
 
-/// Changes with each reassignment and rewind, which make the result of an earlier lookup stale.
+/// Identifies a lookup of a partition's end. It changes with each reassignment and rewind, which
+/// make the result of an earlier lookup stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Lookup(u64);
@@ -24,9 +25,9 @@ pub(super) enum End {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Cut {
-    /// Those records are dropped, so the end cannot be raised.
+    /// The records after the end are dropped, so the end cannot be raised.
     Final,
-    /// Those records are processed, so the partition can continue to a later end.
+    /// The records after the end are processed, so the partition can continue to a later end.
     Provisional,
 }
 
@@ -34,13 +35,13 @@ pub enum Cut {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Progress {
-    /// Records before its end have yet to be admitted.
+    /// Records before the partition's end have yet to be admitted.
     Reading,
-    /// All its records have been admitted, and some are unfinished.
+    /// All records of the partition have been admitted, and some are unfinished.
     Handling,
     /// The partition started beyond its end, which may mean that its committed offset is out of range.
     Beyond,
-    /// Every record before its end has finished.
+    /// Every record before the partition's end has finished.
     Finished,
 }
 
@@ -109,7 +110,8 @@ impl<T> Scheduler<T> {
         wanted.collect()
     }
 
-    /// A known end can only move back.
+    /// Sets the partition's end to the result of `lookup`, unless that is stale. A known end can
+    /// only move back.
     pub fn set_end(&mut self, name: &TopicPartition, lookup: Lookup, end: i64, cut: Cut) {
         let Some(&id) = self.by_name.get(name) else {
             return;

@@ -24,47 +24,53 @@ use crate::tracker::Tracker;
 /// The least slot time of a call, so that partitions take turns even if the clock does not advance.
 const SHORTEST_CALL: Duration = Duration::from_nanos(100);
 
-/// Finished records may take this fraction of a partition's memory before the others are copied out of their segments.
+/// Finished records may take one part in this many of a partition's memory before the others are
+/// copied out of their segments.
 const WASTE: u64 = 32;
 
-/// Outlives its assignment while handlers are running, so that they keep their keys if the partition is assigned again.
+/// One partition's state. It outlives its assignment while handlers are running, so that they keep
+/// their keys if the partition is assigned again.
 #[derive(Debug)]
 pub(super) struct Partition<T> {
     pub(super) name: TopicPartition,
+    /// The scheduler's id of the partition's topic.
     pub(super) topic: usize,
     pub(super) route: RouteId,
     pub(super) assigned: Assigned,
+    /// How often the partition was revoked, which identifies its current assignment.
     pub(super) revocations: u64,
     pub(super) queue: Queue<T>,
     pub(super) permits: Permits,
     /// The records that are waiting, running or in backoff.
     pub(super) jobs: usize,
+    /// What the partition counts against the budget.
     pub(super) bytes: u64,
     /// The part of `bytes` that finished records take in segments with unfinished ones.
     waste: u64,
+    /// The running calls that have records of the partition.
     pub(super) running: usize,
-    /// Only a share group keeps it.
+    /// What a share group knows about the partition's records; unused in a consumer group.
     pub(super) acquired: Acquired,
     /// The running calls that are [detached](super::Scheduler::detach).
     pub(super) detached: usize,
     pub(super) stage: Stage,
     pub(super) objects: Objects<T>,
-    /// The open transactions that include it.
+    /// The open transactions that include the partition.
     pub(super) selections: usize,
     pub(super) closing: Option<Closing>,
     /// The fetched size of the batch that the consumer has partly delivered.
     pub(super) batch_bytes: u64,
     /// For how long the partition has used slots. Simultaneous calls count once.
     pub(super) slot_time: Duration,
-    /// The moving average of its calls' durations.
+    /// The moving average of the durations of the partition's calls.
     pub(super) call_time: Option<Duration>,
     /// When a record last finished or had its first attempt, other than as a probe.
     pub(super) advanced_at: Option<Instant>,
     // The rest is derived by `Scheduler::refresh`.
-    /// Why none of its records is ready.
+    /// Why none of the partition's records is ready.
     pub(super) wait: Option<Wait>,
     pub(super) gate: Backpressure,
-    /// The partition has a turn or a running call.
+    /// The partition has a claim to a slot, or a running call.
     pub(super) is_active: bool,
     /// The records that the partition contributes to `Route::fresh`.
     pub(super) counted_fresh: usize,
@@ -83,15 +89,15 @@ pub(super) struct Assigned {
     pub(super) is_draining: bool,
     pub(super) end: End,
     pub(super) delay: Delay,
-    /// The offset and the error of its lowest failing record.
+    /// The offset and the error of the partition's lowest failing record.
     pub(super) last_error: Option<(i64, String)>,
     pub(super) failures: Failures,
     pub(super) backlog: Backlog,
     /// The scheduler's sequence number when the partition last took records.
     pub(super) served: u64,
-    /// The memory for its next record, if that did not fit.
+    /// The memory for the partition's next record, if that did not fit.
     pub(super) needed: Option<u64>,
-    /// Its place in the queue for the overdraft.
+    /// The partition's place in the queue for the overdraft.
     pub(super) claim: Option<u64>,
     pub(super) deferred: Option<Deferred>,
     /// The highest finished offset, and the time of the latest finish.
@@ -134,7 +140,7 @@ impl<T> Partition<T> {
         self.assigned.tracker.as_ref()
     }
 
-    /// The entries of its unfinished and its stale records.
+    /// The entries of the partition's unfinished and stale records.
     pub(super) fn stored(&self) -> impl Iterator<Item = Stored<'_>> {
         self.tracker()
             .into_iter()
@@ -142,6 +148,7 @@ impl<T> Partition<T> {
             .flat_map(|all| all.from(0))
     }
 
+    /// Updates the budget with the memory that finished records still take in the segments.
     #[inline]
     pub(super) fn charge_waste(&mut self, budget: &mut Budget) {
         let waste = self
@@ -152,6 +159,7 @@ impl<T> Partition<T> {
         budget.charge(&mut self.bytes, waste);
     }
 
+    /// Frees the memory of finished records, if they take enough to be worth copying the others.
     pub(super) fn compact(&mut self, budget: &mut Budget) {
         let is_wasteful = self.waste > self.bytes / WASTE;
         for segments in self.assigned.tracker.iter_mut().flat_map(Tracker::all_mut) {
@@ -167,7 +175,8 @@ impl<T> Partition<T> {
         self.jobs + self.stage.count
     }
 
-    /// Whether one of its records waits for a handler, or for the acknowledgement of a write.
+    /// Whether one of the partition's records is in a handler, or waits for the acknowledgement of
+    /// a write.
     pub(super) fn is_busy(&self) -> bool {
         self.running > 0 || self.stage.writing > 0
     }
@@ -194,7 +203,7 @@ impl<T> Partition<T> {
         self.assigned.is_open && !self.assigned.is_draining && self.may_read() && !self.is_delayed()
     }
 
-    /// How many more records its commit metadata allows.
+    /// How many more records the partition's commit metadata allows.
     #[inline]
     pub(super) fn metadata_room(&self, limits: &Limits) -> usize {
         /// A full partition waits for room for more than `limit / STEP` records, or each finished record would cause an intake round.
@@ -212,7 +221,7 @@ impl<T> Partition<T> {
         }
     }
 
-    /// Whether its next record is not due yet.
+    /// Whether the partition's next record is not due yet.
     #[inline]
     pub(super) const fn is_delayed(&self) -> bool {
         self.assigned.delay.until.is_some()
@@ -275,6 +284,7 @@ impl<T> Partition<T> {
         if self.has_startable_retry() {
             return Some((self.pop_retry()?, Purpose::Retry));
         }
+        // `newest` is the index of the last fresh record. Without one, nothing can start.
         let newest = self.startable_fresh().checked_sub(1)?;
         let batch = match batch_size {
             1 if self.permits.is_probing() => self.queue.pop_nth(newest),
@@ -286,8 +296,9 @@ impl<T> Partition<T> {
         Some((batch?, Purpose::FirstAttempt))
     }
 
-    /// A call counts for at least `spacing`, the time for which it uses up a rate limit. Otherwise a partition with short calls would
-    /// get the whole limit.
+    /// Adds a call to the partition's slot time. A call counts for at least `spacing`, the time for
+    /// which it uses up a rate limit. Otherwise a partition with short calls would get the whole
+    /// limit.
     pub(super) fn charge_slot(&mut self, duration: Duration, spacing: Duration) {
         let share = match self.running - self.detached {
             0 | 1 => duration,
@@ -296,6 +307,7 @@ impl<T> Partition<T> {
         self.slot_time += share.max(spacing).max(SHORTEST_CALL);
     }
 
+    /// Stops counting a call as running, and gives its duration a weight of an eighth in the mean.
     pub(super) fn end_call(&mut self, duration: Duration) {
         let mean = self.call_time.unwrap_or(duration);
         let mean = mean.as_nanos() as u64;

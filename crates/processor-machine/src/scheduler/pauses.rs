@@ -26,7 +26,8 @@ const STALL: Duration = Duration::from_secs(5);
 const SLOWER_FACTOR: u32 = 8;
 const SLOWER_CALL: Duration = Duration::from_millis(5);
 
-/// A batch above this fraction of the memory is worth dropping only if its partition will not fetch it again within [`STALL`].
+/// A batch above one part in this many of the memory is worth dropping only if its partition will
+/// not fetch it again within [`STALL`].
 const LARGE_BATCH: u64 = 8;
 
 /// A partition with less work than this in the processor will soon free its memory in the buffer without a pause.
@@ -38,11 +39,12 @@ mod patience {
 
     /// The starved partition's calls are faster than those of the full ones, and it has a lag.
     pub(super) const LAGGING: Duration = Duration::from_millis(200);
-    /// Its calls are faster, but it was at the log end, so it may have no records anyway.
+    /// The starved partition's calls are faster, but it was at the log end, so it may have no
+    /// records anyway.
     pub(super) const CAUGHT_UP: Duration = Duration::from_secs(1);
-    /// Its topic has had no record yet, so the time of its calls is unknown.
+    /// The starved partition's topic has had no record yet, so the time of its calls is unknown.
     pub(super) const UNUSED: Duration = Duration::from_secs(3);
-    /// Its calls take as long as the others', so a pause gains only fairness.
+    /// The starved partition's calls take as long as the others', so a pause gains only fairness.
     pub(super) const EQUAL: Duration = Duration::from_secs(60);
 
     pub(super) const ALL: [Duration; 4] = [LAGGING, CAUGHT_UP, UNUSED, EQUAL];
@@ -95,6 +97,7 @@ struct Conditions {
 struct Pressure {
     /// How many kinds of [`patience`] the shortage has outlasted.
     outlasted: usize,
+    /// The routes with idle slots.
     idle: RouteSet,
 }
 
@@ -116,20 +119,23 @@ impl Route {
     }
 }
 
-/// The partitions for which others are paused.
+/// What is known about the *starved* partitions: they lack records, and the buffer has no memory to
+/// fetch for them. Other partitions are paused for their sake.
 #[derive(Default)]
 struct Starved {
-    /// One of them justifies pausing any partition.
+    /// A starved partition has waited long enough to justify pausing any other.
     is_urgent: bool,
-    /// Handlers are idle while one of them has a lag, and keeping them busy is worth fetching records again.
+    /// Handlers are idle while a starved partition has a lag, and keeping them busy is worth
+    /// fetching records again.
     wastes_slots: bool,
-    /// The shortest call time among them.
+    /// The shortest call time among the starved partitions.
     fastest: Option<Duration>,
-    /// Their topics whose call time is unknown.
+    /// The topics of starved partitions whose call time is unknown.
     untried_topics: Vec<usize>,
 }
 
 impl Starved {
+    /// Finds the partitions that have lacked records for longer than their [`patience`].
     fn find<T>(
         scheduler: &Scheduler<T>,
         shortage: Shortage,
@@ -213,7 +219,8 @@ impl Starved {
         } else if partition.batch_bytes > memory / LARGE_BATCH {
             is_slower && supply >= STALL
         } else if partition.is_delayed() {
-            // It frees its memory only as fast as its records were produced, however fast its calls are.
+            // A delayed partition frees its memory only as fast as its records were produced,
+            // however fast its calls are.
             self.fastest.is_some() || !self.untried_topics.is_empty()
         } else {
             is_slower || (self.wastes_slots && supply >= SUPPLY)

@@ -26,6 +26,7 @@ impl Rate {
     }
 }
 
+/// Calls that have started at about the same time.
 #[derive(Debug)]
 struct Starts {
     first: Instant,
@@ -37,7 +38,7 @@ struct Starts {
 pub(super) struct Limiter {
     pub(super) rate: Rate,
     window: VecDeque<Starts>,
-    /// The sum of the window's counts.
+    /// The sum of the counts in `window`.
     started: u32,
     /// Calls that were allowed, and whose handlers have yet to be entered.
     reserved: u32,
@@ -76,6 +77,7 @@ impl Limiter {
         self.reserved += 1;
     }
 
+    /// Moves a reserved call into the window, once its handler has been entered.
     pub(super) fn entered(&mut self, now: Instant) {
         // The limit may have been set after the reservation.
         self.reserved = self.reserved.saturating_sub(1);
@@ -93,6 +95,7 @@ impl Limiter {
         }
     }
 
+    /// Forgets the starts that are more than one period ago.
     pub(super) fn expire(&mut self, now: Instant) {
         while self.expiry().is_some_and(|expiry| expiry <= now) {
             let count = self.window.pop_front().map_or(0, |starts| starts.count);
@@ -107,7 +110,7 @@ impl Limiter {
         (self.available() == 0).then_some(expiry)
     }
 
-    /// A period includes both of its ends.
+    /// When the oldest starts leave the window. A period includes both of its ends.
     fn expiry(&self) -> Option<Instant> {
         Some(self.window.front()?.last + self.rate.period + Duration::from_nanos(1))
     }

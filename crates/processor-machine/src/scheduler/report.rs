@@ -21,7 +21,7 @@ pub struct Report {
     pub retrying: usize,
     /// The records that wait for a transaction's commit.
     pub staged: usize,
-    /// The memory of all those records.
+    /// The memory of the running, waiting, retrying and staged records.
     pub held_bytes: u64,
     /// The keys whose latest call met an outage.
     pub failing_keys: usize,
@@ -37,15 +37,15 @@ pub struct Report {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct OldestRecord {
-    /// Its partition.
+    /// The record's partition.
     pub partition: TopicPartition,
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// The time since it was admitted.
+    /// The time since the record was admitted.
     pub age: Duration,
     /// Whether the partition takes no more records.
     pub is_partition_full: bool,
-    /// The text of its latest failure.
+    /// The text of the record's latest failure.
     pub last_error: Option<String>,
 }
 
@@ -53,21 +53,21 @@ pub struct OldestRecord {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct RouteReport {
-    /// Its slots.
+    /// The route's slots.
     pub concurrency: usize,
-    /// The most slots that an adaptive limit allows, or else the same.
+    /// The most slots that an adaptive limit allows; without one, equal to `concurrency`.
     pub max_concurrency: usize,
-    /// Set while an adaptive limit cannot relieve a strain.
+    /// Set while an adaptive limit cannot relieve an overload.
     pub floor: Option<Floor>,
-    /// The time until the first of its delayed partitions continues.
+    /// The time until the first of the route's delayed partitions continues.
     pub next_due: Option<Duration>,
     /// The slots in use.
     pub running: usize,
-    /// Whether the application has paused it.
+    /// Whether the application has paused the route.
     pub is_paused: bool,
-    /// Whether its circuit breaker is open.
+    /// Whether the route's circuit breaker is open.
     pub is_breaker_open: bool,
-    /// Since when calls that fail have been using more than half of its slots.
+    /// Since when calls that fail have been using more than half of the route's slots.
     #[doc(hidden)]
     pub crowded_since: Option<Instant>,
 }
@@ -163,7 +163,7 @@ impl<T> Scheduler<T> {
         Some((record.receipt().offset, timestamp))
     }
 
-    /// Takes time in proportion to the number of partitions.
+    /// Collects the gauges. This takes time in proportion to the number of partitions.
     pub fn report(&self, now: Instant) -> Report {
         let partitions = || self.by_name.values().map(|id| (*id, &self.partitions[*id]));
         let waiting = partitions().map(|(_, found)| found.queue.len()).sum();

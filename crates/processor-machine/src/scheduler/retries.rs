@@ -73,6 +73,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Puts a failed call into a backoff that ends at `due`.
     pub(super) fn retry_at(&mut self, due: Instant, id: usize, batch: Batch<T>) {
         if let Some(overdraft) = self
             .overdraft

@@ -1,14 +1,16 @@
 //! Tracks which partitions have leased records, and which of those need a turn in the next intake round.
 //!
-//! In a large assignment, a partition that takes no records is *parked*: the consumer keeps its lease, but does not offer it again
-//! until the scheduler *recalls* it. Every way out of [`Backlog::Parked`] is a recall, so no lease can be forgotten.
+//! In a large assignment, the lease of a partition that takes no records is *deferred*: the
+//! consumer keeps it, but does not offer it again until the scheduler *recalls* it. Every way out
+//! of [`Backlog::Parked`] is a recall, so no lease can be forgotten.
 
 use kafka_types::TopicPartition;
 
 use super::Scheduler;
 use super::changes::List;
 
-/// Offering the records of this many partitions in each round costs less than parking them.
+/// Offering the records of this many partitions in each round costs less than deferring their
+/// leases.
 const UNPARKED: usize = 32;
 
 /// Whether the consumer has leased records of a partition.
@@ -25,6 +27,7 @@ pub(super) enum Backlog {
 }
 
 impl<T> Scheduler<T> {
+    /// Changes what is known about the partition's lease. Ending a deferral recalls the lease.
     pub(super) fn set_backlog(&mut self, id: usize, backlog: Backlog) {
         let partition = &mut self.partitions[id];
         let previous = partition.assigned.backlog;
@@ -46,8 +49,12 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Call it after [`quota`](Self::quota) has returned `None`. If this returns `true`, the partition needs no further turn until
-    /// [`begin_round`](Self::begin_round) returns it. Report it as [`exhausted`](Self::exhausted) if its lease ends before that.
+    /// Defers the partition's lease if that is worthwhile. Call it after [`quota`](Self::quota) has
+    /// returned `None`.
+    ///
+    /// If this returns `true`, the partition needs no further turn until
+    /// [`begin_round`](Self::begin_round) returns it. Report it as [`exhausted`](Self::exhausted)
+    /// if its lease ends before that.
     pub fn park(&mut self, name: &TopicPartition) -> bool {
         if self.size() <= UNPARKED {
             return false;
@@ -62,7 +69,8 @@ impl<T> Scheduler<T> {
         true
     }
 
-    /// Returns the parked partitions that need a turn again, the least recently served first. They should precede the others.
+    /// Returns the partitions with deferred leases that need a turn again, the least recently
+    /// served first. They should precede the others.
     pub fn begin_round(&mut self) -> Vec<TopicPartition> {
         for id in self.contenders() {
             self.derive(id);
@@ -71,7 +79,7 @@ impl<T> Scheduler<T> {
         self.recalled.drain(..).map(|(_, name)| name).collect()
     }
 
-    /// The consumer has no more leased records of the partition.
+    /// Notes that the consumer has no more leased records of the partition.
     pub fn exhausted(&mut self, name: &TopicPartition) {
         if let Some(&id) = self.by_name.get(name) {
             self.end_backlog(id);
@@ -83,7 +91,8 @@ impl<T> Scheduler<T> {
         self.refresh(id);
     }
 
-    /// Partitions that are not parked, and have requested no quota since the previous call, have no backlog.
+    /// Ends an intake round. A partition that has requested no quota in it has no backlog, unless
+    /// its lease is deferred.
     pub fn end_round(&mut self) {
         let mut ended = Vec::new();
         self.changes.retain(List::Round, |id| {

@@ -45,13 +45,13 @@ impl RouteId {
         Self(index)
     }
 
-    /// Its place among the routes.
+    /// The route's place among the routes.
     pub const fn index(self) -> usize {
         self.0
     }
 }
 
-/// Yields each of its routes.
+/// A set of routes, which is also an iterator over them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RouteSet(u64);
@@ -87,7 +87,7 @@ impl Iterator for RouteSet {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct RouteLimits {
-    /// Its slots, or the most that an adaptive limit allows.
+    /// The route's slots, or the most that an adaptive limit allows.
     pub concurrency: usize,
     /// The highest acceptable median call time, if the number of slots adapts to it.
     pub target_call_time: Option<Duration>,
@@ -99,9 +99,9 @@ pub struct RouteLimits {
     pub max_attempts: u32,
     /// The time after its first failure for which a record is retried.
     pub retry_for: Option<Duration>,
-    /// Its own limit, in addition to [`Limits::rate`].
+    /// The route's own rate limit, in addition to [`Limits::rate`].
     pub rate: Option<Rate>,
-    /// Whether a circuit breaker judges its failures.
+    /// Whether a circuit breaker judges the route's failures.
     pub has_breaker: bool,
     /// Replaces [`Limits::batch_size`] for this route.
     #[doc(hidden)]
@@ -157,7 +157,7 @@ pub(super) struct Hold {
 
 #[derive(Debug)]
 pub(super) struct Route {
-    /// As the application has set them. An adaptive limit may allow fewer slots.
+    /// The limits as the application has set them. An adaptive limit may allow fewer slots.
     pub(super) limits: RouteLimits,
     pub(super) adaptive: Option<Box<Adaptive>>,
     pub(super) dispatch: Dispatch,
@@ -173,19 +173,20 @@ pub(super) struct Route {
     /// The application has paused the whole processor.
     is_processor_paused: bool,
     pub(super) hold: Option<Hold>,
-    /// The longest of its recent calls. Each shorter call lowers it by an eighth.
+    /// The longest of the route's recent calls. Each shorter call lowers it by an eighth.
     recent_call_nanos: u64,
     last_return: Option<Instant>,
     /// The partitions that claim a slot, in order.
     pub(super) turns: Turns,
     /// The highest slot time of a partition at one of its starts.
     pub(super) slot_time: Duration,
+    /// The slots in use.
     pub(super) running: usize,
     /// A bound on `running` so far. It doubles when it is exceeded.
     pub(super) busiest: usize,
     /// The last deliveries that a stopping share group [starts regardless](Scheduler::exempt) of the route's waits.
     pub(super) exempt: BTreeSet<RecordId>,
-    /// Its handler has returned outputs that are written outside a transaction.
+    /// The route's handler has returned outputs that are written outside a transaction.
     pub(super) has_outputs: bool,
     /// The running calls that are no retries.
     pub(super) first_attempts: usize,
@@ -193,7 +194,7 @@ pub(super) struct Route {
     pub(super) fresh: usize,
     /// The records that a share group's poll is about to return.
     pub(super) requested: usize,
-    /// The number of its latest call.
+    /// The number of the route's latest call.
     pub(super) last_call: u64,
     pub(super) turn: CurrentTurn,
 }
@@ -243,17 +244,17 @@ impl Route {
         matches!(self.dispatch, Dispatch::Sink)
     }
 
-    /// The records that can be in its calls at once.
+    /// The records that can be in the route's calls at once.
     pub(super) const fn capacity(&self) -> usize {
         self.batch_size.saturating_mul(self.concurrency())
     }
 
-    /// The ready records that keep all its slots busy until the next intake round.
+    /// The ready records that keep all slots of the route busy until the next intake round.
     pub(super) const fn enough(&self) -> usize {
         self.capacity().saturating_mul(2)
     }
 
-    /// Its slots at present.
+    /// The route's slots at present.
     pub(super) const fn concurrency(&self) -> usize {
         match &self.adaptive {
             Some(adaptive) => adaptive.limit(),
@@ -270,12 +271,14 @@ impl Route {
         free > 0 && self.turns.first().is_none_or(is_allowed)
     }
 
+    /// Whether the route has enough slots to keep some free for other partitions.
     #[inline]
     pub(super) const fn has_allowances(&self) -> bool {
         spare(self.limits.concurrency) > 0
     }
 
-    /// An adaptive limit that is not at its maximum must be filled in order to rise.
+    /// Whether the route has all the slots that the application allows. A lower adaptive limit must
+    /// be filled in order to rise, so it keeps no slots free.
     #[inline]
     pub(super) const fn is_at_maximum(&self) -> bool {
         self.concurrency() == self.limits.concurrency
@@ -296,7 +299,8 @@ impl Route {
         self.turns.allowance(id, slots, available, reserve)
     }
 
-    /// A sink's records wait for a slot only once they fill a batch.
+    /// The route's slots, and whether first attempts wait for them. A sink's records wait for a
+    /// slot only once they fill a batch.
     pub(super) fn slots(&self) -> Slots {
         let records_per_call = if self.is_sink() { self.batch_size } else { 1 };
         Slots {
@@ -305,7 +309,7 @@ impl Route {
         }
     }
 
-    /// The most slots that it has had, as far as an adaptive limit has changed them.
+    /// The most slots that an adaptive limit has allowed so far, or else the route's slots.
     pub(super) fn peak_concurrency(&self) -> usize {
         self.adaptive
             .as_deref()
@@ -318,6 +322,7 @@ impl Route {
         self.adaptive.as_deref_mut().map(change)
     }
 
+    /// Whether the route starts only the last deliveries of a stopping share group.
     #[inline]
     pub(super) fn is_exempt(&self) -> bool {
         !self.exempt.is_empty()
@@ -327,6 +332,7 @@ impl Route {
         self.is_route_paused | self.is_processor_paused
     }
 
+    /// Starts no call before `until`. A longer hold stays.
     pub(super) fn hold(&mut self, until: Instant, is_outage: bool) {
         self.hold = self.hold.max(Some(Hold { until, is_outage }));
     }
@@ -359,7 +365,8 @@ impl Route {
             && self.last_return.is_some_and(|at| now < at + SLOW_CALL)
     }
 
-    /// The least time between two calls of one partition, on average, that its limits allow.
+    /// The least time between two calls of one partition, on average, that the route's limits
+    /// allow.
     pub(super) fn pace(&self) -> Duration {
         if self.is_stopped() {
             return STOPPED_PACE;

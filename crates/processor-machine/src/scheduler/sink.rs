@@ -40,6 +40,7 @@ impl<T> Scheduler<T> {
         None
     }
 
+    /// Updates the search in one partition whose records a write or a batch has finished.
     pub(super) fn write_finished(&mut self, id: usize, end: CallEnd<'_>) {
         let CallEnd { call, outcome, .. } = end;
         if outcome != Outcome::Succeeded {
@@ -51,7 +52,8 @@ impl<T> Scheduler<T> {
         self.partitions[id].written();
     }
 
-    /// A write has returned its slot.
+    /// Follows up on a write that has returned its slot: a failure may hold all writes back, and a
+    /// success may let partitions share a write again.
     pub(super) fn write_ended(&mut self, end: CallEnd<'_>) {
         let CallEnd { call, outcome, now } = end;
         let route = &mut self.routes[call.route.0];
@@ -67,7 +69,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Finished records have freed memory, so partitions that were full can wait for more records again.
+    /// Checks which partitions are still full after records have finished. The others no longer
+    /// make a write due, and can wait for more records again.
     pub(super) fn review_full(&mut self, route: RouteId) {
         for track in [Track::Shared, Track::Trial] {
             let next_full =
@@ -111,6 +114,7 @@ impl<T> Scheduler<T> {
         self.is_flushing || !matches!(self.life, Life::Running) || self.budget.free() == 0
     }
 
+    /// Updates the partition's contribution to its sink's next write.
     pub(super) fn collect(&mut self, id: usize) {
         let is_full = self.is_full(id);
         let partition = &mut self.partitions[id];

@@ -42,8 +42,8 @@ use crate::segments::{Receipt, Stored};
 use crate::state::{Finish, Outputs, State};
 use crate::tracker::Tracker;
 
-/// A transaction begins early when staged records take this fraction of the budget, or of a full partition's memory, so that handlers
-/// can fill the rest meanwhile.
+/// A transaction begins early when staged records take one part in this many of the budget, or of a
+/// full partition's memory, so that handlers can fill the rest meanwhile.
 const EARLY_COMMIT: u64 = 4;
 
 /// The allocation of a record's outputs, and its entries in the lists of a transaction.
@@ -126,11 +126,12 @@ pub(super) struct Stage {
     /// The records that wait for acknowledgements.
     pub(super) writing: usize,
     pub(super) write_time: WriteTime,
-    /// The records of both kinds, including those in the open transaction.
+    /// All staged records: those that wait for acknowledgements or for a transaction, and those in
+    /// the open transaction.
     pub(super) count: usize,
-    /// The memory of those records.
+    /// The memory of all staged records.
     pub(super) bytes: u64,
-    /// The part of it that is in the open transaction.
+    /// The part of `bytes` that is in the open transaction.
     selected_bytes: u64,
     /// No record with a lower number waits for a transaction.
     first: u64,
@@ -143,11 +144,12 @@ pub(super) struct Stage {
     pub(super) is_metadata_full: bool,
     /// The lowest record that the latest selection has left for a retry.
     held: Option<Receipt>,
-    /// The most bytes that staging one of its recent records has added; 0 before the first.
+    /// The most bytes that staging one of the partition's recent records has added; 0 before the
+    /// first.
     usual_bytes: u64,
     /// The partition continues from an earlier run's commit, and has committed no record since.
     is_resumed: bool,
-    /// These records have left the stage to be given up. Later records wait until they are back.
+    /// The records that have left the stage to be given up. Later records wait until they are back.
     rejected: BTreeSet<Receipt>,
     /// How [`Staging`] has counted the partition.
     excess: ExcessMemory,
@@ -253,7 +255,9 @@ impl<T> Scheduler<T> {
         let route = work.call.route;
         let (how, holds_key, overdrawn) = match &state {
             State::Writing(write) => (write.how, write.holds_key, 0),
-            // The overdraft's own job has no size. The transaction may need other oversized records before it can commit this one.
+            // The overdraft's record counts no bytes in the budget. The transaction may need other
+            // oversized records before it can commit this one, so the overdraft ends here and its
+            // bytes are charged.
             State::Staged(outputs) => (outputs.how, false, self.end_overdraft(&work.first)),
             _ => unreachable!("no staged record has this state"),
         };
@@ -361,6 +365,7 @@ impl<T> Scheduler<T> {
         if let State::Writing(write) = previous {
             *state = State::Recalled(write);
             partition.stage.write_time.ended(number, now);
+            // The producer may still send these outputs, so the caller must withdraw them.
             if write.unacknowledged > 0 {
                 self.staging.withdrawn.insert(ticket(id, number, write));
             } else if let Some(key) = key {
@@ -385,6 +390,7 @@ impl<T> Scheduler<T> {
             .stage
             .rejected
             .retain(|receipt| tracker.is_unfinished(*receipt));
+        // The first segments are the unfinished records, and all others are stale.
         let stale = tracker.all().skip(1).flat_map(|records| records.from(0));
         let stale = stale.filter(|stored| match stored.state() {
             State::Staged(outputs) => !outputs.is_selected,
@@ -395,6 +401,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Finishes a record that a transaction has committed, or that a rewind has made stale.
     fn finish_staged(&mut self, id: usize, receipt: Receipt) {
         self.unstage(id, receipt.number);
         if let Some(tracker) = &mut self.partitions[id].assigned.tracker {
@@ -432,7 +439,8 @@ impl<T> Scheduler<T> {
             .is_some_and(is_staged)
     }
 
-    /// The pool may have room again for partitions that were not in the transaction.
+    /// Call it after each transaction. The pool may have room again for partitions that were not in
+    /// it.
     pub fn end_transaction(&mut self) {
         // The size of earlier outputs is forgotten, unless outputs still fill the memory.
         let mut stages = self

@@ -25,7 +25,7 @@ pub(super) const fn spare(slots: usize) -> usize {
     (slots + SPARE_PARTS / 2) / SPARE_PARTS
 }
 
-/// A claim to a slot. The lowest is served first.
+/// A partition's claim to the next slot. The lowest is served first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Turn {
     pub(super) running: usize,
@@ -33,17 +33,20 @@ pub(super) struct Turn {
     pub(super) partition: usize,
 }
 
-/// A binary heap that knows the place of each partition, because every call changes a turn twice.
+/// The claims of a route's partitions: a binary heap that knows the place of each partition,
+/// because every call changes a claim twice.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     heap: Vec<Turn>,
-    /// By partition. A sift moves many turns, and would miss the CPU cache for each if the partitions held their places.
+    /// Each partition's index in `heap`. A sift moves many claims, and would miss the CPU cache for
+    /// each if the partitions held their places.
     places: Vec<Option<u32>>,
     /// The two partitions that have caught up last, the later one first. One of them differs from any partition that wants a slot.
     caught_up: [Option<(usize, Instant)>; 2],
     /// By partition: until when it may take more than half of the slots.
     proven_until: Vec<Option<Instant>>,
-    /// Only a start lets traffic and successes expire. Otherwise a pause would hand the other slots to a partition that hangs.
+    /// When the route's latest call started. Traffic and successes expire by this time and not by
+    /// the clock, or a pause would hand the other slots to a partition that hangs.
     pub(super) last_start: Option<Instant>,
     /// Some partitions may have records that their first response has yet to bring.
     pub(super) has_new_partitions: bool,
@@ -88,7 +91,8 @@ impl Turns {
         }
     }
 
-    /// The partition has started all its records.
+    /// Notes that the partition has started all its records, so that slots stay free for its next
+    /// ones.
     pub(super) fn caught_up(&mut self, id: usize, now: Instant) {
         let previous = self.caught_up[0].replace((id, now + RECENT));
         if previous.is_some_and(|(other, _)| other != id) {
@@ -101,6 +105,8 @@ impl Turns {
         self.has_new_partitions = false;
     }
 
+    /// Lets the partition take more than half of the slots for a while, after a success at that
+    /// load.
     pub(super) fn succeeded_at_half(&mut self, id: usize, now: Instant) {
         if self.proven_until.len() <= id {
             self.proven_until.resize(id + 1, None);
@@ -108,6 +114,7 @@ impl Turns {
         self.proven_until[id] = Some(now + RECENT);
     }
 
+    /// Limits the partition to half of the slots again, while others have traffic.
     pub(super) fn failed(&mut self, id: usize) {
         if let Some(until) = self.proven_until.get_mut(id) {
             *until = None;
@@ -131,7 +138,7 @@ impl Turns {
         self.heap.is_empty()
     }
 
-    /// Adds or replaces a partition's turn.
+    /// Adds or replaces a partition's claim.
     #[inline]
     pub(super) fn set(&mut self, turn: Turn) {
         if self.places.len() <= turn.partition {
@@ -158,7 +165,7 @@ impl Turns {
         }
     }
 
-    /// Stores `turn` where it belongs, above or below the vacant `place`.
+    /// Stores `claim` where it belongs, above or below the vacant `place`.
     fn sift(&mut self, turn: Turn, mut place: usize) {
         let heap = &mut self.heap[..];
         let places = &mut self.places[..];
@@ -192,7 +199,7 @@ mod tests {
         let mut model = BTreeMap::new();
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..20_000 {
-            // Changing the first turn makes the others surface.
+            // Changing the first claim makes the others surface.
             let first = turns.first().filter(|_| random.bool());
             let partition = first.map_or(random.usize(..20), |turn| turn.partition);
             if random.u8(..3) == 0 {

@@ -32,7 +32,7 @@ pub struct Fault<'a> {
     pub delay: Option<Duration>,
     /// Set if the failure suggests that too many calls are running.
     pub strain: Option<OverloadSignal>,
-    /// When it occurred, for [`RouteLimits::retry_for`](super::RouteLimits::retry_for).
+    /// When the failure occurred, for [`RouteLimits::retry_for`](super::RouteLimits::retry_for).
     pub at: WallTime,
     /// The delivery was dropped without a result, so its record is not given up early.
     #[doc(hidden)]
@@ -146,6 +146,7 @@ impl<T> Scheduler<T> {
         } else if fault.mark != Some(Mark::Outage) {
             batch_size.failed(work.call.records, retry_at);
         }
+        // An adaptive limit may take the failure as a sign of overload.
         let is_relieved = match fault.strain {
             Some(cause) => route.adapt_to_strain(&work.call, cause, now),
             None => false,
@@ -153,6 +154,7 @@ impl<T> Scheduler<T> {
         let time_left = self.partitions[id].time_left(&work, route, fault.at);
         let attempt = work.first.failures.saturating_add(1);
         let is_spent = fault.mark == Some(Mark::Permanent) || attempt >= route.limits.max_attempts;
+        // Why this attempt is the record's last, if the failure is blamed on the record.
         let last = match time_left {
             Some(Duration::ZERO) => Some(Last::Deadline),
             Some(left) if fault.delay > Some(left) => Some(Last::Attempt),

@@ -129,7 +129,8 @@ impl Route {
         }
     }
 
-    /// A pause or a hold may last indefinitely, so a stopped route takes no memory from the pool, which the other routes would lack.
+    /// Whether the route is paused or held. Either may last indefinitely, so a stopped route takes
+    /// no memory from the pool, which the other routes would lack.
     #[inline]
     pub(super) fn is_stopped(&self) -> bool {
         self.own_wait().is_some()
@@ -202,7 +203,8 @@ impl<T> Scheduler<T> {
         first.is_some_and(|claim| self.partitions[claim.partition].wait.is_none())
     }
 
-    /// Routes take turns under the processor's rate limit, or the one whose handlers wake first would use all of it.
+    /// Whether the route may start a call now. Routes take turns under the processor's rate limit,
+    /// or the one whose handlers wake first would use all of it.
     #[inline]
     pub(super) fn can_start(&self, id: RouteId) -> bool {
         let route = &self.routes[id.0];

@@ -15,7 +15,7 @@ const MISSES: usize = 16;
 enum Order {
     /// The partitions that may use the pool, the least recently served first.
     Age,
-    /// The same, by the bytes that they need from it.
+    /// The partitions that may use the pool, by the bytes that they need from it.
     Need,
     /// The partitions that could use the overdraft, the least recently served first.
     Empty,
@@ -34,13 +34,15 @@ impl Waiters {
         self.0[order as usize].range(range).map(|(_, id)| *id)
     }
 
+    /// The free bytes that the pool must have for the partition to continue.
     fn need(&self, id: usize) -> u64 {
         self.0[Order::Need as usize].key(id).map_or(0, |key| key.1)
     }
 }
 
 impl<T> Scheduler<T> {
-    /// The partition's key in each [`Order`]. One that is not running low has records to start, so its own changes list it in time.
+    /// The partition's key in each [`Order`]. A partition that is not running low has records to
+    /// start, so its own changes list it in time.
     fn waiter_keys(&self, id: usize) -> Option<[Option<(usize, u64)>; 4]> {
         let partition = self.partitions.get(id)?;
         if !partition.is_reading() || partition.is_deferred_in_backoff() {
@@ -97,7 +99,8 @@ impl<T> Scheduler<T> {
                             pool = rest;
                         }
                         _ if misses == MISSES => break,
-                        // The route has got more turns since the partition's last change.
+                        // More partitions have claimed the route's slots since this one's last
+                        // change, so its entry is outdated.
                         _ if !self.partitions[id].is_running_low(&self.routes) => {
                             self.changes.add_to(List::Waiters, id)
                         }
@@ -113,7 +116,9 @@ impl<T> Scheduler<T> {
         found
     }
 
-    /// Partitions get the overdraft in the order of their claims, or those that keep failing could keep it from a healthy one.
+    /// The first partition that wants records and has claimed the overdraft before `claim`.
+    /// Partitions get the overdraft in the order of their claims, or those that keep failing could
+    /// keep it from a healthy one.
     pub(super) fn claimant_before(&mut self, claim: u64) -> Option<usize> {
         self.update_waiters();
         let first = |route| {

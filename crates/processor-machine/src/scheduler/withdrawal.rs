@@ -25,7 +25,9 @@ pub enum Withdrawal<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// Takes time in proportion to the number of unfinished records. A staged record loses its outputs.
+    /// Takes the record at `offset` out of the schedule, so that an operator can give it up. A
+    /// staged record loses its outputs. This takes time in proportion to the number of unfinished
+    /// records.
     pub fn withdraw(&mut self, name: &TopicPartition, offset: i64, now: Instant) -> Withdrawal<T> {
         let Some(&id) = self.by_name.get(name) else {
             return Withdrawal::NotUnfinished;
@@ -71,6 +73,8 @@ impl<T> Scheduler<T> {
         Withdrawal::Taken(Box::new(self.dismissal(id, Batch::single(job), now)))
     }
 
+    /// Counts a record as running without a slot or a handler call, so that the caller can give it
+    /// up.
     pub(super) fn dismissal(&mut self, id: usize, batch: Batch<T>, now: Instant) -> Work<T> {
         let route = self.partitions[id].route;
         let mut call = Call::new(route, self.calls, Purpose::Dismissal, 1, now);

@@ -34,14 +34,14 @@ pub(super) struct Call {
     pub(super) started: Instant,
     pub(super) purpose: Purpose,
     pub(super) records: usize,
-    /// The records with which it started. `records` becomes 1 if they are settled singly.
+    /// The records with which the call started. `records` becomes 1 if they are settled singly.
     pub(super) size: u32,
     pub(super) partitions: u32,
     pub(super) stage: Stage,
-    /// Its partition counts it as [detached](super::Scheduler::detach).
+    /// The call's partition counts it as [detached](super::Scheduler::detach).
     pub(super) is_detached: bool,
     pub(super) is_metered: bool,
-    /// Its place in a [long turn](super::turns::current), from 1; 0 if it is in none.
+    /// The call's place in a [long turn](super::turns::current), from 1; 0 if it is in none.
     pub(super) turn_place: u32,
     pub(super) wants_workers: bool,
     pub(super) has_timed_out: bool,
@@ -79,12 +79,13 @@ impl Call {
         }
     }
 
-    /// Whether it stands for one record of a call whose records have different results.
+    /// Whether this value stands for one record of a call whose records have different results.
     pub(super) const fn is_divided(&self) -> bool {
         self.records < self.size as usize
     }
 
-    /// Whether it must have used the dependency: it has waited, or its record has failed before.
+    /// Whether the call must have used the dependency: it has waited, or its record has failed
+    /// before.
     pub(super) const fn needs_dependency(&self) -> bool {
         matches!(
             (self.contact, self.purpose),
@@ -128,8 +129,10 @@ pub(super) enum Stage {
     InHandler,
     /// The handler has returned, and the slot is still taken, as for a dead letter.
     Returned,
-    /// The slot is free while a sink stores that letter, but the call's outcome has yet to pace the route.
+    /// The slot is free while a sink stores a dead letter, but the call's outcome has yet to pace
+    /// the route.
     Detached,
+    /// The call has ended, or never had a slot.
     WithoutSlot,
 }
 
@@ -161,7 +164,8 @@ pub enum Outcome {
     Unavailable,
     /// No record is at fault, so the call is retried whole.
     Outage,
-    /// The same, but the route's lower limit is the remedy, so the call is no evidence of an outage.
+    /// Like `Outage`, but the route's lower limit is the remedy, so the call is no evidence of an
+    /// outage.
     Overloaded,
     /// The call ended without a result. It is retried whole after the longest backoff, or in a sink's next write.
     Abandoned,
@@ -215,18 +219,19 @@ impl<T> Work<T> {
         self.call.turn_place > 0
     }
 
-    /// Whether its start has changed nothing for the route's other partitions.
+    /// Whether the call's start has changed nothing for the route's other partitions.
     #[doc(hidden)]
     pub const fn continues_turn(&self) -> bool {
         self.call.turn_place > 1
     }
 
-    /// Whether its start has raised [`Scheduler::workers`](super::Scheduler::workers).
+    /// Whether the call's start has raised [`Scheduler::workers`](super::Scheduler::workers).
     pub const fn wants_workers(&self) -> bool {
         self.call.wants_workers
     }
 
-    /// Whether its record is given up with attempts left, because its partition needs the room.
+    /// Whether the call's record is given up with attempts left, because its partition needs the
+    /// room.
     #[doc(hidden)]
     pub const fn is_given_up_early(&self) -> bool {
         self.call.is_given_up_early

@@ -34,11 +34,12 @@ impl Checkpoint {
 pub struct Commit {
     /// The offset to commit.
     pub position: Position,
-    /// Its metadata.
+    /// The metadata to commit with the offset.
     pub metadata: String,
     /// The metadata lists all finished records, so the next owner repeats none.
     pub is_complete: bool,
-    /// The finished offsets that it does not list. Those without a record count too.
+    /// The number of finished offsets that the metadata does not list. Offsets without a record
+    /// count too.
     #[doc(hidden)]
     pub omitted: u64,
 }
@@ -60,6 +61,8 @@ impl Tracker {
         let is_whole = |Checkpoint { position, finished }: &Checkpoint| {
             finished.fit(partition, position.offset, limit).end == finished.end()
         };
+        // Extending the kept fold is cheapest. If that does not fit, the plain checkpoint is tried,
+        // and then a new fold.
         let extend = |fold: &Fold| self.extend(fold, self.unfinished.holes(fold.end));
         let extended = self
             .fold
@@ -91,7 +94,8 @@ impl Tracker {
         })
     }
 
-    /// How many more records it may receive, if each commit must be complete in `limit` characters.
+    /// How many more records the tracker may receive, if each commit must be complete in `limit`
+    /// characters.
     pub(crate) fn room(&self, limit: usize) -> usize {
         room_for_holes(limit, self.unfinished.len(), self.span())
     }
@@ -104,8 +108,12 @@ impl Tracker {
         }
     }
 
-    /// The first form that `encode` accepts of the checkpoint once these unfinished offsets, which ascend, have finished. It has only
-    /// the ranges that a transaction must store: those after the highest finished record are mere gaps in the log.
+    /// The commit as it will be once the `finishing` offsets, which are unfinished and ascend, have
+    /// finished. Tries the kept fold, the plain checkpoint and a new fold, and returns the first
+    /// that `encode` accepts.
+    ///
+    /// The checkpoint has only the ranges that a transaction must store. Any ranges after the
+    /// highest finished record are mere gaps in the log.
     pub(crate) fn commit_after<C>(
         &self,
         finishing: impl Iterator<Item = i64> + Clone,
@@ -178,6 +186,8 @@ impl Tracker {
         Some(checkpoint)
     }
 
+    /// The checkpoint in which only these ascending `holes` are unfinished. It commits the start of
+    /// the first hole, or else the position.
     fn checkpoint_with(&self, holes: impl Iterator<Item = Range<i64>>) -> Option<Checkpoint> {
         let next = self.position?;
         let mut holes = holes.peekable();

@@ -38,9 +38,10 @@ struct Candidate<'a> {
     key: Option<&'a [u8]>,
     /// The lowest offset at which its entry may begin.
     floor: i64,
-    /// Its part of the bytes that the holes with its records take, less the size of a new entry.
+    /// The key's part of the bytes that the holes with its records take, less the size of a new
+    /// entry.
     gain: f64,
-    /// Its first record in a closed hole.
+    /// The offset of the key's first record in a closed hole.
     from: Option<i64>,
 }
 
@@ -88,6 +89,7 @@ impl Tracker {
         let mut ranges = vec![finished.ranges.first()?.clone()];
         for (next, keys) in finished.ranges[1..].iter().zip(holes) {
             let last = ranges.last_mut()?;
+            // A hole is closed only if an entry saves bytes for each of its keys.
             match keys.filter(|keys| keys.iter().all(|key| candidates[*key].gain >= 0.0)) {
                 Some(keys) => {
                     for (offset, key) in (last.end..).zip(keys) {
@@ -123,7 +125,8 @@ impl Tracker {
         })
     }
 
-    /// The keys in the holes between `ranges`. For each hole that entries could close, also the index of each record's key.
+    /// Returns the keys in the holes between `ranges`, and one item for each hole. That item lists
+    /// the index of each record's key, or is `None` if entries cannot close the hole.
     fn candidates(
         &self,
         ranges: &[Range<i64>],

@@ -15,9 +15,10 @@ const MIN_LENGTH: usize = 64;
 /// The records that finished before an earlier one of their partition.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Overtakers {
-    /// The hash of each one's key, and the offset after it. A collision only makes an entry begin later.
+    /// The hash of each record's key, and the offset after the record. A collision only makes an
+    /// entry begin later.
     pub(crate) records: Vec<(u64, i64)>,
-    /// The offset after the highest of them.
+    /// The offset after the highest of the records.
     end: i64,
     /// Records of any key may count as finished below this offset.
     unknown_end: i64,
@@ -37,7 +38,8 @@ impl Overtakers {
         self.records.is_empty()
     }
 
-    /// `key` is `None` if it is unknown.
+    /// Notes a record that has finished before an earlier one. `key` is `None` if it is unknown,
+    /// and `Some(None)` if it is null.
     pub(super) fn add(&mut self, offset: i64, key: Option<Option<&[u8]>>) {
         let end = offset.saturating_add(1);
         match key {
@@ -49,12 +51,14 @@ impl Overtakers {
         }
     }
 
-    /// Offsets below `end` count as finished although their records were never seen.
+    /// Notes that the offsets below `end` count as finished although their keys were never seen.
     pub(super) fn add_unknown(&mut self, end: i64) {
         self.unknown_end = self.unknown_end.max(end);
     }
 
-    /// The records from `offset` on will be delivered again. A key's highest one may have replaced lower ones, so none is dropped.
+    /// Notes that the records from `offset` on will be delivered again. A key's highest record may
+    /// have replaced lower ones in the list, so each is moved back to `offset` instead of being
+    /// dropped.
     pub(super) fn rewind(&mut self, offset: i64) {
         let ends = self.records.iter_mut().map(|(_, end)| end);
         for end in ends.chain([&mut self.end, &mut self.unknown_end]) {

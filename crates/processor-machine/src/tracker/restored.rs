@@ -77,7 +77,7 @@ impl Restored {
             .map(move |range| range.start.max(position)..range.end)
     }
 
-    /// The entries that apply to those parts.
+    /// The entries that apply to the ranges from `position` on.
     pub(super) fn entries_from(&self, position: i64) -> impl Iterator<Item = KeyEntry> {
         self.entries.iter().map(move |(key, from)| KeyEntry {
             from: position.max(*from),

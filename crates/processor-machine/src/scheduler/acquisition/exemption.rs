@@ -1,7 +1,8 @@
 //! Starts a stopping share group's last deliveries, whatever holds its route back. The broker would drop one that is released.
 //!
-//! Once the route has *exempt* records, no pause or limit applies for the rest of the stop, and a hold delays only retries. The
-//! route therefore takes no other records, and forgets those that wait or fail. Each of them has a further delivery.
+//! Once the route has *exempt* records, no pause or limit applies for the rest of the stop, and a
+//! hold delays only retries. The route therefore takes no other records, and forgets the others
+//! that wait or fail. The broker delivers each of them again.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +40,8 @@ impl<T> Scheduler<T> {
                     self.remove(id, &mut job);
                 }
             }
-            // The drain may have closed it, because a call as long as the recent ones would not end in time.
+            // The drain may have closed the partition, because a call as long as the recent ones
+            // would not end in time.
             self.partitions[id].assigned.is_open = true;
             self.refresh(id);
         }

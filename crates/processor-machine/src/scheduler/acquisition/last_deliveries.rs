@@ -15,7 +15,8 @@ const LAST_DELIVERY: u16 = 5;
 /// The longest time for which one last delivery restricts other acquisitions.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The longest time for which either side keeps its turn while a slow broker responds to earlier requests.
+/// The suspects and the other partitions are the two *sides* that alternate. This is the longest
+/// time for which a side keeps its turn while a slow broker responds to earlier requests.
 const LONGEST_TURN: Duration = Duration::from_secs(3);
 
 #[doc(hidden)]
@@ -45,9 +46,9 @@ impl Allowed {
 
 #[doc(hidden)]
 pub struct LastDeliveries {
-    /// The unfinished ones, and the ends of their timeouts.
+    /// The unfinished last deliveries, and the ends of their timeouts.
     unfinished: Vec<(RecordId, Instant)>,
-    /// The partitions whose latest record was one, and the ends of their timeouts.
+    /// The partitions whose latest record was a last delivery, and the ends of their timeouts.
     suspects: BTreeMap<TopicPartition, Instant>,
     /// How many more records to acquire singly, so that the broker rotates through the partitions and shows the suspects.
     single_polls: usize,
@@ -89,7 +90,8 @@ impl LastDeliveries {
         }
         self.unfinished.push((id.clone(), now + TIMEOUT));
         if self.suspects.insert(id.1.clone(), now + TIMEOUT).is_none() {
-            // The end of this poll takes one off.
+            // Each partition gets a single poll. The end of the current poll subtracts the
+            // additional one.
             self.single_polls = partitions() + 1;
         }
     }
@@ -117,8 +119,11 @@ impl LastDeliveries {
         self.is_hurried(allowed) && self.turn_ends.is_some()
     }
 
-    /// A last delivery whose call has returned does not kill the process, so it stops only its own partition. A second one stops
-    /// all, because a restart during an outage would drop each of them.
+    /// Decides what the next poll may acquire.
+    ///
+    /// A last delivery whose call has returned does not kill the process, so it stops only its own
+    /// partition. A second one stops all partitions, because a restart during an outage would drop
+    /// both records.
     pub fn allowed(
         &mut self,
         now: Instant,

@@ -58,7 +58,9 @@ struct Counts {
     served: usize,
     /// The successful calls that did without the dependency.
     bypassed: usize,
+    /// The rejected retries that were blamed on their records.
     excused: usize,
+    /// The most slots that were in use.
     busiest: usize,
 }
 
@@ -155,7 +157,8 @@ impl Round {
         self.counts.busiest = self.counts.busiest.max(running);
     }
 
-    /// Counts a rejected retry. Returns whether those are still few enough to blame their records.
+    /// Counts a rejected retry. Returns whether such retries are still few enough to blame their
+    /// records.
     pub(super) fn excuse(&mut self) -> bool {
         self.counts.excused += 1;
         self.counts.excused <= self.size() / 2

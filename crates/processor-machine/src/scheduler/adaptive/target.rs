@@ -21,6 +21,7 @@ pub(super) enum Change {
     Restore(usize),
 }
 
+/// The median call time at a number of slots.
 #[derive(Debug, Clone, Copy)]
 struct Point {
     slots: usize,
@@ -45,7 +46,7 @@ pub(super) struct Target {
 }
 
 impl Baseline {
-    /// Returns `None` if the baseline must be measured again.
+    /// Judges a round against the baseline. Returns `None` if the baseline must be measured again.
     fn judge(&mut self, Point { slots, median }: Point, is_full: bool) -> Option<Change> {
         self.rounds += 1;
         if !is_full {
@@ -100,7 +101,8 @@ impl Target {
         self.baseline.is_some()
     }
 
-    /// The dependency has changed, so the limit of an earlier round must not be restored.
+    /// Call it when the dependency has changed, so that the limit of an earlier round is not
+    /// restored.
     pub(super) const fn cancel_comparison(&mut self) {
         self.reference = None;
     }
@@ -122,6 +124,7 @@ impl Target {
             return change;
         }
         let reference = match self.reference.take() {
+            // The limit has yet to fall to half, so the comparison continues.
             Some(earlier) if slots > earlier.slots.div_ceil(2) => earlier,
             // Longer calls show that the dependency has changed meanwhile, so the comparison begins again.
             Some(earlier)

@@ -21,15 +21,15 @@ const PACKED_OVERHEAD: u64 = 352;
 pub struct Arrival<T> {
     /// The caller's record.
     pub record: T,
-    /// Its offset.
+    /// The record's offset.
     pub offset: i64,
-    /// The leader epoch of its batch.
+    /// The leader epoch of the record's batch.
     pub leader_epoch: Option<i32>,
-    /// `None` if it needs no order.
+    /// The record's key; `None` if the record needs no order.
     pub key: Option<OrderKey>,
-    /// What it counts against the budget.
+    /// What the record counts against the budget.
     pub bytes: u64,
-    /// The same record, from which a commit reads the key if the record is stuck.
+    /// A shared handle to the record, from which a commit reads the key if the record is stuck.
     pub keyed: Option<Arc<dyn Keyed>>,
 }
 
@@ -56,7 +56,8 @@ impl<T> Arrival<T> {
 /// A polled record, which is either copied into a segment or has its own allocation.
 #[doc(hidden)]
 pub enum Incoming<'a, T> {
-    /// It has at most [`LARGEST_PACKED`](crate::LARGEST_PACKED) bytes. Its `T` is the default; see [`Scheduler::packed`].
+    /// A record of at most [`LARGEST_PACKED`](crate::LARGEST_PACKED) bytes. Its `T` is the default;
+    /// see [`Scheduler::packed`].
     Packed(Record<'a>, Option<OrderKey>),
     Own(Arrival<T>),
 }
@@ -96,6 +97,8 @@ impl<T> Scheduler<T> {
         self.admit_all(name, arrivals.into_iter().map(Incoming::Own), now);
     }
 
+    /// Like [`admit`](Self::admit), for records that may be packed into segments.
+    ///
     /// A deferred record keeps its entry from the overdraft, which has no room for its bytes. `copy` gives it its own allocation.
     #[doc(hidden)]
     pub fn admit_packed<'a>(
@@ -156,7 +159,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Returns the record's number if it became a job.
+    /// Registers one record with the tracker and queues it. Returns its number, or `None` if it
+    /// needs no call.
     #[inline]
     fn enqueue(&mut self, id: usize, incoming: Incoming<'_, T>, now: Instant) -> Option<u64> {
         let (arrival, packed) = match incoming {
@@ -182,6 +186,8 @@ impl<T> Scheduler<T> {
         if deferred.is_some() {
             self.revision += 1;
         }
+        // The consumer has passed the deferred offset without a record, so compaction has removed
+        // it.
         if let Some(compacted) = deferred.take_if(|record| record.receipt.offset < offset) {
             tracker.finish(compacted.receipt);
         }
@@ -196,6 +202,7 @@ impl<T> Scheduler<T> {
         };
         self.sequence = receipt.number.max(self.sequence + 1);
         let mut job = PendingRecord::new(arrival.record, receipt, arrival.key, arrival.bytes);
+        // A deferred record continues with the attempts that it had used as the overdraft.
         if let Some(earlier) = deferred {
             job.failures = earlier.failures;
             job.retries = earlier.retries;

@@ -7,9 +7,10 @@ use crate::queue::{Batch, Onset};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Failed {
-    /// When its key began to fail.
+    /// When the record's key began to fail.
     pub(super) onset: Onset,
-    /// The time from which its end is near; `None` if its latest failure was not its own, or it has no end.
+    /// The time from which the record's end is near; `None` if its latest failure was not its own,
+    /// or it is retried indefinitely.
     pub(super) ends_from: Option<Instant>,
     pub(super) standing: Standing,
 }
@@ -17,18 +18,21 @@ pub(super) struct Failed {
 /// Whether a record may be given up early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// Its route waits, or its latest failure was an outage.
+    /// The record's route gives nothing up early, or its latest failure was no ordinary error of
+    /// its own.
     Protected,
+    /// The record may be given up early.
     Expendable,
-    /// Its next call is its last.
+    /// The record's next call is its last.
     Sacrificed,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::scheduler) struct Failures {
-    /// By their numbers.
+    /// The failed records, by their numbers.
     records: BTreeMap<u64, Failed>,
-    /// Those that may be given up early, with the ends of their backoffs. An entry stays when its retry starts, until it is examined.
+    /// The records that may be given up early, with the ends of their backoffs. An entry stays when
+    /// its retry starts, until it is examined.
     candidates: BTreeMap<u64, Instant>,
     sacrificed: usize,
     /// The partition would make room, if a call succeeded.
@@ -41,7 +45,8 @@ impl Failures {
         self.records.is_empty()
     }
 
-    /// Sacrificed records do not count, or the start of each would add another.
+    /// The failed records that are not sacrificed. If sacrificed ones counted, the start of each
+    /// would sacrifice another.
     pub(super) fn staying(&self) -> usize {
         self.records.len() - self.sacrificed
     }
@@ -63,12 +68,12 @@ impl Failures {
         self.records.insert(number, failed);
     }
 
-    /// The record needs no further call.
+    /// Forgets a record that needs no further call.
     #[inline]
     pub(in crate::scheduler) fn remove(&mut self, number: u64) {
         if !self.is_empty() {
             self.forget(number);
-            // An empty map keeps its last node.
+            // An empty map keeps its last node, which the budget does not count.
             if self.is_empty() {
                 *self = Self::default();
             }
@@ -83,6 +88,7 @@ impl Failures {
         }
     }
 
+    /// Notes that a failed call waits for its retry until `due`.
     pub(in crate::scheduler) fn backs_off<T>(&mut self, batch: &Batch<T>, due: Instant) {
         if batch.len() == 1 && !batch.first.is_delayed {
             // A delay that the handler has chosen is never cut short.
@@ -101,7 +107,8 @@ impl Failures {
         }
     }
 
-    /// The record waits for a retry at `due`, which may be started earlier.
+    /// Notes that the record waits for a retry at `due`. Unless the record is protected, that retry
+    /// may be started earlier.
     pub(in crate::scheduler) fn awaits_retry(&mut self, number: u64, due: Instant) {
         if self
             .get(number)

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use crate::queue::Onset;
 use crate::scheduler::work::{Call, Contact};
 
-/// Hurried retries get one part in this many of the slots. Those of keys that hang would otherwise take all, and still fall behind.
+/// Hurried retries get one part in this many of the slots. The retries of keys that hang would
+/// otherwise take all slots, and still fall behind.
 const HURRIED_PARTS: u32 = 2;
 
 /// A timer can be this late, which must not limit short retries to one per tick.
@@ -35,10 +36,11 @@ impl Rotation {
 pub(in crate::scheduler) struct Relief {
     /// The crowded partitions that may have a retry to hurry.
     line: Rotation,
-    /// Those that have found that they need a success first. Each success returns one to the line.
+    /// The crowded partitions that need a success first. Each success returns one to the line.
     awaiting_success: Rotation,
     /// When the next retry may be hurried; `None` before the first failure.
     next: Option<Instant>,
+    /// How many records the recent successes allow to be given up early.
     credit: u32,
     /// The number of the latest call whose success has counted.
     last_success: u64,

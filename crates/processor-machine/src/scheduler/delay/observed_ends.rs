@@ -7,10 +7,12 @@ use super::{LogId, LogView};
 use crate::seen_metadata::Seen;
 use crate::wall_time::WallTime;
 
-/// A partition keeps about twice this many observed log ends per delay. Merging the others prolongs a delay by at most this fraction.
+/// A partition keeps about twice this many observed log ends per delay. Merging the others prolongs
+/// a delay by at most one part in this many.
 const SIGHTINGS: u32 = 64;
 
-/// The same for the observed log ends in a commit. A timestamp that is ahead by less than this fraction needs none.
+/// Like [`SIGHTINGS`], for the observed log ends in a commit. A timestamp that is ahead by less
+/// than this part of the delay needs none.
 const STORED_SIGHTINGS: u32 = 16;
 
 #[derive(Debug, Clone, Copy)]
@@ -42,6 +44,7 @@ pub(super) struct ObservedEnds {
 }
 
 impl ObservedEnds {
+    /// Adds the log end of `view`, after forgetting what was seen of another log.
     pub(super) fn see(&mut self, view: LogView, delay: Duration) {
         let is_other = |log: LogId| {
             if self.is_inherited {
@@ -72,7 +75,8 @@ impl ObservedEnds {
         self.push(new, view.now, delay / SIGHTINGS);
     }
 
-    /// Replaces the latest observed log end if that delays its records by less than `step`.
+    /// Appends an observed log end. It replaces the latest one if that delays the records by less
+    /// than `step`.
     fn push(&mut self, mut new: ObservedEnd, now: Instant, step: Duration) {
         let entries = &mut self.entries;
         if entries.back().is_some_and(|latest| latest.end >= new.end) {
@@ -127,7 +131,8 @@ impl ObservedEnds {
         Some(self.covering(offset)?.due)
     }
 
-    /// Notes a waiting record. If its timestamp would not tell the next owner its age, commits must.
+    /// Notes a waiting record. If its timestamp would not show its age to the next owner, commits
+    /// must carry the observed log ends.
     pub(super) fn wait_for(&mut self, offset: i64, timestamp: i64, delay: Duration) {
         let is_usable = |seen: &ObservedEnd| {
             let ahead = u64::try_from(timestamp).map(|stamp| stamp.saturating_sub(seen.millis));
@@ -143,7 +148,8 @@ impl ObservedEnds {
         self.needed_end > 0
     }
 
-    /// What a commit of `committed` carries.
+    /// The observed log ends that a commit of the offset `committed` carries, thinned out; `None`
+    /// if it needs none.
     pub(super) fn to_store(&self, committed: i64, delay: Duration) -> Option<Seen> {
         if committed >= self.needed_end {
             return None;

@@ -39,6 +39,7 @@ type Key = (usize, OrderKey);
 enum Failing {
     /// One record, which stays the same if its partition is revoked and assigned again.
     Record(TopicPartition, i64),
+    /// All records of a key that has had a singled-out record.
     Suspect(Key),
 }
 
@@ -76,13 +77,14 @@ struct Failure {
 pub(super) struct Breaker {
     /// The failures that no success has followed; at most [`RECORDS`].
     run: Vec<Failure>,
-    /// The latest keys with a singled-out record and no success since.
+    /// The latest keys with a singled-out record and no success since. All failures of such a key
+    /// count as one.
     suspects: VecDeque<Key>,
     opened_at: Option<Instant>,
     last_success: u64,
-    /// The latest success that must have used the dependency.
+    /// The number of the latest successful call that must have used the dependency.
     last_proof: u64,
-    /// The success that ended the latest long outage.
+    /// The number of the successful call that ended the latest long outage.
     recovery: u64,
 }
 
@@ -91,6 +93,7 @@ impl Breaker {
         self.opened_at.is_some()
     }
 
+    /// Judges the failure of a call with one record, and opens the breaker if enough records fail.
     fn failed<T>(&mut self, work: &mut Work<T>, name: &TopicPartition, now: Instant) -> Blame {
         let partition = work.owner.partition;
         let job = &mut work.first;
@@ -112,6 +115,7 @@ impl Breaker {
         } else {
             self.last_success
         };
+        // A later call has succeeded while this record kept failing, so the record is singled out.
         if job.first_failure < evidence {
             if let Some(key) = key
                 && suspect.is_none()
@@ -139,7 +143,8 @@ impl Breaker {
         Blame::Outage
     }
 
-    /// Returns whether a long outage has ended.
+    /// Drops the failures that a successful call disproves, which may close the breaker. Returns
+    /// whether a long outage has ended.
     #[inline]
     pub(super) fn succeeded(&mut self, call: &Call, budget: &RetryBudget, now: Instant) -> bool {
         if call.contact == Contact::None {
@@ -211,6 +216,7 @@ impl Route {
         }
     }
 
+    /// Stops suspecting the key of a record that has succeeded.
     #[inline]
     pub(super) fn key_succeeded<T>(&mut self, id: usize, job: &PendingRecord<T>) {
         if let Some(breaker) = &mut self.dependency.breaker

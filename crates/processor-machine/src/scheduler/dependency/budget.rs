@@ -49,11 +49,11 @@ enum Payer {
 enum Line {
     #[default]
     Share,
-    /// Each topic has its own, and the probes rotate through them.
+    /// The calls of one topic that is in an outage. The probes rotate through these lines.
     Outage(usize, Payer, Attempt),
 }
 
-/// A route's backoff and its slots, which space its probes.
+/// A route's backoff and its number of slots, which space its probes.
 type Pace = (RetryBackoff, u32);
 
 /// A line, and the position in it.
@@ -70,9 +70,10 @@ enum Permit {
 /// A partition's part of the budget.
 #[derive(Debug, Default)]
 pub(in crate::scheduler) struct Permits {
-    /// The first attempts that have failed in its topic's outage since its latest success.
+    /// The partition's first attempts that have failed in its topic's outage, since its latest
+    /// success.
     failures: u32,
-    /// By [`Attempt`].
+    /// The permit for each kind of [`Attempt`].
     permits: [Permit; 2],
 }
 
@@ -86,7 +87,8 @@ impl Permits {
         self.failures > 0
     }
 
-    /// Whether most of its first attempts fail. The oldest records are then the least likely to differ from those.
+    /// Whether most of the partition's first attempts fail. A probe then takes the newest record,
+    /// because the oldest are the most likely to fail in the same way.
     pub(in crate::scheduler) const fn is_probing(&self) -> bool {
         self.failures >= OUTAGE_FAILURES || !self.allows_first_attempt()
     }
@@ -120,7 +122,8 @@ impl Permits {
 struct Topic {
     failing_keys: u32,
     outage_began: Option<Instant>,
-    /// By [`Attempt`]. A success pays for a retry of every failing key, since any of them may need what has recovered.
+    /// The calls of each kind of [`Attempt`] that successes have paid for. A success pays for a
+    /// retry of every failing key, since any of them may need what has recovered.
     credit: [u32; 2],
 }
 
@@ -133,6 +136,7 @@ pub(super) struct RetryBudget {
     share: RetryShare,
     /// Set from the start of an outage until no key fails.
     probes: Option<Probes>,
+    /// The line that had the latest probe.
     probed: Line,
     /// The topics whose lines may advance.
     unblocked: Vec<usize>,
@@ -144,6 +148,7 @@ impl RetryBudget {
         counts.sum::<u32>() as usize
     }
 
+    /// The topic's state, if it has an outage.
     fn outage(&mut self, topic: usize) -> Option<&mut Topic> {
         self.topics
             .get_mut(&topic)
@@ -161,6 +166,7 @@ impl RetryBudget {
         }
     }
 
+    /// Notes that a key of the topic `index` is no longer failing.
     #[cold]
     fn key_left(&mut self, index: usize) {
         let topic = self.topics.entry(index).or_default();
@@ -176,6 +182,7 @@ impl RetryBudget {
         }
     }
 
+    /// Gives the topic `index` the credit for one successful record.
     #[cold]
     fn earn(&mut self, index: usize, call: &Call) {
         if let Some(topic) = self.outage(index) {
@@ -225,6 +232,8 @@ impl RetryBudget {
         }
     }
 
+    /// Makes the partition join or leave the lines, so that it waits for exactly the permits that
+    /// it needs. With `is_exempt`, its first attempts need none.
     #[cold]
     fn request<T>(&mut self, id: usize, partition: &mut Partition<T>, is_exempt: bool) {
         let topic = partition.topic;
@@ -240,7 +249,8 @@ impl RetryBudget {
         let wants_first = partition.permits.is_failing() && has_fresh && !is_exempt;
         let wants_retry = partition.assigned.is_open && partition.has_due_retry();
         let queue = &partition.queue;
-        // These records return to their sink's queue, where the permit for its next write covers them.
+        // Delayed records return to their sink's queue, where the permit for its next write covers
+        // them.
         let rejoins = queue.next_retry().is_some_and(|job| job.is_delayed);
         for (attempt, is_wanted) in [(Attempt::First, wants_first), (Attempt::Retry, wants_retry)] {
             let permit = &mut partition.permits.permits[attempt as usize];
@@ -274,7 +284,8 @@ impl RetryBudget {
         }
     }
 
-    /// Takes the next partition out of a [`Line::Outage`], if something pays for it. Returns whether that is a probe.
+    /// Takes the next partition out of a [`Line::Outage`], if credit or a probe pays for it.
+    /// Returns its id, the kind of attempt, and whether that is a probe.
     fn next_paid(&mut self, pace: Pace, now: Instant) -> Option<(usize, Attempt, bool)> {
         while let Some(&topic) = self.unblocked.last() {
             for payer in [Payer::CreditOrProbe, Payer::Probe] {
@@ -306,6 +317,7 @@ impl RetryBudget {
         Some((id, attempt, true))
     }
 
+    /// When the next probe is due, if a partition waits for one.
     fn next_probe(&self, (backoff, slots): Pace) -> Option<Instant> {
         let ((line, _), _) = self.waiting.last_key_value()?;
         // `Line::Share` sorts first, so no partition waits for a probe if it is the last line.
@@ -380,6 +392,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Reports a record that has succeeded to the breaker, the crowded partitions and the budget.
     #[inline]
     pub(in crate::scheduler) fn record_succeeded(
         &mut self,
@@ -406,7 +419,7 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// The record has finished or was discarded.
+    /// Stops counting the key of a record that has finished or was discarded as failing.
     #[inline]
     pub(in crate::scheduler) fn record_left(&mut self, id: usize, job: &mut PendingRecord<T>) {
         if std::mem::take(&mut job.is_in_outage) {
@@ -427,6 +440,8 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Serves the partitions in [`Line::Outage`] and then in [`Line::Share`], until nothing pays
+    /// for the next one.
     #[cold]
     fn advance_lines(&mut self, route: RouteId, now: Instant) {
         loop {

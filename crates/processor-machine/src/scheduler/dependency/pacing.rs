@@ -8,13 +8,15 @@ use crate::scheduler::retry_backoff::RetryBackoff;
 /// Failing retries get one part in this many of the slots and of a rate limit. The rest stays free for records that have yet to arrive.
 const RETRY_PARTS: u32 = 4;
 
-/// The same while first attempts wait for a slot, so that those keep more than 90 % of their rate.
+/// Replaces [`RETRY_PARTS`] while first attempts wait for a slot, so that those keep more than 90 %
+/// of their rate.
 const CONTENDED_RETRY_PARTS: u32 = 12;
 
 /// A route's slots at present.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::scheduler) struct Slots {
     pub(in crate::scheduler) count: u32,
+    /// First attempts are waiting for a slot.
     pub(in crate::scheduler) is_contended: bool,
 }
 
@@ -44,6 +46,7 @@ impl RetryShare {
         self.latest.get_or_insert((now, Duration::ZERO));
     }
 
+    /// When the next retry may start, unless a success has paid for it.
     pub(super) fn next(&self, slots: Slots) -> Option<Instant> {
         self.latest.map(|(at, time)| at + slots.interval(time))
     }
@@ -58,7 +61,8 @@ impl RetryShare {
         true
     }
 
-    /// Each success pays for two more such retries, so that a recovery soon uses all slots. It saves no more than one set of calls.
+    /// Notes a successful retry, which pays for two more of its length, so that a recovery soon
+    /// uses all slots. No more than one set of calls is saved.
     pub(super) fn succeeded(&mut self, time: Duration, capacity: u32) {
         self.earned = (self.earned + 2 * time).min(self.earned.max(time * capacity.max(2)));
     }
@@ -70,7 +74,8 @@ pub(super) struct Probes {
     began: Instant,
     /// When the latest probe was allowed, and its records.
     latest: Option<(Instant, u32)>,
-    /// When the outage's failures are no more than one per [`PROBE_INTERVAL`]; `None` once a call has succeeded.
+    /// When the outage's failures will have averaged no more than one per [`PROBE_INTERVAL`];
+    /// `None` once a call has succeeded.
     paid_at: Option<Instant>,
     /// How long the latest failed call held its slot.
     failure_time: Duration,
@@ -103,8 +108,10 @@ impl Probes {
         self.latest = Some((now, records));
     }
 
-    /// A large batch, or the failures of many partitions at the start, could use up the probes of minutes. Each backoff therefore has
-    /// at least one batch or a few records.
+    /// When the next probe is due.
+    ///
+    /// A large batch, or the failures of many partitions at the start, could use up the probes of
+    /// minutes. Each backoff therefore has at least one batch or a few records.
     ///
     /// Probes that hang are spaced further apart, so that they hold no more of the slots than failing retries may.
     pub(super) fn next(&self, backoff: RetryBackoff, slots: u32) -> Instant {

@@ -18,14 +18,15 @@ struct Doubt {
     records: usize,
     /// The records that smaller writes have stored since.
     stored: usize,
-    /// When its size may be tried again, should it be the cause.
+    /// When the write's size may be tried again, should it be the cause.
     retry_at: Instant,
 }
 
 #[derive(Debug)]
 pub(in crate::scheduler) struct BatchSize {
-    /// The records per write, of which the application allows `most`.
+    /// The records per write at present.
     records: usize,
+    /// The records per write that the application allows.
     most: usize,
     /// After how long a write has last timed out.
     timeout: Option<Duration>,
@@ -74,7 +75,8 @@ impl BatchSize {
         self.doubt = None;
     }
 
-    /// A write has returned an error, which a bad record or a passing outage would cause too.
+    /// Notes a write that has returned an error, which a bad record or a passing outage would cause
+    /// too.
     pub(in crate::scheduler) fn failed(&mut self, records: usize, retry_at: Instant) {
         if records == 1 {
             // The search has found a bad record, or an outage. Either explains its larger failures, which have thus shown no limit.
@@ -95,13 +97,15 @@ impl BatchSize {
         }
     }
 
-    /// A trickle of small writes shows nothing about larger ones, so the size is at least half of the one that has `failed`.
+    /// Keeps the size at `limit` until that time. A trickle of small writes shows nothing about
+    /// larger ones, so the size is at least half of the one that has `failed`.
     fn keep(&mut self, limit: usize, failed: usize, until: Instant) {
         self.records = self.records.min(limit.max(failed / 2));
         self.kept_until = Some(until);
     }
 
-    /// Allows twice the stored size, or after a timeout at most the one that would have taken [`TIMEOUT_PART`].
+    /// Notes a successful write. Allows twice its size, or after a timeout at most the size that
+    /// would have taken [`TIMEOUT_PART`].
     pub(super) fn stored(&mut self, records: usize, time: Duration, now: Instant) {
         self.largest = self.largest.map(|largest| largest.max(records));
         self.review_doubt(records);
@@ -113,7 +117,8 @@ impl BatchSize {
         }
     }
 
-    /// A search has found no bad record once smaller writes have stored as many records as the failed one had.
+    /// Counts a successful write against the doubted one. The search has found no bad record once
+    /// smaller writes have stored as many records as the failed one had.
     fn review_doubt(&mut self, stored: usize) {
         let Some(mut doubt) = self.doubt.take() else {
             return;

@@ -62,6 +62,7 @@ pub(super) enum WriteState {
     Clear,
     /// The partition was in a write that has failed, so its next write has at most this many partitions.
     Doubted(usize),
+    /// The partition's records meet an outage, so its next write is a probe.
     Down,
 }
 
@@ -72,7 +73,8 @@ pub(super) enum Failures {
     None,
     /// All writes have met the same outage of the whole store. The number of earlier recoveries identifies that outage.
     OneOutage(u32),
-    /// Its own records may be the cause, also if its writes meet an outage again after the others have succeeded.
+    /// The partition's own records may be the cause, also if its writes meet an outage again after
+    /// the others have succeeded.
     Unexplained,
 }
 
@@ -90,10 +92,13 @@ pub(super) enum FailedRecord {
 /// The order of the partitions in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Due {
-    /// Its records were in a failed write of twice this many partitions. Small groups go first, which finds one faulty partition
-    /// without trying all when the whole store is failing.
+    /// The partition's records were in a failed write of twice this many partitions. Small groups
+    /// go first, which finds one faulty partition without trying all when the whole store is
+    /// failing.
     Split(usize),
+    /// The partition's records do not wait for a batch to fill.
     Flushed,
+    /// The partition's records wait for others until this time.
     At(Instant),
 }
 
@@ -105,20 +110,22 @@ type Queued = ((Due, u64), usize);
 pub(in crate::scheduler) struct Writer {
     pub(super) write_state: WriteState,
     pub(super) failures: Failures,
-    /// The circuit breaker has closed since its latest failure.
+    /// The circuit breaker has closed since the partition's latest failure.
     pub(super) is_acquitted: bool,
     /// The partition was in a failed write with others, so its records do not wait for a batch again.
     pub(super) is_split: bool,
-    /// The start and the number of its latest batch. It queues behind the others after each, however old its backlog is.
+    /// The start and the number of the partition's latest batch. The partition queues behind the
+    /// others after each, however old its backlog is.
     pub(super) served: Option<(Instant, u64)>,
     /// The partition's place in the queue of searches.
     pub(super) search_place: u64,
     /// The partition's failed writes since it took that place.
     pub(super) search_streak: u8,
     pub(super) failed_record: FailedRecord,
-    /// Its latest failed write, if that had several records and no other partition.
+    /// The partition's latest failed write, if that had several records and no other partition.
     pub(super) halved: Option<Halved>,
-    /// The index of the [`Batches`] that count its records, with their number and their bytes.
+    /// The index of the [`Batches`] that count the partition's records, with their number and their
+    /// bytes.
     counted: Option<(usize, usize, u64)>,
 }
 
@@ -145,13 +152,17 @@ pub(in crate::scheduler) struct Collector {
     pub(super) limits: WriteLimits,
     pub(in crate::scheduler) batch_size: BatchSize,
     source: Source,
-    /// For [`Track::Shared`] and [`Track::Trial`].
+    /// The records collected for [`Track::Shared`] and for [`Track::Trial`].
     batches: [Batches; 2],
+    /// The partitions with suspects to write, by their places in the queue of searches.
     pub(super) searches: Index<u64>,
+    /// The partitions with a retry that may start.
     pub(super) retries: Index<()>,
+    /// The latest time that the scheduler has reported.
     clock: Option<Instant>,
     /// All tracks but [`Track::Shared`], the one that has waited longest first.
     rotation: [Track; 3],
+    /// The shared batches since the latest write of another track.
     shared_streak: u8,
     /// The latest failed write had one partition, which explains the failures of the larger writes before it.
     pub(super) has_found_partition: bool,
@@ -199,8 +210,9 @@ impl Collector {
     /// The tracks in the order in which they may have the next write.
     pub(super) fn turns(&self, writes: &FailedWrites) -> [Track; 4] {
         let mut rotation = self.rotation;
-        // Most partitions of a failed write are innocent, so they do not wait for the search in the guilty one.
-        // If the whole store may be down, only that search can show it to the circuit breaker.
+        // Most partitions of a failed write are not at fault, so they do not wait for the search in
+        // the faulty one. If the whole store may be down, only that search can show it to the
+        // circuit breaker.
         if !writes.do_errors_suggest_outage() && self.split().next().is_some() {
             rotation.sort_by_key(|track| *track != Track::Trial);
         }
@@ -212,6 +224,7 @@ impl Collector {
         }
     }
 
+    /// Notes a write of the track, which moves it to the end of the rotation.
     pub(super) fn took_turn(&mut self, track: Track) {
         if let Some(index) = self.rotation.iter().position(|other| *other == track) {
             self.rotation[index..].rotate_left(1);
@@ -271,6 +284,7 @@ impl Collector {
         self.searches
             .set(id, is_searching.then_some(partition.writer.search_place));
         self.retries.set(id, has_retry.then_some(()));
+        // The partition's earlier contribution is removed, and its present one added to its track.
         if let Some((index, records, bytes)) = partition.writer.counted.take() {
             self.batches[index].records -= records;
             self.batches[index].bytes -= bytes;
@@ -299,6 +313,7 @@ impl Collector {
 }
 
 impl<T> Partition<T> {
+    /// The track that takes the partition's next records, and their place in its order.
     fn place(&self, wait: Duration, source: Source) -> (Track, (Due, u64)) {
         let (served_at, served) = self.writer.served.unzip();
         let track = match self.write_state() {
@@ -322,7 +337,8 @@ impl<T> Partition<T> {
         (track, (due, served.unwrap_or(0)))
     }
 
-    /// A partition with suspects is written alone, because its next records may be as bad.
+    /// The state that decides the partition's track. A partition with suspects is written alone,
+    /// because its next records may be as bad.
     pub(super) fn write_state(&self) -> WriteState {
         if self.permits.is_failing() {
             return WriteState::Down;

@@ -17,15 +17,16 @@ use crate::scheduler::{Outcome, Retry, Scheduler, Work};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordResult {
-    /// The sink has stored it.
+    /// The sink has stored the record.
     Written,
-    /// It is not at fault, and joins the next write.
+    /// The record is not at fault, and joins the next write.
     Unwritten,
-    /// The store cannot take it for now. It joins a later write after this delay, or else after a backoff.
+    /// The store cannot take the record for now. It joins a later write after this delay, or else
+    /// after a backoff.
     Unavailable(Option<Duration>),
-    /// It is retried alone, after this delay if there is one.
+    /// The record is retried alone, after this delay if there is one.
     Faulty(Option<Duration>),
-    /// It may be given up without another write.
+    /// The record may be given up without another write.
     Hopeless,
 }
 
@@ -48,7 +49,7 @@ pub type Chain<T> = Vec<(usize, Work<T>)>;
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Remains<T> {
-    /// These must be settled before the next start.
+    /// The written records, which must be settled before the next start.
     pub finished: Vec<Work<T>>,
     /// The records to give up, with the written ones that must wait for them.
     pub chains: Vec<Chain<T>>,
@@ -102,6 +103,8 @@ impl<T> Scheduler<T> {
         for (index, (mut single, result)) in singles.enumerate() {
             let key = single.first.key.map(|key| (single.owner.partition, key));
             let follows_retry = key.is_some_and(|key| retried_keys.contains(&key));
+            // A record after a retried one of its key is written again, even if the sink has stored
+            // it. The retry would otherwise overwrite it with the older value.
             let retry = match result {
                 RecordResult::Written | RecordResult::Hopeless if !follows_retry => None,
                 RecordResult::Written | RecordResult::Unwritten => Some((Outcome::Abandoned, None)),

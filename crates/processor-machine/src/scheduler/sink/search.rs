@@ -25,10 +25,11 @@ const SEARCH_STREAK: u8 = 16;
 /// A failed write of one partition. If all its records succeed in smaller writes, none of them was at fault.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Halved {
-    /// The numbers of its first and its last record. Other searches run beside this one, and their successes prove nothing.
+    /// The numbers of the write's first and last record. Other searches run beside this one, and
+    /// their successes prove nothing.
     first: u64,
     last: u64,
-    /// Its records that have yet to succeed.
+    /// The write's records that have yet to succeed.
     left: usize,
 }
 
@@ -51,7 +52,8 @@ impl Halved {
 }
 
 impl<T> Partition<T> {
-    /// The sink has stored records of the partition, so its next ones may share a write again.
+    /// Notes that the sink has stored records of the partition, so that its next ones may share a
+    /// write again.
     pub(super) fn written(&mut self) {
         let Self { writer, queue, .. } = self;
         writer.write_state = WriteState::Clear;
@@ -65,7 +67,9 @@ impl<T> Partition<T> {
         }
     }
 
-    /// A search keeps its turn while its parts succeed, so that a partition without a faulty record soon shares writes again.
+    /// Moves the partition to the end of the queue of searches after a failed write, unless the
+    /// whole store may be down. A search keeps its turn while its parts succeed, so that a
+    /// partition without a faulty record soon shares writes again.
     fn pass_search_on(&mut self, writes: &FailedWrites, last_place: u64) {
         let Self { writer, queue, .. } = self;
         if writes.may_be_down() && queue.suspects() > 0 && writer.search_streak < SEARCH_STREAK {
@@ -90,6 +94,7 @@ impl<T> Partition<T> {
 }
 
 impl Collector {
+    /// Notes the size of a successful write, or whether a failed one had only one partition.
     pub(super) fn write_ended(&mut self, CallEnd { call, outcome, now }: CallEnd<'_>) {
         match outcome {
             Outcome::Succeeded => {
@@ -129,8 +134,9 @@ impl Writer {
 }
 
 impl<T> Scheduler<T> {
-    /// A failed write that had no bad record acquits suspects until the partition's next failure, because some of them may return from
-    /// a backoff only later.
+    /// Counts the successful records of a halved write, and acquits the partition's suspects once
+    /// all have succeeded. That continues until the partition's next failure, because some suspects
+    /// may return from a backoff only later.
     #[cold]
     pub(in crate::scheduler) fn suspects_succeeded(&mut self, id: usize, batch: &Batch<T>) {
         if let Some(halved) = &mut self.partitions[id].writer.halved {
@@ -141,7 +147,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// All records of a failed write have now succeeded, so the store was at fault, and probably for the other suspects too.
+    /// Acquits the partition's suspects once all records of a failed write have succeeded. The
+    /// store was at fault then, and probably for the other suspects too.
     pub(super) fn recovered(&mut self, id: usize) {
         let partition = &mut self.partitions[id];
         partition.queue.acquit();
@@ -180,6 +187,7 @@ impl<T> Scheduler<T> {
         }
         let is_halved = outcome == Outcome::Failed && call.partitions == 1 && call.records > 1;
         partition.writer.halved = is_halved.then(|| Halved::new(&batch));
+        // The most records of the next write that has one of these records.
         let limit = match outcome {
             Outcome::Named if route.is_sink() => 1,
             Outcome::Named => {

@@ -57,7 +57,8 @@ impl<'a, T> Draft<'a, T> {
         &self.scheduler.routes[self.route.0].collector
     }
 
-    /// The record that has failed least often goes first, so that the probes of an outage rotate.
+    /// Adds a retry. The record that has failed least often goes first, so that the probes of an
+    /// outage rotate.
     fn add_retry(&mut self) -> Option<Purpose> {
         let retries = &self.collector().retries;
         let partitions = &self.scheduler.partitions;
@@ -70,6 +71,7 @@ impl<'a, T> Draft<'a, T> {
         Some(Purpose::Retry)
     }
 
+    /// Adds the oldest suspects of the first partition in the queue of searches.
     fn add_suspects(&mut self) -> Option<Purpose> {
         let &(_, id) = self.collector().searches.first()?;
         self.add(id, Pick::Oldest);
@@ -81,6 +83,8 @@ impl<'a, T> Draft<'a, T> {
         }
     }
 
+    /// Adds the records of the track's partitions in their order, until the write is full. Only
+    /// partitions in the same [`WriteState`] share a write.
     fn add_batch(&mut self, track: Track) -> Purpose {
         let number = self.scheduler.calls + 1;
         let mut queued = None;
@@ -112,11 +116,12 @@ impl<'a, T> Draft<'a, T> {
         Purpose::FirstAttempt
     }
 
-    /// Returns whether the partition had records of `pick` that fit.
+    /// Adds the partition's records of `pick` that fit. Returns whether there were any.
     fn add(&mut self, id: usize, pick: Pick) -> bool {
         let overhead = self.collector().limits.record_overhead;
         let scheduler = &mut *self.scheduler;
-        // The overdraft's own job has no size.
+        // The overdraft's record counts no bytes in the budget, so its size is taken from the
+        // overdraft.
         let overdraft = scheduler
             .overdraft
             .filter(|overdraft| overdraft.partition == id);

@@ -3,8 +3,9 @@
 //! The caller passes a record's outputs to the producer as soon as it is staged, so they are in the order of the calls. The record
 //! normally releases its key then, so that a key does not wait for a round trip per record.
 //!
-//! It keeps the key if the producer has [doubts](Prospect) about the write. While an output waits for a missing or denied topic, those
-//! of the key's later records would otherwise appear in other topics. A [dead letter](super::letters) has a further condition.
+//! A record keeps its key if the producer has [doubts](Prospect) about the write. While an output
+//! waits for a missing or denied topic, those of the key's later records would otherwise appear in
+//! other topics. A [dead letter](super::letters) has a further condition.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -26,7 +27,8 @@ const CHAIN_BYTES: usize = 48;
 /// topic's first failure, and the next owner would repeat all that the key has written meanwhile.
 const STUCK_AFTER: Duration = Duration::from_secs(2);
 
-/// An output exists only in its batch, with a ticket.
+/// The memory of a record's outputs while they are written. Each exists only in its batch, with a
+/// ticket.
 fn write_bytes(outputs: &[Message]) -> u32 {
     let sizes = outputs
         .iter()
@@ -34,6 +36,7 @@ fn write_bytes(outputs: &[Message]) -> u32 {
     u32::try_from(CHAIN_BYTES + sizes.sum::<usize>()).unwrap_or(u32::MAX)
 }
 
+/// Identifies one write of the record with this number in the partition `id`.
 pub(super) fn ticket(id: usize, number: u64, write: Write) -> Ticket {
     Ticket {
         partition: id as u32,
@@ -132,7 +135,8 @@ impl<T> Scheduler<T> {
         sent
     }
 
-    /// Kafka has acknowledged one output for each of these tickets. Records finish fastest if the tickets ascend.
+    /// Notes that Kafka has acknowledged one output for each of these tickets. Records finish
+    /// fastest if the tickets ascend.
     pub fn acknowledged(&mut self, tickets: &[Ticket], now: Instant) {
         for same_partition in tickets.chunk_by(|one, next| one.partition == next.partition) {
             let id = same_partition[0].partition as usize;
@@ -291,7 +295,9 @@ impl<T> Scheduler<T> {
             return Some(work);
         }
         if !is_halted {
-            // An operator has interrupted its dead letter, and is about to withdraw it. No ticket has this number.
+            // An operator has interrupted the record's dead letter, and is about to withdraw the
+            // record. It waits for an acknowledgement that cannot come, because no ticket has this
+            // number.
             write.recalls = write.recalls.wrapping_add(1);
             write.unacknowledged = 1;
             write.how = Finish::Skipped;
@@ -308,6 +314,8 @@ impl<T> Scheduler<T> {
         Some(work)
     }
 
+    /// Withdraws the partition's writes that `is_abandoned` selects, and ends their records without
+    /// a result.
     fn abandon_writes(
         &mut self,
         id: usize,

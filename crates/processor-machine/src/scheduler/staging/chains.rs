@@ -21,7 +21,7 @@ use crate::state::Write;
 struct Chain {
     first: u32,
     next: u32,
-    /// When it began, or last finished a record, as a [tick](Chains::tick).
+    /// When the chain began, or last finished a record, as a [tick](Chains::tick).
     since: u32,
 }
 
@@ -32,6 +32,7 @@ pub(super) struct Chains {
     ahead: BTreeMap<(OrderKey, u32), Option<u64>>,
     /// This owner finishes no record of these keys from that place on.
     abandoned: BTreeMap<OrderKey, u32>,
+    /// The time from which the ticks count.
     began: Option<Instant>,
 }
 
@@ -75,11 +76,13 @@ impl Chains {
         (place, Duration::from_millis(waited as u64))
     }
 
+    /// Stops counting the write at this place as written, because its record is being given up.
     pub(super) fn recall(&mut self, key: OrderKey, place: u32) {
         self.ahead.remove(&(key, place));
     }
 
-    /// The outputs of the record with this number are written. Returns the records that can therefore finish, in order.
+    /// Notes that the outputs of the record with this number are written. Returns the records that
+    /// can therefore finish, in order.
     #[inline]
     pub(super) fn written(
         &mut self,

@@ -23,18 +23,20 @@ use crate::segments::Receipt;
 /// The most records that start without room before the first of them has committed. It bounds the search for the next one.
 const MAX_REACH: usize = 32;
 
-/// A partition's dead letters close its gate only beyond this fraction of its share. For all partitions together, that is the part of
-/// the budget that no input takes.
+/// A partition's dead letters close its gate only beyond one part in this many of its share. For
+/// all partitions together, that is the part of the budget that no input takes.
 const LETTERS: u64 = 8;
 
 /// Which of a partition's records may start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::scheduler) enum Backpressure {
+    /// Any record.
     Open,
     /// Only the exempt record, which is the first fresh one.
     OldestFresh,
     /// Only the exempt record, which waits for its retry.
     OldestRetry,
+    /// No record.
     Closed,
 }
 
@@ -46,13 +48,15 @@ pub(super) enum ExcessMemory {
     None,
     /// The open transaction or the next one frees some of the partition's memory.
     Repaying,
-    /// Its outputs wait for the retry of a transaction, or for acknowledgements that may never come.
+    /// The partition's outputs wait for the retry of a transaction, or for acknowledgements that
+    /// may never come.
     Held,
 }
 
 impl<T> Partition<T> {
-    /// Whether a further transaction would free enough of its memory. A backlog of few keys fills the memory with waiting inputs, and
-    /// would otherwise get a transaction for every few records.
+    /// Whether a further transaction would free enough of the partition's memory. A backlog of few
+    /// keys fills the memory with waiting inputs, and would otherwise get a transaction for every
+    /// few records.
     const fn is_worth_a_commit(&self) -> bool {
         self.stage.bytes - self.stage.selected_bytes > self.bytes / EARLY_COMMIT
     }
@@ -95,6 +99,7 @@ impl<T> Scheduler<T> {
         self.budget.pool_overdrawn() < self.staging.largest.saturating_mul(calls)
     }
 
+    /// Computes which of the partition's records may start. The module's header has the rules.
     #[inline]
     pub(in crate::scheduler) fn gate(&self, id: usize) -> Backpressure {
         let partition = &self.partitions[id];
@@ -139,6 +144,8 @@ impl<T> Scheduler<T> {
             || stage.excess != ExcessMemory::None
     }
 
+    /// Caches the partition's gate and its excess memory, and makes a commit urgent if the
+    /// partition waits for one.
     #[inline(never)]
     pub(in crate::scheduler) fn refresh_gate(&mut self, id: usize) {
         let partition = &mut self.partitions[id];

@@ -1,7 +1,9 @@
 //! Decides whether a key may run ahead of a dead letter.
 //!
-//! A rejected letter stops the processor. Unlike outputs, the handler's calls for the later records of its key cannot be withdrawn
-//! then, and the next owner repeats them. A key therefore runs ahead only within a flood of letters, where waiting would be slow.
+//! A rejected dead letter stops the processor. Unlike outputs, the handler's calls for the later
+//! records of its key cannot be withdrawn then, and the next owner repeats them. A key therefore
+//! runs ahead only within a *flood*, a quick succession of accepted dead letters, where waiting
+//! would be slow.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -27,6 +29,7 @@ impl AcceptedLetters {
         self.0.get(&route.0).filter(|flood| now < flood.until)
     }
 
+    /// Whether the route's dead-letter topic has just accepted a letter of at least this size.
     pub(super) fn will_accept(&self, route: RouteId, bytes: u32, now: Instant) -> bool {
         self.flood(route, now)
             .is_some_and(|flood| bytes <= flood.largest)

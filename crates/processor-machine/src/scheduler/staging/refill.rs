@@ -27,7 +27,8 @@ pub struct Refill {
 }
 
 impl Refill {
-    /// `None` unless the transaction that has just committed, and the records that were staged beside it, took half of the memory.
+    /// Begins a wait, if the transaction that has just committed and the records that were staged
+    /// beside it took half of the memory.
     pub fn begin<T>(
         scheduler: &Scheduler<T>,
         transaction_time: Duration,
@@ -48,7 +49,8 @@ impl Refill {
         self.checked_at + self.transaction_time / CHECKS
     }
 
-    /// Returns whether the wait continues.
+    /// Returns whether the wait continues: at their pace since the previous check, the handlers
+    /// would fill the whole memory within the time of a transaction.
     pub fn check<T>(&mut self, scheduler: &Scheduler<T>, now: Instant) -> bool {
         let added = scheduler
             .staging

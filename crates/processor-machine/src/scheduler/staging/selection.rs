@@ -42,7 +42,8 @@ pub struct Taken {
 }
 
 impl Taken {
-    /// What it counts against the size limit of a transaction. A record that has timed out alone stays alone, however the limit grows.
+    /// What the record counts against the size limit of a transaction. A record that has timed out
+    /// alone stays alone, however the limit grows.
     pub(crate) const fn weight(&self) -> u64 {
         match self.outputs.timeouts {
             0 => self.bytes,
@@ -69,6 +70,8 @@ struct Chosen {
     stopped: Option<(Receipt, Cutoff)>,
 }
 
+/// Lets the planner choose among the staged records of the partition `id`, in offset order. With
+/// `is_in_order`, the first record that it leaves out ends the choice.
 fn choose<T>(
     id: usize,
     stage: &mut Stage,
@@ -137,6 +140,7 @@ fn choose<T>(
         if is_in_order {
             break;
         }
+        // The key's later outputs would otherwise be committed before this record's.
         waiting_keys.extend(key);
     }
     chosen

@@ -15,7 +15,7 @@ impl WriteTime {
         self.sample.get_or_insert((number, now));
     }
 
-    /// The record's outputs were acknowledged, have failed or were withdrawn.
+    /// Notes that the record's outputs were acknowledged, have failed or were withdrawn.
     #[inline]
     pub(super) fn ended(&mut self, number: u64, now: Instant) {
         if let Some((_, began)) = self.sample.take_if(|(timed, _)| *timed == number) {

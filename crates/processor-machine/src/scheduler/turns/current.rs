@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use crate::scheduler::staging::Backpressure;
 use crate::scheduler::{RouteId, Scheduler, Work};
 
+/// The most calls of one long turn.
 const MAX_CALLS: u32 = 64;
 
 /// Calls count as short once their mean duration is below this.
@@ -36,11 +37,13 @@ const MIN_RECORDS: usize = 32;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
+/// A long turn that has begun.
 #[derive(Debug, Clone, Copy)]
 struct Open {
     partition: usize,
     calls: u32,
-    /// The number of its running call. `None` means that its worker holds the scheduler between two calls.
+    /// The number of the turn's running call. `None` means that its worker holds the scheduler
+    /// between two calls.
     call: Option<u64>,
 }
 
@@ -68,7 +71,7 @@ impl CurrentTurn {
         Some(self.open?.partition)
     }
 
-    /// Whether that turn is between two calls.
+    /// Whether the partition has a long turn that is between two calls.
     #[inline]
     pub(in crate::scheduler) fn is_between(&self, id: usize) -> bool {
         matches!(self.open, Some(Open { partition, call: None, .. }) if partition == id)
@@ -79,7 +82,8 @@ impl CurrentTurn {
         self.open.is_some_and(|open| open.call == Some(number))
     }
 
-    /// Adds a call to the turn, or begins a long one if that is worthwhile for this many waiting `records`. Returns the turn's calls.
+    /// Adds a call to the long turn, or begins one if that is worthwhile for this many waiting
+    /// `records`. Returns the call's place in the turn, from 1; 0 if there is no long turn.
     #[inline]
     pub(in crate::scheduler) fn call_started(
         &mut self,
@@ -185,6 +189,7 @@ impl<T> Scheduler<T> {
         work
     }
 
+    /// Ends the route's long turn, and derives the state that the turn has left outdated.
     pub(in crate::scheduler) fn end_turn(&mut self, route: RouteId) {
         if let Some(open) = self.routes[route.0].turn.open.take() {
             self.derive(open.partition);
