@@ -41,7 +41,7 @@ const HEARTBEAT_WAIT: Duration = Duration::from_secs(15);
 
 /// What the open transaction has taken.
 #[derive(Debug, Default)]
-struct Draft {
+struct TransactionDraft {
     /// In this transaction, the records that have timed out alone must wait.
     is_resting: bool,
     scope: Scope,
@@ -92,7 +92,7 @@ pub(crate) enum Cutoff {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct TransactionPlanner {
-    draft: Draft,
+    draft: TransactionDraft,
     /// The records whose outputs were accepted before the latest rejection's abort, and that have yet to commit.
     accepted: usize,
     failed_partitions: FailedPartitions,
@@ -121,7 +121,7 @@ impl TransactionPlanner {
     /// A planner without restrictions.
     pub fn new(now: Instant, jitter: Jitter) -> Self {
         Self {
-            draft: Draft::default(),
+            draft: TransactionDraft::default(),
             accepted: 0,
             failed_partitions: FailedPartitions::default(),
             size: SizeLimit::new(),
@@ -185,11 +185,11 @@ impl TransactionPlanner {
             0 => Scope::All,
             _ => Scope::Accepted,
         };
-        self.draft = Draft {
+        self.draft = TransactionDraft {
             is_resting: now < self.rest_until,
             scope,
             room: self.size.bytes(),
-            ..Draft::default()
+            ..TransactionDraft::default()
         };
         let starved: BTreeMap<_, _> = self.starved.drain(..).zip(0_usize..).collect();
         // A partition with few staged bytes goes before one with many, which can then use the room

@@ -18,7 +18,7 @@ use self::retries::Retries;
 pub(crate) use self::retries::{Rank, Ranks};
 pub(crate) use self::suspects::UNLIMITED;
 use self::writes::Unclaimed;
-pub(crate) use self::writes::{Pick, Room};
+pub(crate) use self::writes::{Pick, WriteRoom};
 use crate::segments::Receipt;
 use crate::sorted::{SortedMap, shrink};
 
@@ -37,9 +37,9 @@ impl OrderKey {
 
 /// Uses an [`OrderKey`] as its own hash, because it is already a keyed hash.
 #[derive(Default)]
-pub(crate) struct Identity(u64);
+pub(crate) struct IdentityHasher(u64);
 
-impl Hasher for Identity {
+impl Hasher for IdentityHasher {
     #[inline]
     fn write(&mut self, bytes: &[u8]) {
         self.0 = u64::from_ne_bytes(bytes.try_into().unwrap_or_default());
@@ -141,40 +141,45 @@ impl<T> Batch<T> {
         1 + self.rest.len()
     }
 
-    pub(crate) fn from_jobs(jobs: impl IntoIterator<Item = PendingRecord<T>>) -> Option<Self> {
-        let mut jobs = jobs.into_iter();
+    pub(crate) fn from_records(
+        records: impl IntoIterator<Item = PendingRecord<T>>,
+    ) -> Option<Self> {
+        let mut records = records.into_iter();
         Some(Self {
-            first: jobs.next()?,
-            rest: jobs.collect(),
+            first: records.next()?,
+            rest: records.collect(),
         })
     }
 
-    /// Separates the job at `offset` from the others. The next job of its key takes the key over.
+    /// Separates the record at `offset` from the others. The next record of its key takes the key
+    /// over.
     pub(crate) fn without(self, offset: i64) -> Option<(PendingRecord<T>, Option<Self>)> {
-        let mut jobs: Vec<_> = self.into_jobs().collect();
-        let index = jobs.iter().position(|job| job.receipt.offset == offset)?;
-        let mut job = jobs.remove(index);
-        let mut later = jobs[index..].iter_mut();
-        if let Some(next) = later.find(|next| job.key.is_some() && next.key == job.key) {
-            next.holds_key = std::mem::take(&mut job.holds_key);
+        let mut records: Vec<_> = self.into_records().collect();
+        let index = records
+            .iter()
+            .position(|record| record.receipt.offset == offset)?;
+        let mut record = records.remove(index);
+        let mut later = records[index..].iter_mut();
+        if let Some(next) = later.find(|next| record.key.is_some() && next.key == record.key) {
+            next.holds_key = std::mem::take(&mut record.holds_key);
         }
-        Some((job, Self::from_jobs(jobs)))
+        Some((record, Self::from_records(records)))
     }
 
-    pub(crate) fn jobs(&self) -> impl Iterator<Item = &PendingRecord<T>> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = &PendingRecord<T>> {
         std::iter::once(&self.first).chain(&self.rest)
     }
 
-    pub(crate) fn jobs_mut(&mut self) -> impl Iterator<Item = &mut PendingRecord<T>> {
+    pub(crate) fn records_mut(&mut self) -> impl Iterator<Item = &mut PendingRecord<T>> {
         std::iter::once(&mut self.first).chain(&mut self.rest)
     }
 
-    pub(crate) fn into_jobs(self) -> impl DoubleEndedIterator<Item = PendingRecord<T>> {
+    pub(crate) fn into_records(self) -> impl DoubleEndedIterator<Item = PendingRecord<T>> {
         std::iter::once(self.first).chain(self.rest)
     }
 }
 
-/// How a route's records become calls, which decides when a job takes its key.
+/// How a route's records become calls, which decides when a record takes its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dispatch {
     /// A call has one record, which takes its key only when it is next.
@@ -182,7 +187,7 @@ pub(crate) enum Dispatch {
     /// A call has records of one partition. It chooses among the first records of all keys, so
     /// records take their keys on arrival.
     Batch,
-    /// All jobs of a key are fresh, so that one of a sink's [writes] can take them together.
+    /// All records of a key are fresh, so that one of a sink's [writes] can take them together.
     Sink,
 }
 
@@ -190,7 +195,7 @@ pub(crate) enum Dispatch {
 /// *blocked* if an earlier record holds its key.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
-    /// Jobs that may have their first attempt, by their numbers.
+    /// Records that may have their first attempt, by their numbers.
     fresh: SortedMap<PendingRecord<T>>,
     /// The newest records, whose keys have yet to be examined. Examining them late lets calls that
     /// follow each other find no key held.
@@ -198,19 +203,19 @@ pub(crate) struct Queue<T> {
     /// Failed calls whose backoff has ended.
     retries: Retries<T>,
     blocked: Blocked<T>,
-    /// Keys with a job that is ready, running or in backoff.
+    /// Keys with a record that is ready, running or in backoff.
     held_keys: Keys,
     dispatch: Dispatch,
     unclaimed: Unclaimed,
-    /// The fresh and the blocked jobs that are [suspects](PendingRecord::is_suspect).
+    /// The fresh and the blocked records that are [suspects](PendingRecord::is_suspect).
     suspects: usize,
-    /// The number of the latest job that [`examine`](Self::examine) has made fresh.
+    /// The number of the latest record that [`examine`](Self::examine) has made fresh.
     examined: Option<u64>,
     /// Flips with each [`pop_alternating`](Self::pop_alternating).
     is_arrivals_turn: bool,
 }
 
-type Keys = HashSet<OrderKey, BuildHasherDefault<Identity>>;
+type Keys = HashSet<OrderKey, BuildHasherDefault<IdentityHasher>>;
 
 impl<T> Queue<T> {
     pub(crate) fn new(dispatch: Dispatch) -> Self {
@@ -232,7 +237,8 @@ impl<T> Queue<T> {
         self.retries.records() > 0
     }
 
-    /// The jobs that are ready for their first attempt, or have yet to be [examined](Self::examine).
+    /// The records that are ready for their first attempt, or have yet to be
+    /// [examined](Self::examine).
     pub(crate) fn fresh(&self) -> usize {
         self.fresh.len() + self.arrived.len()
     }
@@ -242,21 +248,22 @@ impl<T> Queue<T> {
     }
 
     #[inline]
-    pub(crate) fn arrive(&mut self, job: PendingRecord<T>) {
+    pub(crate) fn arrive(&mut self, record: PendingRecord<T>) {
         match self.dispatch {
-            Dispatch::Single => self.arrived.push_back(job),
-            Dispatch::Batch | Dispatch::Sink => self.push(job),
+            Dispatch::Single => self.arrived.push_back(record),
+            Dispatch::Batch | Dispatch::Sink => self.push(record),
         }
     }
 
-    /// Lets the jobs that have arrived take their keys, until `wanted` jobs are certain to be fresh.
+    /// Lets the records that have arrived take their keys, until `wanted` records are certain to be
+    /// fresh.
     #[inline]
     pub(crate) fn examine(&mut self, wanted: usize) {
         while self.fresh.len() < wanted
-            && let Some(job) = self.next_arrived()
+            && let Some(record) = self.next_arrived()
         {
-            self.examined = Some(job.receipt.number);
-            self.make_ready(job);
+            self.examined = Some(record.receipt.number);
+            self.make_ready(record);
         }
     }
 
@@ -265,19 +272,19 @@ impl<T> Queue<T> {
     fn next_arrived(&mut self) -> Option<PendingRecord<T>> {
         shrink(&mut self.arrived);
         loop {
-            let mut job = self.arrived.pop_front()?;
-            if let Some(key) = job.key
+            let mut record = self.arrived.pop_front()?;
+            if let Some(key) = record.key
                 && !self.held_keys.insert(key)
             {
-                self.block(key, job);
+                self.block(key, record);
                 continue;
             }
-            job.holds_key = true;
-            return Some(job);
+            record.holds_key = true;
+            return Some(record);
         }
     }
 
-    /// Takes the oldest job that can start.
+    /// Takes the oldest record that can start.
     #[inline]
     pub(crate) fn pop_single(&mut self) -> Option<Batch<T>> {
         match self.fresh.len() {
@@ -286,15 +293,15 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Like [`pop_single`](Self::pop_single), but every second job is the next one whose key was free, if there is any. Under a rate
-    /// limit, one key's backlog would otherwise get all calls.
+    /// Like [`pop_single`](Self::pop_single), but every second record is the next one whose key was
+    /// free, if there is any. Under a rate limit, one key's backlog would otherwise get all calls.
     pub(crate) fn pop_alternating(&mut self) -> Option<Batch<T>> {
         self.is_arrivals_turn = !self.is_arrivals_turn;
         if !self.is_arrivals_turn {
             return self.pop_single();
         }
         let newest = self.fresh.values().next_back();
-        let is_newest_an_arrival = newest.map(|job| job.receipt.number) == self.examined;
+        let is_newest_an_arrival = newest.map(|record| record.receipt.number) == self.examined;
         let arrival = if is_newest_an_arrival {
             self.take_fresh(self.fresh.len().saturating_sub(1))
         } else {
@@ -303,65 +310,67 @@ impl<T> Queue<T> {
         arrival.map(Batch::single).or_else(|| self.pop_single())
     }
 
-    /// Adds a job that does not hold its key.
-    pub(crate) fn push(&mut self, job: PendingRecord<T>) {
+    /// Adds a record that does not hold its key.
+    pub(crate) fn push(&mut self, record: PendingRecord<T>) {
         if self.dispatch == Dispatch::Sink {
-            self.insert_fresh(job);
-        } else if let Some(key) = job.key
+            self.insert_fresh(record);
+        } else if let Some(key) = record.key
             && !self.held_keys.insert(key)
         {
-            self.block(key, job);
+            self.block(key, record);
         } else {
-            self.make_ready(job);
+            self.make_ready(record);
         }
     }
 
-    fn block(&mut self, key: OrderKey, job: PendingRecord<T>) {
-        if job.is_suspect() {
+    fn block(&mut self, key: OrderKey, record: PendingRecord<T>) {
+        if record.is_suspect() {
             self.suspects += 1;
         }
-        self.blocked.push(key, job);
+        self.blocked.push(key, record);
     }
 
-    /// Takes the key's blocked job that has `index` older ones.
+    /// Takes the key's blocked record that has `index` older ones.
     fn take_blocked(&mut self, key: OrderKey, index: usize) -> Option<PendingRecord<T>> {
-        let job = self.blocked.take(key, index)?;
-        if job.is_suspect() {
+        let record = self.blocked.take(key, index)?;
+        if record.is_suspect() {
             self.suspects -= 1;
         }
-        Some(job)
+        Some(record)
     }
 
-    /// The jobs that wait for a key which is failing.
+    /// The records that wait for a key which is failing.
     pub(crate) const fn behind_failures(&self) -> usize {
         self.blocked.behind_failures()
     }
 
     /// Notes a failure of the record's key, and returns since when that key has been failing.
-    pub(crate) fn key_failed(&mut self, job: &PendingRecord<T>, now: Onset) -> Onset {
-        job.key.map_or(now, |key| self.blocked.key_failed(key, now))
+    pub(crate) fn key_failed(&mut self, record: &PendingRecord<T>, now: Onset) -> Onset {
+        record
+            .key
+            .map_or(now, |key| self.blocked.key_failed(key, now))
     }
 
     #[inline]
-    pub(crate) fn forget_failure(&mut self, job: &PendingRecord<T>) {
-        if let Some(key) = job.key {
+    pub(crate) fn forget_failure(&mut self, record: &PendingRecord<T>) {
+        if let Some(key) = record.key {
             self.blocked.forget_failure(key);
         }
     }
 
-    fn make_ready(&mut self, mut job: PendingRecord<T>) {
-        job.holds_key = true;
-        self.insert_fresh(job);
+    fn make_ready(&mut self, mut record: PendingRecord<T>) {
+        record.holds_key = true;
+        self.insert_fresh(record);
     }
 
-    fn insert_fresh(&mut self, job: PendingRecord<T>) {
-        if job.is_suspect() {
+    fn insert_fresh(&mut self, record: PendingRecord<T>) {
+        if record.is_suspect() {
             self.suspects += 1;
         }
-        if !job.holds_key {
-            self.unclaimed.add(&job);
+        if !record.holds_key {
+            self.unclaimed.add(&record);
         }
-        self.fresh.insert(job.receipt.number, job);
+        self.fresh.insert(record.receipt.number, record);
     }
 
     pub(crate) fn push_retry(&mut self, batch: Batch<T>) {
@@ -403,17 +412,17 @@ impl<T> Queue<T> {
         self.retries
             .calls()
             .take(delayed.max(1))
-            .flat_map(Batch::jobs)
+            .flat_map(Batch::records)
     }
 
     /// Takes the waiting call that has the record at `offset`. This takes linear time.
     pub(crate) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
         self.examine(usize::MAX);
-        let is_wanted = |job: &PendingRecord<T>| job.receipt.offset == offset;
+        let is_wanted = |record: &PendingRecord<T>| record.receipt.offset == offset;
         let retry = self
             .retries
             .calls()
-            .find(|batch| batch.jobs().any(is_wanted));
+            .find(|batch| batch.records().any(is_wanted));
         if let Some(number) = retry.map(|batch| batch.first.receipt.number) {
             return self.retries.take(number);
         }
@@ -427,14 +436,14 @@ impl<T> Queue<T> {
 
     #[inline]
     fn take_fresh(&mut self, index: usize) -> Option<PendingRecord<T>> {
-        let job = self.fresh.remove_nth(index)?;
-        if job.is_suspect() {
+        let record = self.fresh.remove_nth(index)?;
+        if record.is_suspect() {
             self.suspects -= 1;
         }
-        if !job.holds_key {
-            self.unclaimed.remove(&job);
+        if !record.holds_key {
+            self.unclaimed.remove(&record);
         }
-        Some(job)
+        Some(record)
     }
 
     pub(crate) fn pop_retry(&mut self) -> Option<Batch<T>> {
@@ -451,18 +460,18 @@ impl<T> Queue<T> {
         self.retries.take(self.retries.oldest()?.number)
     }
 
-    /// Takes the fresh job that has `index` older ones.
+    /// Takes the fresh record that has `index` older ones.
     pub(crate) fn pop_nth(&mut self, index: usize) -> Option<Batch<T>> {
         self.take_fresh(index).map(Batch::single)
     }
 
-    /// Takes the oldest fresh job, and others that may follow it in a batch of `size`, oldest first. They all have the same
-    /// `batch_limit`, which keeps the halves of a failed call apart.
+    /// Takes the oldest fresh record, and others that may follow it in a batch of `size`, oldest
+    /// first. They all have the same `batch_limit`, which keeps the halves of a failed call apart.
     pub(crate) fn pop_fresh(&mut self, size: usize) -> Option<Batch<T>> {
         let first = self.take_fresh(0)?;
         let limit = first.batch_limit;
         let mut rest: Vec<PendingRecord<T>> = Vec::new();
-        // The next job of each key in the batch.
+        // The next record of each key in the batch.
         let mut successors = BTreeMap::new();
         while rest.len() + 1 < size.min(limit as usize) {
             if let Some(key) = rest.last().unwrap_or(&first).key
@@ -488,14 +497,14 @@ impl<T> Queue<T> {
 
     /// Passes the key of a record that has left the queue to the next record of that key, or frees
     /// the key if there is none.
-    pub(crate) fn release(&mut self, job: &PendingRecord<T>) {
-        if self.dispatch == Dispatch::Sink && (job.holds_key || job.is_delayed) {
-            self.unblock_after(job);
+    pub(crate) fn release(&mut self, record: &PendingRecord<T>) {
+        if self.dispatch == Dispatch::Sink && (record.holds_key || record.is_delayed) {
+            self.unblock_after(record);
         }
-        if !job.holds_key {
+        if !record.holds_key {
             return;
         }
-        let Some(key) = job.key else {
+        let Some(key) = record.key else {
             return;
         };
         if let Some(next) = self.take_blocked(key, 0) {
@@ -510,13 +519,13 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Removes all waiting jobs. Their keys stay held until they are released.
+    /// Removes all waiting records. Their keys stay held until they are released.
     pub(crate) fn take_all(&mut self) -> impl Iterator<Item = PendingRecord<T>> + use<T> {
         let mut old = std::mem::replace(self, Self::new(self.dispatch));
         self.held_keys = old.held_keys;
         std::iter::from_fn(move || old.fresh.remove_nth(0))
             .chain(old.arrived)
-            .chain(old.retries.into_calls().flat_map(Batch::into_jobs))
-            .chain(old.blocked.into_jobs())
+            .chain(old.retries.into_calls().flat_map(Batch::into_records))
+            .chain(old.blocked.into_records())
     }
 }

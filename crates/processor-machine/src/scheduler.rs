@@ -56,7 +56,7 @@ pub use self::changes::Sweep;
 pub use self::crowding::WhenFull;
 use self::delay::Delays;
 pub use self::delay::{Due, LogId, LogView};
-use self::drain::{Closing, Life};
+use self::drain::{Closing, SchedulerPhase};
 pub use self::drain::{Drain, Stop};
 pub use self::ends::{Cut, Lookup, Progress};
 use self::partition::Partition;
@@ -72,12 +72,12 @@ pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
 pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
 use self::staging::Staging;
 pub use self::staging::{Refill, Selection, Taken, Written};
-use self::turns::Turn;
+use self::turns::SlotClaim;
 pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::{Intent, Wait};
 use self::waiters::Waiters;
 pub use self::withdrawal::Withdrawal;
-use self::work::{Call, CallEnd, Owner, Purpose, Stage};
+use self::work::{Call, CallEnd, CallStage, Owner, Purpose};
 pub use self::work::{Contact, Outcome, Retry, Work};
 use crate::budget::Budget;
 use crate::commit_metadata::MAX_METADATA_LENGTH;
@@ -156,9 +156,9 @@ pub struct Scheduler<T> {
     /// stores only the first failure of the lowest record.
     revoked_failures: BTreeMap<TopicPartition, FirstFailures>,
     /// The id of the latest new topic.
-    topics: usize,
+    last_topic_id: usize,
     /// The number of the latest call, or of the latest lookup of a partition's end.
-    calls: u64,
+    last_call_id: u64,
     /// The records in all running calls.
     running_records: usize,
     handler_time: HandlerTime,
@@ -217,7 +217,7 @@ pub struct Scheduler<T> {
     acquisition: Option<Acquisition>,
 
     // Revocations and the shutdown, which `drain` owns.
-    life: Life,
+    phase: SchedulerPhase,
     /// The draining partitions that may still start calls, the earliest deadline first.
     closing: BTreeSet<(Closing, usize)>,
 
@@ -242,7 +242,7 @@ impl<T> Scheduler<T> {
             waiters: Waiters::default(),
             reviews: Reviews::default(),
             recalled: Vec::new(),
-            topics: 0,
+            last_topic_id: 0,
             routes: routes.collect(),
             limiter: limits.rate.map(Limiter::new),
             backoffs: Backoffs::default(),
@@ -254,14 +254,14 @@ impl<T> Scheduler<T> {
             blank: None,
             overdraft: None,
             sequence: 0,
-            calls: 0,
+            last_call_id: 0,
             running_records: 0,
             acquisition: (limits.source == Source::ShareGroup).then(Acquisition::default),
             handler_time: HandlerTime::default(),
             is_intake_due: false,
             is_suspended: false,
             is_flushing: false,
-            life: Life::Running,
+            phase: SchedulerPhase::Running,
             revision: 0,
             closing: BTreeSet::new(),
             #[cfg(test)]
@@ -279,7 +279,7 @@ impl<T> Scheduler<T> {
             // A route that gains several partitions keeps slots free for those whose records arrive
             // later.
             if has_gained[route.0] {
-                self.routes[route.0].turns.has_new_partitions = true;
+                self.routes[route.0].slot_claims.has_new_partitions = true;
             }
             has_gained[route.0] = true;
             let id = match self.by_name.get(&name) {
@@ -315,8 +315,8 @@ impl<T> Scheduler<T> {
         let topic = match known {
             Some(topic) => topic,
             None => {
-                self.topics += 1;
-                self.topics
+                self.last_topic_id += 1;
+                self.last_topic_id
             }
         };
         let queue = Queue::new(self.routes[route.0].dispatch);
@@ -343,18 +343,18 @@ impl<T> Scheduler<T> {
                 if let Some(failures) = failures.filter(|failures| !failures.is_empty()) {
                     self.revoked_failures.insert(name.clone(), failures);
                 }
-                discarded.extend(self.partitions[id].revoke().map(|job| (id, job)));
+                discarded.extend(self.partitions[id].revoke().map(|record| (id, record)));
                 let Partition { stage, bytes, .. } = &mut self.partitions[id];
                 self.budget.release(bytes, stage.clear());
                 self.refresh(id);
             }
         }
         for (id, batch) in self.extract_backoffs(|_, partition, _| partition.tracker().is_none()) {
-            discarded.extend(batch.into_jobs().map(|job| (id, job)));
+            discarded.extend(batch.into_records().map(|record| (id, record)));
         }
-        // Releasing a key makes no job ready, because the queues are empty by now.
-        for (id, mut job) in discarded {
-            self.remove(id, &mut job);
+        // Releasing a key makes no record ready, because the queues are empty by now.
+        for (id, mut record) in discarded {
+            self.remove(id, &mut record);
         }
         // A partition outlives its revocation while a call or a transaction still has its id.
         let unused = self.by_name.extract_if(.., |_, id| {
@@ -425,7 +425,7 @@ impl<T> Scheduler<T> {
         let work = if self.routes[route.0].is_sink() {
             self.start_write(route, now)
         } else {
-            let id = self.routes[route.0].turns.first()?.partition;
+            let id = self.routes[route.0].slot_claims.first()?.partition;
             self.start_call(id, now)
         };
         // The next permit lets another worker start at once.
@@ -435,19 +435,19 @@ impl<T> Scheduler<T> {
 
     /// Takes a slot, and reserves the call in the rate limits.
     fn begin_call(&mut self, id: RouteId, purpose: Purpose, records: usize, now: Instant) -> Call {
-        self.calls += 1;
+        self.last_call_id += 1;
         let route = &mut self.routes[id.0];
         route.running += 1;
         if purpose != Purpose::Retry {
             route.first_attempts += 1;
         }
-        route.last_call = self.calls;
-        route.turns.started(now);
-        route.adapt(|adaptive| adaptive.started(self.calls, now));
-        let mut call = Call::new(id, self.calls, purpose, records, now);
+        route.last_call = self.last_call_id;
+        route.slot_claims.started(now);
+        route.adapt(|adaptive| adaptive.started(self.last_call_id, now));
+        let mut call = Call::new(id, self.last_call_id, purpose, records, now);
         // The bound doubles, so a route that grows to n calls requests workers only log n times.
-        if route.running > route.busiest {
-            route.busiest *= 2;
+        if route.running > route.running_bound {
+            route.running_bound *= 2;
             call.wants_workers = true;
         }
         call.is_metered = route.meter(self.limiter.as_mut(), Limiter::reserve);
@@ -482,7 +482,7 @@ impl<T> Scheduler<T> {
     #[inline]
     fn end_handler(&mut self, call: &mut Call, now: Instant) {
         let route = &mut self.routes[call.route.0];
-        if call.stage == Stage::InHandler && route.turn.has_call(call.number) {
+        if call.stage == CallStage::InHandler && route.long_turn.has_call(call.number) {
             self.end_turn(call.route);
         }
         self.routes[call.route.0].returned(call, &mut self.handler_time, now);
@@ -493,11 +493,11 @@ impl<T> Scheduler<T> {
         self.end_handler(call, now);
         let route = &mut self.routes[call.route.0];
         let stage = call.stage;
-        call.stage = Stage::WithoutSlot;
+        call.stage = CallStage::WithoutSlot;
         match stage {
-            Stage::InHandler | Stage::Returned => route.running -= 1,
-            Stage::Detached => {}
-            Stage::WithoutSlot => return,
+            CallStage::InHandler | CallStage::Returned => route.running -= 1,
+            CallStage::Detached => {}
+            CallStage::WithoutSlot => return,
         }
         if route.is_sink() {
             self.write_ended(CallEnd { call, outcome, now });
@@ -516,7 +516,7 @@ impl<T> Scheduler<T> {
     /// Ends a call: returns its slot, and finishes its records or schedules their retry.
     pub fn settle(&mut self, mut work: Work<T>, outcome: Outcome, now: Instant) {
         let call = &mut work.call;
-        let had_slot = call.stage != Stage::WithoutSlot;
+        let had_slot = call.stage != CallStage::WithoutSlot;
         self.end_call(call, outcome, now);
         let first = work.first;
         let rest = work.rest;
@@ -540,16 +540,16 @@ impl<T> Scheduler<T> {
         // A call that has outlasted a revocation finishes nothing: its partition may have been
         // assigned again, and the new assignment reads these records itself.
         if self.partitions[id].revocations != owner.revocations {
-            for job in batch.jobs_mut() {
-                self.remove(id, job);
+            for record in batch.records_mut() {
+                self.remove(id, record);
             }
         } else if outcome.is_finish() {
-            for job in batch.jobs_mut() {
+            for record in batch.records_mut() {
                 if outcome == Outcome::Succeeded {
-                    self.record_succeeded(id, job, call);
+                    self.record_succeeded(id, record, call);
                 }
-                self.partitions[id].finish(job.receipt, now);
-                self.remove(id, job);
+                self.partitions[id].finish(record.receipt, now);
+                self.remove(id, record);
             }
             if outcome == Outcome::GivenUp {
                 self.close_unfounded_breaker(call.route);
@@ -559,8 +559,8 @@ impl<T> Scheduler<T> {
             }
             self.finished(id, end);
         } else if self.is_displaced(id, &batch) {
-            for job in batch.jobs_mut() {
-                self.remove(id, job);
+            for record in batch.records_mut() {
+                self.remove(id, record);
             }
         } else {
             self.retry(id, batch, end);
@@ -596,22 +596,22 @@ impl<T> Scheduler<T> {
     }
 
     /// Stops counting a record that needs no further call, and releases its key and the overdraft.
-    fn remove(&mut self, id: usize, job: &mut PendingRecord<T>) {
-        self.uncount(id, job);
-        self.end_overdraft(job);
-        self.partitions[id].queue.release(job);
+    fn remove(&mut self, id: usize, record: &mut PendingRecord<T>) {
+        self.uncount(id, record);
+        self.end_overdraft(record);
+        self.partitions[id].queue.release(record);
     }
 
     /// Stops counting a record that needs no further call. It may still hold its key, and be the overdraft.
-    fn uncount(&mut self, id: usize, job: &mut PendingRecord<T>) {
-        self.record_left(id, job);
+    fn uncount(&mut self, id: usize, record: &mut PendingRecord<T>) {
+        self.record_left(id, record);
         if let Some(acquisition) = &mut self.acquisition {
-            acquisition.removed(&mut self.partitions[id].acquired, job);
+            acquisition.removed(&mut self.partitions[id].acquired, record);
         }
         let partition = &mut self.partitions[id];
-        partition.jobs -= 1;
-        partition.assigned.failures.remove(job.receipt.number);
-        self.budget.release(&mut partition.bytes, job.bytes);
+        partition.pending -= 1;
+        partition.assigned.failures.remove(record.receipt.number);
+        self.budget.release(&mut partition.bytes, record.bytes);
     }
 
     /// Lists the partition as changed, and derives its state. Every change of a partition, except
@@ -632,7 +632,7 @@ impl<T> Scheduler<T> {
         let route = &self.routes[partition.route.0];
         // Between two calls of a long turn nothing else starts, and the turn's end derives the
         // state.
-        if route.turn.is_between(id) {
+        if route.long_turn.is_between(id) {
             return;
         }
         #[cfg(test)]
@@ -642,7 +642,7 @@ impl<T> Scheduler<T> {
         //
         // A long turn skips this step. Its running call would block the records of its key,
         // although that call ends before the next one starts.
-        if route.turn.partition() != Some(id) {
+        if route.long_turn.partition() != Some(id) {
             let is_probing = partition.permits.is_probing();
             let wanted = if is_probing { usize::MAX } else { 1 };
             partition.queue.examine(wanted);
@@ -677,23 +677,23 @@ impl<T> Scheduler<T> {
 
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
-        let has_turn = partition.wait.is_none() || is_expected;
+        let has_claim = partition.wait.is_none() || is_expected;
         let was_active = partition.is_active;
-        partition.is_active = has_turn || partition.running > 0;
+        partition.is_active = has_claim || partition.running > 0;
         if !was_active {
             // The slot time orders the claims, so the head start is limited before the claim is
             // set.
             let earliest = route.slot_time.saturating_sub(HEAD_START);
             partition.slot_time = partition.slot_time.max(earliest);
         }
-        if has_turn {
-            route.turns.set(Turn {
+        if has_claim {
+            route.slot_claims.set(SlotClaim {
                 running: partition.running - partition.detached,
                 slot_time: partition.slot_time,
                 partition: id,
             });
         } else {
-            route.turns.remove(id);
+            route.slot_claims.remove(id);
         }
         // The collector comes last, because it reads the wait, the gate and the permits.
         if route.is_sink() {

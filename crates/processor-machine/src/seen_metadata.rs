@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn sightings_stand_alone_or_follow_the_finished_offsets() {
+    fn observed_ends_stand_alone_or_follow_the_finished_offsets() {
         let (seen, name) = example();
         for (finished, expected) in [
             ("", FIXTURE.to_owned()),
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn sightings_follow_finished_offsets_that_exceed_the_default_limit() {
+    fn observed_ends_follow_finished_offsets_that_exceed_the_default_limit() {
         let ((seen, name), mut text) = (example(), FINISHED.to_owned() + &"A".repeat(5_000));
         seen.append(&mut text, &name, 10, 8_000);
         assert_eq!(Seen::decode(&text, &name, 10), Some(seen));
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_sightings_and_those_of_another_offset_or_partition_are_ignored() {
+    fn damaged_observed_ends_and_those_of_another_offset_or_partition_are_ignored() {
         let (_, name) = example();
         assert_eq!(Seen::decode(FIXTURE, &name, 11), None);
         assert_eq!(

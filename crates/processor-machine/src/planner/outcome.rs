@@ -138,7 +138,7 @@ pub enum RejectionCause {
 
 /// How far the writes of an aborted transaction have come, in the bytes that its records count.
 #[derive(Debug, Default)]
-struct Progress {
+struct WriteProgress {
     written: u64,
     /// The bytes of each partition's records before its first unwritten output.
     leading: u64,
@@ -156,7 +156,7 @@ impl TransactionPlanner {
     ) -> Conclusion {
         let bytes = selections.iter().map(|selection| selection.bytes()).sum();
         let progress = match ending {
-            Ending::Committed => Progress::default(),
+            Ending::Committed => WriteProgress::default(),
             _ => attribute(selections, report),
         };
         let mut rejections = progress.rejections;
@@ -291,8 +291,8 @@ fn count_accepted<T>(selections: &[&mut Selection<T>]) -> usize {
 
 /// Finds the records to which the report's rejected and unwritten outputs belong. After a
 /// rejection, also marks the records whose outputs were all accepted.
-fn attribute<T>(selections: &mut [&mut Selection<T>], report: &WriteReport) -> Progress {
-    let mut progress = Progress::default();
+fn attribute<T>(selections: &mut [&mut Selection<T>], report: &WriteReport) -> WriteProgress {
+    let mut progress = WriteProgress::default();
     let mut end = 0;
     let mut rejected = &report.rejected[..];
     let mut unwritten = &report.unwritten[..];

@@ -1,4 +1,4 @@
-//! The jobs that wait for an earlier one of their key, and which of those keys are failing.
+//! The records that wait for an earlier one of their key, and which of those keys are failing.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,10 +16,11 @@ pub(crate) struct Onset {
 
 #[derive(Debug)]
 pub(super) struct Blocked<T> {
-    /// The jobs of each key, oldest first. No list is empty.
+    /// The records of each key, oldest first. No list is empty.
     lists: BTreeMap<OrderKey, VecDeque<PendingRecord<T>>>,
     records: usize,
-    /// The first failure of each key that has had no success since, for as long as that key has jobs.
+    /// The first failure of each key that has had no success since, for as long as that key has
+    /// records.
     failing: BTreeMap<OrderKey, Onset>,
     /// The number of blocked records whose keys are failing.
     behind_failures: usize,
@@ -52,50 +53,50 @@ impl<T> Blocked<T> {
         &self,
         is_wanted: impl Fn(&PendingRecord<T>) -> bool,
     ) -> Option<(OrderKey, usize)> {
-        self.lists.iter().find_map(|(key, jobs)| {
-            let index = jobs.iter().position(&is_wanted)?;
+        self.lists.iter().find_map(|(key, records)| {
+            let index = records.iter().position(&is_wanted)?;
             Some((*key, index))
         })
     }
 
-    pub(super) fn push(&mut self, key: OrderKey, job: PendingRecord<T>) {
+    pub(super) fn push(&mut self, key: OrderKey, record: PendingRecord<T>) {
         self.records += 1;
         if self.failing.contains_key(&key) {
             self.behind_failures += 1;
         }
-        // Many keys block only one job, and the budget does not count unused capacity.
-        let jobs = self
+        // Many keys block only one record, and the budget does not count unused capacity.
+        let records = self
             .lists
             .entry(key)
             .or_insert_with(|| VecDeque::with_capacity(1));
-        let is_older = |other: &PendingRecord<T>| other.receipt.number < job.receipt.number;
-        if jobs.back().is_none_or(is_older) {
-            jobs.push_back(job);
+        let is_older = |other: &PendingRecord<T>| other.receipt.number < record.receipt.number;
+        if records.back().is_none_or(is_older) {
+            records.push_back(record);
         } else {
-            jobs.insert(jobs.partition_point(is_older), job);
+            records.insert(records.partition_point(is_older), record);
         }
     }
 
-    /// Takes the key's job that has `index` older ones.
+    /// Takes the key's record that has `index` older ones.
     pub(super) fn take(&mut self, key: OrderKey, index: usize) -> Option<PendingRecord<T>> {
         let Entry::Occupied(mut entry) = self.lists.entry(key) else {
             return None;
         };
-        let jobs = entry.get_mut();
-        let job = jobs.remove(index)?;
-        if jobs.is_empty() {
+        let records = entry.get_mut();
+        let record = records.remove(index)?;
+        if records.is_empty() {
             entry.remove();
-        } else if jobs.capacity() > 1 + 3 * jobs.len() {
-            jobs.shrink_to_fit();
+        } else if records.capacity() > 1 + 3 * records.len() {
+            records.shrink_to_fit();
         }
         self.uncount(key, 1);
-        Some(job)
+        Some(record)
     }
 
     pub(super) fn take_key(&mut self, key: OrderKey) -> VecDeque<PendingRecord<T>> {
-        let jobs = self.lists.remove(&key).unwrap_or_default();
-        self.uncount(key, jobs.len());
-        jobs
+        let records = self.lists.remove(&key).unwrap_or_default();
+        self.uncount(key, records.len());
+        records
     }
 
     fn uncount(&mut self, key: OrderKey, count: usize) {
@@ -123,14 +124,14 @@ impl<T> Blocked<T> {
         }
     }
 
-    /// The jobs of each key, oldest first.
+    /// The records of each key, oldest first.
     pub(super) fn lists_mut(
         &mut self,
     ) -> impl Iterator<Item = impl Iterator<Item = &mut PendingRecord<T>>> {
         self.lists.values_mut().map(VecDeque::iter_mut)
     }
 
-    pub(super) fn into_jobs(self) -> impl Iterator<Item = PendingRecord<T>> {
+    pub(super) fn into_records(self) -> impl Iterator<Item = PendingRecord<T>> {
         self.lists.into_values().flatten()
     }
 }

@@ -13,36 +13,40 @@ impl<T> Queue<T> {
         self.suspects
     }
 
-    /// Returns a job of a call or of a delay to its place. Only a sink's job releases its key.
-    pub(crate) fn put_back(&mut self, mut job: PendingRecord<T>) {
+    /// Returns a record of a call or of a delay to its place. Only a sink's record releases its
+    /// key.
+    pub(crate) fn put_back(&mut self, mut record: PendingRecord<T>) {
         if self.dispatch == Dispatch::Sink {
-            self.release(&job);
-            job.holds_key = false;
+            self.release(&record);
+            record.holds_key = false;
         }
-        job.is_delayed = false;
-        if job.holds_key {
-            self.insert_fresh(job);
+        record.is_delayed = false;
+        if record.holds_key {
+            self.insert_fresh(record);
         } else {
-            self.push(job);
+            self.push(record);
         }
     }
 
-    /// Prepares a job of a call for a backoff, after which it is put back. Returns `None` if it waits for an earlier job of its key
-    /// instead.
-    pub(crate) fn delay(&mut self, mut job: PendingRecord<T>) -> Option<Batch<T>> {
+    /// Prepares a record of a call for a backoff, after which it is put back. Returns `None` if it
+    /// waits for an earlier record of its key instead.
+    pub(crate) fn delay(&mut self, mut record: PendingRecord<T>) -> Option<Batch<T>> {
         if self.dispatch == Dispatch::Sink {
-            self.delay_unclaimed(&mut job);
-        } else if !job.holds_key {
-            self.put_back(job);
+            self.delay_unclaimed(&mut record);
+        } else if !record.holds_key {
+            self.put_back(record);
             return None;
         }
-        job.is_delayed = true;
-        Some(Batch::single(job))
+        record.is_delayed = true;
+        Some(Batch::single(record))
     }
 
     /// Returns the [next retries](Self::next_retries) to their places if they are delayed records, and says whether they were.
     pub(crate) fn rejoin(&mut self, most: usize) -> bool {
-        let count = self.next_retries(most).filter(|job| job.is_delayed).count();
+        let count = self
+            .next_retries(most)
+            .filter(|record| record.is_delayed)
+            .count();
         for _ in 0..count {
             if let Some(batch) = self.pop_retry() {
                 self.put_back(batch.first);
@@ -62,54 +66,55 @@ impl<T> Queue<T> {
     /// as one of its keys is down.
     pub(crate) fn acquit(&mut self) {
         let is_sink = self.dispatch == Dispatch::Sink;
-        self.put_back_retries_while(|job| is_sink || !job.is_in_outage);
+        self.put_back_retries_while(|record| is_sink || !record.is_in_outage);
         self.acquit_if(|_| true);
     }
 
     /// Acquits only the suspects that the handler has not named.
     pub(crate) fn acquit_unnamed(&mut self) {
-        self.acquit_if(|job| !job.is_isolated);
+        self.acquit_if(|record| !record.is_isolated);
     }
 
     fn put_back_retries_while(&mut self, is_wanted: impl Fn(&PendingRecord<T>) -> bool) {
         while self.next_retry().is_some_and(&is_wanted)
             && let Some(batch) = self.pop_retry()
         {
-            for job in batch.into_jobs().rev() {
-                self.put_back(job);
+            for record in batch.into_records().rev() {
+                self.put_back(record);
             }
         }
     }
 
     fn acquit_if(&mut self, is_acquitted: impl Fn(&PendingRecord<T>) -> bool) {
-        // Calls take the oldest jobs, so the suspects come first, among the fresh jobs and among those of each key.
+        // Calls take the oldest records, so the suspects come first, among the fresh records and
+        // among those of each key.
         let mut left = self.suspects;
-        for jobs in self.blocked.lists_mut() {
+        for records in self.blocked.lists_mut() {
             if left == 0 {
                 break;
             }
-            for job in jobs.take_while(|job| job.is_suspect()) {
+            for record in records.take_while(|record| record.is_suspect()) {
                 left -= 1;
-                if is_acquitted(job) {
-                    job.batch_limit = UNLIMITED;
+                if is_acquitted(record) {
+                    record.batch_limit = UNLIMITED;
                     self.suspects -= 1;
                 }
             }
         }
         let mut taken = Vec::new();
         while left > 0
-            && let Some(mut job) = self.take_fresh(0)
+            && let Some(mut record) = self.take_fresh(0)
         {
-            if job.is_suspect() {
+            if record.is_suspect() {
                 left -= 1;
             }
-            if is_acquitted(&job) {
-                job.batch_limit = UNLIMITED;
+            if is_acquitted(&record) {
+                record.batch_limit = UNLIMITED;
             }
-            taken.push(job);
+            taken.push(record);
         }
-        for job in taken {
-            self.insert_fresh(job);
+        for record in taken {
+            self.insert_fresh(record);
         }
     }
 }

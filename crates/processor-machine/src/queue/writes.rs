@@ -11,7 +11,7 @@ use super::{Batch, Keys, OrderKey, PendingRecord, Queue, UNLIMITED};
 
 /// What a write can still take.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct WriteRoom {
     records: usize,
     bytes: u64,
     taken: usize,
@@ -20,7 +20,7 @@ pub(crate) struct Room {
     batch_limit: Option<u32>,
 }
 
-impl Room {
+impl WriteRoom {
     pub(crate) const fn new(records: usize, bytes: u64) -> Self {
         Self {
             records,
@@ -68,37 +68,39 @@ pub(crate) enum Pick {
 }
 
 impl Pick {
-    const fn takes<T>(self, job: &PendingRecord<T>) -> bool {
+    const fn takes<T>(self, record: &PendingRecord<T>) -> bool {
         match self {
             Self::Oldest => true,
-            Self::Unsuspected => !job.is_suspect(),
-            Self::Untried => !job.is_suspect() && job.retries == 0,
+            Self::Unsuspected => !record.is_suspect(),
+            Self::Untried => !record.is_suspect() && record.retries == 0,
         }
     }
 }
 
-/// What the queue knows about the fresh and the delayed jobs that hold no key.
+/// What the queue knows about the fresh and the delayed records that hold no key.
 #[derive(Debug, Default)]
 pub(super) struct Unclaimed {
-    /// The bytes of the fresh jobs that are no suspects.
+    /// The bytes of the fresh records that are no suspects.
     bytes: u64,
-    /// Every other fresh job shares a key with a suspect. Remembering this saves a scan before each write of the search.
+    /// Every other fresh record shares a key with a suspect. Remembering this saves a scan before
+    /// each write of the search.
     is_overtaking_futile: bool,
-    /// The key and the number of each delayed job. Only the later jobs of that key wait for it.
+    /// The key and the number of each delayed record. Only the later records of that key wait for
+    /// it.
     delayed: BTreeSet<(OrderKey, u64)>,
 }
 
 impl Unclaimed {
-    pub(super) const fn add<T>(&mut self, job: &PendingRecord<T>) {
-        if !job.is_suspect() {
-            self.bytes += job.bytes;
+    pub(super) const fn add<T>(&mut self, record: &PendingRecord<T>) {
+        if !record.is_suspect() {
+            self.bytes += record.bytes;
             self.is_overtaking_futile = false;
         }
     }
 
-    pub(super) const fn remove<T>(&mut self, job: &PendingRecord<T>) {
-        if !job.is_suspect() {
-            self.bytes -= job.bytes;
+    pub(super) const fn remove<T>(&mut self, record: &PendingRecord<T>) {
+        if !record.is_suspect() {
+            self.bytes -= record.bytes;
         }
     }
 
@@ -114,7 +116,7 @@ impl<T> Queue<T> {
         self.fresh.values().next()
     }
 
-    /// The number and the bytes of the jobs that [`Pick::Unsuspected`] may find.
+    /// The number and the bytes of the records that [`Pick::Unsuspected`] may find.
     pub(crate) fn unsuspected(&self) -> (usize, u64) {
         if self.suspects() > 0 && self.unclaimed.is_overtaking_futile {
             return (0, 0);
@@ -122,22 +124,22 @@ impl<T> Queue<T> {
         (self.fresh.len() - self.suspects(), self.unclaimed.bytes)
     }
 
-    /// Releases the job's key, but makes the later jobs of that key wait until it is put back or released. Earlier ones may still be
-    /// written.
-    pub(super) fn delay_unclaimed(&mut self, job: &mut PendingRecord<T>) {
-        self.release(job);
-        job.holds_key = false;
-        if let Some(key) = job.key {
-            self.unclaimed.delayed.insert((key, job.receipt.number));
+    /// Releases the record's key, but makes the later records of that key wait until it is put back
+    /// or released. Earlier ones may still be written.
+    pub(super) fn delay_unclaimed(&mut self, record: &mut PendingRecord<T>) {
+        self.release(record);
+        record.holds_key = false;
+        if let Some(key) = record.key {
+            self.unclaimed.delayed.insert((key, record.receipt.number));
         }
     }
 
     /// Makes the records fresh again that have waited for this one's key.
-    pub(super) fn unblock_after(&mut self, job: &PendingRecord<T>) {
-        let Some(key) = job.key else { return };
+    pub(super) fn unblock_after(&mut self, record: &PendingRecord<T>) {
+        let Some(key) = record.key else { return };
         let delayed = &mut self.unclaimed.delayed;
-        let was_blocking =
-            job.holds_key || (job.is_delayed && delayed.remove(&(key, job.receipt.number)));
+        let was_blocking = record.holds_key
+            || (record.is_delayed && delayed.remove(&(key, record.receipt.number)));
         if was_blocking {
             for blocked in self.blocked.take_key(key) {
                 self.insert_fresh(blocked);
@@ -145,19 +147,20 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Takes the oldest jobs of `pick` that fit into the write. `size` converts a job's bytes to those that the write counts.
+    /// Takes the oldest records of `pick` that fit into the write. `size` converts a record's bytes
+    /// to those that the write counts.
     pub(crate) fn pop_for_write(
         &mut self,
         pick: Pick,
-        room: &mut Room,
+        room: &mut WriteRoom,
         size: impl Fn(u64) -> u64,
     ) -> Option<Batch<T>> {
         // Each fresh record is either blocked, because its key is held elsewhere, or overtaken,
         // because the write leaves it or an earlier one of its key out, or added to the write.
-        let mut jobs = Vec::new();
+        let mut records = Vec::new();
         let mut own_keys = Keys::default();
         let vacant = room.records.saturating_sub(room.taken);
-        jobs.reserve(self.fresh.len().min(vacant));
+        records.reserve(self.fresh.len().min(vacant));
         let mut overtaken = Vec::new();
         let mut overtaken_keys = Keys::default();
         while let Some(next) = self.first_fresh() {
@@ -171,18 +174,18 @@ impl<T> Queue<T> {
             if held.is_none() && !is_overtaken && !room.take(next.batch_limit, size(next.bytes)) {
                 break;
             }
-            let Some(mut job) = self.take_fresh(0) else {
+            let Some(mut record) = self.take_fresh(0) else {
                 break;
             };
             if let Some(key) = held {
                 // The record that holds its key explains the failure of the write that they shared.
-                job.batch_limit = UNLIMITED;
-                self.block(key, job);
+                record.batch_limit = UNLIMITED;
+                self.block(key, record);
             } else if is_overtaken {
-                overtaken_keys.extend(job.key);
-                overtaken.push(job);
+                overtaken_keys.extend(record.key);
+                overtaken.push(record);
             } else {
-                job.holds_key = match job.key {
+                record.holds_key = match record.key {
                     None => true,
                     // Only the write's first record of a key holds that key.
                     Some(_) if is_own => false,
@@ -191,18 +194,21 @@ impl<T> Queue<T> {
                         self.held_keys.insert(key)
                     }
                 };
-                jobs.push(job);
+                records.push(record);
             }
         }
         let is_futile = pick == Pick::Unsuspected && !overtaken.is_empty() && self.fresh.len() == 0;
-        for job in overtaken {
-            self.insert_fresh(job);
+        for record in overtaken {
+            self.insert_fresh(record);
         }
         self.unclaimed.is_overtaking_futile |= is_futile;
-        if jobs.is_empty() {
+        if records.is_empty() {
             return None;
         }
-        let first = jobs.remove(0);
-        Some(Batch { first, rest: jobs })
+        let first = records.remove(0);
+        Some(Batch {
+            first,
+            rest: records,
+        })
     }
 }

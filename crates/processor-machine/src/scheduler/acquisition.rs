@@ -36,7 +36,7 @@ const SLOW_FACTOR: u32 = 4;
 
 /// The unfinished records, of one partition or of all, that were in a failed call.
 #[derive(Debug, Clone, Copy, Default)]
-struct Failing {
+struct FailingCounts {
     records: usize,
     /// The failing records that no success has made up for.
     run: usize,
@@ -46,7 +46,7 @@ struct Failing {
 /// delivery attempts, so it has no such state.
 #[derive(Debug, Default)]
 pub(super) struct Acquisition {
-    failing: Failing,
+    failing: FailingCounts,
     latest_outcome: Option<Outcome>,
     /// The partitions with unfinished records. The scheduler keeps each partition that ever had a
     /// record, so a scan of all would make every poll pay for the idle ones.
@@ -58,7 +58,7 @@ pub(super) struct Acquisition {
 /// What a share group knows about the records of one partition.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Acquired {
-    failing: Failing,
+    failing: FailingCounts,
     /// The running records that are not failing.
     on_trial: usize,
     /// The partition's id.
@@ -67,14 +67,14 @@ pub(super) struct Acquired {
 
 impl Acquired {
     pub(super) fn call_started<T>(&mut self, batch: &Batch<T>) {
-        self.on_trial += batch.jobs().filter(|job| !job.is_failing).count();
+        self.on_trial += batch.records().filter(|record| !record.is_failing).count();
     }
 }
 
 impl<T> Partition<T> {
     /// The records that wait for their first call.
     const fn untried(&self) -> usize {
-        self.jobs - self.acquired.failing.records - self.acquired.on_trial
+        self.pending - self.acquired.failing.records - self.acquired.on_trial
     }
 
     /// Whether the partition's untried records wait for something other than a slot. Its due retries start before them, so after an
@@ -171,10 +171,10 @@ impl Acquisition {
             let run = self.failing.run.min(tolerance(route));
             self.failing.run = run.saturating_sub(GROWTH * batch.len());
         }
-        for job in batch.jobs_mut().filter(|job| !job.is_failing) {
+        for record in batch.records_mut().filter(|record| !record.is_failing) {
             acquired.on_trial -= 1;
             if !outcome.is_finish() {
-                job.is_failing = true;
+                record.is_failing = true;
                 for failing in [&mut acquired.failing, &mut self.failing] {
                     failing.records += 1;
                     failing.run += 1;
@@ -183,8 +183,8 @@ impl Acquisition {
         }
     }
 
-    pub(super) fn removed<T>(&mut self, acquired: &mut Acquired, job: &mut PendingRecord<T>) {
-        if std::mem::take(&mut job.is_failing) {
+    pub(super) fn removed<T>(&mut self, acquired: &mut Acquired, record: &mut PendingRecord<T>) {
+        if std::mem::take(&mut record.is_failing) {
             for failing in [&mut acquired.failing, &mut self.failing] {
                 failing.records -= 1;
                 failing.run = failing.run.min(failing.records);
@@ -261,13 +261,15 @@ impl<T> Scheduler<T> {
     /// Keeps slots free for the partitions of a share group that have had no record yet.
     #[doc(hidden)]
     pub fn expect_traffic(&mut self, now: Instant) {
-        self.routes[RouteId::ONLY.0].turns.caught_up(UNSEEN, now);
+        self.routes[RouteId::ONLY.0]
+            .slot_claims
+            .caught_up(UNSEEN, now);
     }
 
     /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
     pub fn stream_vacancies(&self) -> usize {
         let route = &self.routes[RouteId::ONLY.0];
-        if route.turns.is_empty() {
+        if route.slot_claims.is_empty() {
             self.vacancies().min(route.running.max(1))
         } else {
             0
@@ -310,7 +312,7 @@ impl<T> Scheduler<T> {
     /// Whether every unfinished record of a share group's partition has been in a call that failed.
     pub fn is_only_retrying(&self, name: &TopicPartition) -> bool {
         self.get(name)
-            .is_none_or(|found| found.jobs == found.acquired.failing.records)
+            .is_none_or(|found| found.pending == found.acquired.failing.records)
     }
 
     /// Whether a share group must acquire no records of the partition for now.

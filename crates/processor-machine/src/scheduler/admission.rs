@@ -53,7 +53,7 @@ pub enum Oversized {
 }
 
 /// The bytes that a partition may add, from its share and from the pool.
-struct Room {
+struct MemoryRoom {
     /// The size of the largest record that fits.
     total: u64,
     /// The part of `total` that one round may take, which leaves some of the pool to the round's
@@ -76,7 +76,7 @@ pub(super) struct Overdraft {
 
 /// A failed overdraft whose copy was dropped.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Deferred {
+pub(super) struct DeferredRecord {
     receipt: Receipt,
     failures: u32,
     retries: u32,
@@ -98,7 +98,8 @@ impl<T> Partition<T> {
     pub(super) fn is_running_low(&self, routes: &[Route]) -> bool {
         let fresh = self.queue.fresh();
         let route = &routes[self.route.0];
-        fresh < route.batch_size || fresh.saturating_mul(route.turns.len().max(1)) < route.enough()
+        fresh < route.batch_size
+            || fresh.saturating_mul(route.slot_claims.len().max(1)) < route.enough()
     }
 
     /// The room that the partition waits for. It continues only with room for more than one record, so that each finished record does
@@ -127,7 +128,7 @@ impl<T> Scheduler<T> {
     /// The bytes that the partition may add now. Only a partition that is running low may use the
     /// pool: reading ahead is no reason for it, and a stopped route would only keep the pool from
     /// the others.
-    fn room(&self, id: usize) -> Room {
+    fn room(&self, id: usize) -> MemoryRoom {
         let partition = &self.partitions[id];
         let route = self.route_of(id);
         let budget = &self.budget;
@@ -152,7 +153,7 @@ impl<T> Scheduler<T> {
         } else {
             left
         };
-        Room {
+        MemoryRoom {
             total: reserved + budget.pool_free().saturating_sub(left),
             round: reserved + budget.pool_free().saturating_sub(left_by_round) / 2,
         }
@@ -178,7 +179,7 @@ impl<T> Scheduler<T> {
             self.budget.pool()
         } else if partition.records() < fewest {
             0
-        } else if route.has_outputs && partition.jobs < needed {
+        } else if route.has_outputs && partition.pending < needed {
             // Inputs that left the pool short would make the partition wait for the write of each single record.
             self.budget.pool() / 8
         } else if route.has_outputs || partition.detached > 0 || self.staging.has_outputs() {
@@ -199,10 +200,10 @@ impl<T> Scheduler<T> {
 
     /// Lets another record be the overdraft, if this one is. Returns its size, or else 0.
     #[inline]
-    pub(super) fn end_overdraft(&mut self, job: &PendingRecord<T>) -> u64 {
+    pub(super) fn end_overdraft(&mut self, record: &PendingRecord<T>) -> u64 {
         let ended = self
             .overdraft
-            .take_if(|overdraft| overdraft.number == job.receipt.number);
+            .take_if(|overdraft| overdraft.number == record.receipt.number);
         ended.map_or(0, |overdraft| overdraft.bytes)
     }
 
@@ -454,24 +455,24 @@ impl<T> Scheduler<T> {
             Some((_, batch)) => Some(batch),
             None => queue.pop_retry().or_else(|| queue.pop_nth(0)),
         };
-        let Some(mut job) = batch.map(|batch| batch.first) else {
+        let Some(mut record) = batch.map(|batch| batch.first) else {
             return;
         };
-        self.remove(id, &mut job);
+        self.remove(id, &mut record);
         let partition = &mut self.partitions[id];
         match &mut partition.assigned.tracker {
             // The consumer will not offer this reception again, so it would hold the commits back
             // permanently.
-            Some(tracker) if overdraft.is_passed => tracker.finish(job.receipt),
+            Some(tracker) if overdraft.is_passed => tracker.finish(record.receipt),
             tracker => {
                 if let Some(tracker) = tracker {
-                    tracker.unfinished.drop_record(job.receipt.number);
+                    tracker.unfinished.drop_record(record.receipt.number);
                 }
-                partition.assigned.deferred = Some(Deferred {
-                    receipt: job.receipt,
-                    failures: job.failures,
-                    retries: job.retries,
-                    first_failure: job.first_failure,
+                partition.assigned.deferred = Some(DeferredRecord {
+                    receipt: record.receipt,
+                    failures: record.failures,
+                    retries: record.retries,
+                    first_failure: record.first_failure,
                     retry_at: overdraft.retry_at,
                 });
             }

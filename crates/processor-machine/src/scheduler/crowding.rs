@@ -16,7 +16,7 @@ mod relief;
 use std::time::{Duration, Instant};
 
 pub(super) use self::failures::Failures;
-use self::failures::{Failed, Standing};
+use self::failures::{Failed, GiveUpStatus};
 pub(super) use self::relief::Relief;
 use super::dependency::Blame;
 use super::partition::Partition;
@@ -99,7 +99,7 @@ impl<T> Scheduler<T> {
     /// Registers a failure before its call is settled.
     pub(super) fn note_setback(&mut self, work: &Work<T>, setback: Setback<'_>, now: Instant) {
         let partition = &mut self.partitions[work.owner.partition];
-        let job = &work.first;
+        let record = &work.first;
         // A share group acquires records only as fast as its calls end, and it has no metadata.
         if self.limits.source == Source::ShareGroup
             || partition.revocations != work.owner.revocations
@@ -107,18 +107,18 @@ impl<T> Scheduler<T> {
             return;
         }
         let failures = &mut partition.assigned.failures;
-        let number = job.receipt.number;
+        let number = record.receipt.number;
         let mut earlier = failures.get(number).map(|failed| failed.onset);
         // The time of a reported outage does not count towards the grace.
         if setback.fault.mark == Some(Mark::Outage) {
             earlier = None;
-            partition.queue.forget_failure(job);
+            partition.queue.forget_failure(record);
         }
         let onset = Onset {
             at: now,
-            latest_call: self.calls,
+            latest_call: self.last_call_id,
         };
-        let onset = partition.queue.key_failed(job, earlier.unwrap_or(onset));
+        let onset = partition.queue.key_failed(record, earlier.unwrap_or(onset));
         let route = &mut self.routes[partition.route.0];
         route.relief.failed(&work.call, now);
         let ends_from = match setback.blame {
@@ -126,14 +126,14 @@ impl<T> Scheduler<T> {
             Blame::Record => setback.time_left.and_then(|left| now.checked_add(left)),
             Blame::Undecided | Blame::Outage => None,
         };
-        let standing = match route.limits.when_full {
-            WhenFull::GiveUp if setback.fault.is_ordinary() => Standing::Expendable,
-            WhenFull::GiveUp | WhenFull::Wait => Standing::Protected,
+        let status = match route.limits.when_full {
+            WhenFull::GiveUp if setback.fault.is_ordinary() => GiveUpStatus::Expendable,
+            WhenFull::GiveUp | WhenFull::Wait => GiveUpStatus::Protected,
         };
         let failed = Failed {
             onset,
             ends_from,
-            standing,
+            status,
         };
         failures.set(number, failed);
     }
@@ -271,9 +271,9 @@ impl<T> Scheduler<T> {
         let candidate = assigned.failures.oldest_candidate(is_waiting);
         let (number, due) = candidate.ok_or(Obstacle::NoRecord)?;
         let mut failed = assigned.failures.get(number).ok_or(Obstacle::NoRecord)?;
-        if failed.standing != Standing::Sacrificed {
+        if failed.status != GiveUpStatus::Sacrificed {
             self.pay_for_sacrifice(id, failed.onset, now)?;
-            failed.standing = Standing::Sacrificed;
+            failed.status = GiveUpStatus::Sacrificed;
         }
         let partition = &mut self.partitions[id];
         partition.assigned.failures.set(number, failed);

@@ -136,7 +136,7 @@ impl Delays {
     pub(super) fn suspend<T>(&mut self, id: usize, partition: &mut Partition<T>) {
         self.set(id, partition, None);
         let observed_ends = std::mem::take(&mut partition.assigned.delay.observed_ends);
-        if let Some(kept) = observed_ends.bequeath()
+        if let Some(kept) = observed_ends.for_next_assignment()
             && let Some(now) = self.now
         {
             self.departed.insert(partition.name.clone(), (kept, now));

@@ -24,7 +24,7 @@ use self::budget::RetryBudget;
 pub(super) use self::budget::{Attempt, Permits};
 pub(super) use self::pacing::Slots;
 
-use super::work::{Call, Outcome, Stage};
+use super::work::{Call, CallStage, Outcome};
 
 /// This many failures suggest that the dependency is at fault, and not the records.
 pub(super) const OUTAGE_FAILURES: u32 = 8;
@@ -145,7 +145,7 @@ impl Dependency {
     /// [`crowded_since`](Self::crowded_since).
     pub(super) fn failed(&mut self, call: &Call, slots: usize, now: Instant) {
         // A call whose output is rejected has returned its slot long ago.
-        if matches!(call.stage, Stage::Detached | Stage::WithoutSlot) {
+        if matches!(call.stage, CallStage::Detached | CallStage::WithoutSlot) {
             return;
         }
         let time = now.saturating_duration_since(call.started);

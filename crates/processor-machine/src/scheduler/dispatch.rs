@@ -4,7 +4,7 @@
 
 use std::time::Instant;
 
-use super::drain::Life;
+use super::drain::SchedulerPhase;
 use super::rounds::Backlog;
 use super::turns::half;
 use super::work::{CallEnd, Purpose};
@@ -18,18 +18,18 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let route = partition.route;
         let waiting = partition.queue.len();
-        let own = &self.routes[route.0];
-        let has_rate = own.limiter.is_some() || self.limiter.is_some();
-        let (batch, purpose) = partition.pop(own.batch_size, has_rate)?;
+        let state = &self.routes[route.0];
+        let has_rate = state.limiter.is_some() || self.limiter.is_some();
+        let (batch, purpose) = partition.pop(state.batch_size, has_rate)?;
         if batch.first.retries == 0 && !partition.permits.is_failing() {
             partition.advanced_at = Some(now);
         }
         self.note_caught_up(id, now);
         let mut call = self.begin_call(route, purpose, batch.len(), now);
         let owner = self.run(id, &batch);
-        let own = &mut self.routes[route.0];
-        let records = waiting.max(own.fresh);
-        call.turn_place = own.turn.call_started(id, call.number, records, now);
+        let state = &mut self.routes[route.0];
+        let records = waiting.max(state.fresh);
+        call.turn_place = state.long_turn.call_started(id, call.number, records, now);
         // The later calls of a long turn leave the derived state to the end of the turn.
         if call.turn_place <= 1 {
             self.derive(id);
@@ -47,9 +47,9 @@ impl<T> Scheduler<T> {
         let partition = &self.partitions[id];
         let route = &mut self.routes[end.call.route.0];
         if end.outcome != Outcome::Succeeded {
-            route.turns.failed(id);
+            route.slot_claims.failed(id);
         } else if partition.running - partition.detached + 1 >= half(route.limits.concurrency) {
-            route.turns.succeeded_at_half(id, end.now);
+            route.slot_claims.succeeded_at_half(id, end.now);
         }
         self.note_caught_up(id, end.now);
     }
@@ -60,7 +60,7 @@ impl<T> Scheduler<T> {
             return self.write_again(id, batch, end);
         }
         let route = &mut self.routes[end.call.route.0];
-        route.turns.failed(id);
+        route.slot_claims.failed(id);
         let may_have_bad_record = end.outcome == Outcome::Failed || end.call.is_divided();
         if route.dispatch == Dispatch::Batch && may_have_bad_record {
             return self.write_again(id, batch, end);
@@ -79,9 +79,11 @@ impl<T> Scheduler<T> {
         let partition = &self.partitions[id];
         if partition.queue.len() == 0
             && (partition.assigned.backlog == Backlog::None || partition.is_delayed())
-            && self.life == Life::Running
+            && self.phase == SchedulerPhase::Running
         {
-            self.routes[partition.route.0].turns.caught_up(id, now);
+            self.routes[partition.route.0]
+                .slot_claims
+                .caught_up(id, now);
         }
     }
 }

@@ -29,7 +29,7 @@ pub enum Stop {
 
 /// How far a shutdown has come. A scheduler only moves to later variants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Life {
+pub(super) enum SchedulerPhase {
     Running,
     /// Only a drain starts calls.
     Stopping,
@@ -62,10 +62,10 @@ pub(super) struct Closing {
 
 impl Closing {
     /// The latest time at which a call may start and still be expected to end by the deadline.
-    fn last_start(self, route: &Route, life: Life) -> Option<Instant> {
+    fn last_start(self, route: &Route, phase: SchedulerPhase) -> Option<Instant> {
         // A share group's record that does not start has wasted its attempt, so a call that just fits is worth the risk.
-        let factor = match life {
-            Life::UsingUpAcquired => 1,
+        let factor = match phase {
+            SchedulerPhase::UsingUpAcquired => 1,
             _ => SAFETY_FACTOR,
         };
         let needed = route.recent_call_time().saturating_mul(factor);
@@ -77,17 +77,17 @@ impl<T> Scheduler<T> {
     /// Begins a shutdown.
     pub fn stop(&mut self, cause: Stop) {
         let requested = match (cause, self.limits.source) {
-            (Stop::Requested, Source::Log) => Life::Stopping,
-            (Stop::Requested | Stop::Error, Source::ShareGroup) => Life::UsingUpAcquired,
-            (Stop::Error, Source::Log) | (Stop::NoHandler, _) => Life::Halted,
+            (Stop::Requested, Source::Log) => SchedulerPhase::Stopping,
+            (Stop::Requested | Stop::Error, Source::ShareGroup) => SchedulerPhase::UsingUpAcquired,
+            (Stop::Error, Source::Log) | (Stop::NoHandler, _) => SchedulerPhase::Halted,
         };
-        self.life = self.life.max(requested);
+        self.phase = self.phase.max(requested);
         self.interrupt_rounds();
         for route in &mut self.routes {
-            route.turns.expect_no_traffic();
+            route.slot_claims.expect_no_traffic();
         }
 
-        if self.life != Life::UsingUpAcquired {
+        if self.phase != SchedulerPhase::UsingUpAcquired {
             for id in Vec::from_iter(self.by_name.values().copied()) {
                 self.shut(id);
             }
@@ -96,7 +96,7 @@ impl<T> Scheduler<T> {
 
     /// Whether no further call starts, not even in a drain.
     pub fn is_halted(&self) -> bool {
-        self.life == Life::Halted
+        self.phase == SchedulerPhase::Halted
     }
 
     /// Ends a call that has no result. Its records are retried, unless a share group is stopping, whose close releases them.
@@ -108,9 +108,11 @@ impl<T> Scheduler<T> {
 
     /// The outcome of a call that has ended without a result.
     pub(super) const fn abandonment(&self) -> Outcome {
-        match self.life {
-            Life::UsingUpAcquired => Outcome::GivenUp,
-            Life::Running | Life::Stopping | Life::Halted => Outcome::Abandoned,
+        match self.phase {
+            SchedulerPhase::UsingUpAcquired => Outcome::GivenUp,
+            SchedulerPhase::Running | SchedulerPhase::Stopping | SchedulerPhase::Halted => {
+                Outcome::Abandoned
+            }
         }
     }
 
@@ -148,7 +150,7 @@ impl<T> Scheduler<T> {
         let margin = match drain {
             Drain::Running => None,
             // The intake of all partitions waits for a revocation, and the next owner reads a backlog just as well.
-            Drain::Collected if self.life == Life::Running && has_backlog => None,
+            Drain::Collected if self.phase == SchedulerPhase::Running && has_backlog => None,
             // Writes start only in the first half of a drain, which leaves time for a slow one.
             Drain::Collected => route.is_sink().then_some(half),
             // A record whose outputs or letter are unacknowledged at the deadline is repeated like one whose call is cancelled.
@@ -168,7 +170,7 @@ impl<T> Scheduler<T> {
             deadline,
             margin: Reverse(margin),
         });
-        let last_start = closing.and_then(|closing| closing.last_start(route, self.life));
+        let last_start = closing.and_then(|closing| closing.last_start(route, self.phase));
         let last_start = last_start.filter(|last| now <= *last && !self.is_halted());
         let partition = &mut self.partitions[id];
         partition.assigned.is_draining = true;
@@ -192,7 +194,7 @@ impl<T> Scheduler<T> {
     /// Closes the draining partitions whose time is up. A worker takes its next call before the drain can look again.
     pub(super) fn close_late_partitions(&mut self, now: Instant) {
         while let Some(&(closing, id)) = self.closing.first()
-            && closing.last_start(self.route_of(id), self.life) < Some(now)
+            && closing.last_start(self.route_of(id), self.phase) < Some(now)
         {
             self.closing.pop_first();
             self.shut(id);
@@ -214,7 +216,7 @@ impl<T> Scheduler<T> {
     /// Whether a share group has a call or a write that is running, or a call that can start by `deadline`.
     pub fn is_busy(&self, deadline: Instant) -> bool {
         // A partition without a turn has no record ready, and no drain waits for the reason.
-        let mut ready = self.routes[RouteId::ONLY.0].turns.partitions();
+        let mut ready = self.routes[RouteId::ONLY.0].slot_claims.partitions();
         let will_start = |id| self.wait_of(id).is_none_or(|wait| wait.ends_by(deadline));
         self.running_records + self.staging.awaited > 0 || ready.any(will_start)
     }

@@ -78,8 +78,8 @@ impl<T> Scheduler<T> {
     /// Forgets the partition's end. After a truncation or in a recreated topic, the position might never reach it.
     pub(super) fn reset_end(&mut self, id: usize) {
         if self.limits.is_bounded {
-            self.calls += 1;
-            self.partitions[id].assigned.end = End::Unknown(Lookup(self.calls));
+            self.last_call_id += 1;
+            self.partitions[id].assigned.end = End::Unknown(Lookup(self.last_call_id));
         }
     }
 

@@ -26,12 +26,12 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
         let name = &partition.name;
         assert_eq!(scheduler.by_name.get(name), Some(&id));
         assert!(
-            partition.jobs >= partition.queue.len() + partition.running,
+            partition.pending >= partition.queue.len() + partition.running,
             "{name}: records"
         );
         assert!(
             partition.bytes == 0
-                || partition.jobs + partition.stage.count + partition.selections > 0,
+                || partition.pending + partition.stage.count + partition.selections > 0,
             "{name}: bytes"
         );
 
@@ -45,7 +45,7 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
         let segments = partition.tracker().into_iter().flat_map(Tracker::all);
         segments.for_each(Segments::check);
         // What is derived from a partition's state waits for the end of its turn.
-        if scheduler.route_of(id).turn.partition() == Some(id) {
+        if scheduler.route_of(id).long_turn.partition() == Some(id) {
             continue;
         }
 
@@ -60,13 +60,13 @@ pub(crate) fn check_invariants<T>(scheduler: &Scheduler<T>) {
         );
 
         // An empty partition keeps its turn for the records that the next round brings.
-        let has_turn = scheduler
+        let has_claim = scheduler
             .route_of(id)
-            .turns
+            .slot_claims
             .partitions()
             .any(|other| other == id);
         assert!(
-            has_turn == wait.is_none() || partition.queue.len() == 0,
+            has_claim == wait.is_none() || partition.queue.len() == 0,
             "{name}: turn"
         );
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use kafka_types::TopicPartition;
 
 use super::acquisition::Acquired;
-use super::admission::Deferred;
+use super::admission::DeferredRecord;
 use super::crowding::Failures;
 use super::delay::Delay;
 use super::dependency::{Attempt, Permits};
@@ -42,7 +42,7 @@ pub(super) struct Partition<T> {
     pub(super) queue: Queue<T>,
     pub(super) permits: Permits,
     /// The records that are waiting, running or in backoff.
-    pub(super) jobs: usize,
+    pub(super) pending: usize,
     /// What the partition counts against the budget.
     pub(super) bytes: u64,
     /// The part of `bytes` that finished records take in segments with unfinished ones.
@@ -99,7 +99,7 @@ pub(super) struct Assigned {
     pub(super) needed: Option<u64>,
     /// The partition's place in the queue for the overdraft.
     pub(super) claim: Option<u64>,
-    pub(super) deferred: Option<Deferred>,
+    pub(super) deferred: Option<DeferredRecord>,
     /// The highest finished offset, and the time of the latest finish.
     pub(super) last_finish: Option<(i64, Instant)>,
 }
@@ -114,7 +114,7 @@ impl<T> Partition<T> {
             revocations: 0,
             queue,
             permits: Permits::default(),
-            jobs: 0,
+            pending: 0,
             bytes: 0,
             waste: 0,
             running: 0,
@@ -172,7 +172,7 @@ impl<T> Partition<T> {
 
     /// The records in memory, including the staged ones.
     pub(super) const fn records(&self) -> usize {
-        self.jobs + self.stage.count
+        self.pending + self.stage.count
     }
 
     /// Whether one of the partition's records is in a handler, or waits for the acknowledgement of
@@ -187,7 +187,8 @@ impl<T> Partition<T> {
             .is_some_and(|tracker| tracker.is_unfinished(receipt))
     }
 
-    /// Ends the assignment, and returns the waiting jobs. Those in a call or in backoff are not among them.
+    /// Ends the assignment, and returns the waiting records. The records in a call or in backoff
+    /// are not among them.
     pub(super) fn revoke(&mut self) -> impl Iterator<Item = PendingRecord<T>> + use<T> {
         self.assigned = Assigned::default();
         self.revocations += 1;
@@ -216,7 +217,7 @@ impl<T> Partition<T> {
             // Only a new record's success can pay for more room.
             room @ 1.. if self.assigned.failures.awaits_success => room,
             // A single record overtakes nothing, so it needs no metadata.
-            _ if self.jobs + self.stage.writing == 0 => 1,
+            _ if self.pending + self.stage.writing == 0 => 1,
             _ => 0,
         }
     }

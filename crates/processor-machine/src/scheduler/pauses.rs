@@ -103,7 +103,7 @@ struct Pressure {
 
 impl Route {
     const fn has_idle_slots(&self) -> bool {
-        self.running < self.concurrency() && self.turns.is_empty()
+        self.running < self.concurrency() && self.slot_claims.is_empty()
     }
 
     /// The time of a call, if the wait for a rate limit, a hold or a pause counts as part of it.
@@ -212,7 +212,8 @@ impl Starved {
         let has_untried = self.untried_topics.iter().any(|id| *id != partition.topic);
         let is_slower =
             (self.fastest.is_some_and(is_faster) || has_untried) && call_time >= SLOWER_CALL;
-        let rounds = u32::try_from(partition.jobs / partition.running.max(1)).unwrap_or(u32::MAX);
+        let rounds =
+            u32::try_from(partition.pending / partition.running.max(1)).unwrap_or(u32::MAX);
         let supply = call_time.saturating_mul(rounds.max(1));
         if self.is_urgent {
             true

@@ -83,9 +83,9 @@ impl<T> Scheduler<T> {
     pub fn note_error(&mut self, work: &Work<T>, error: &str) {
         let owners = work.others.iter().map(|(owner, _)| owner);
         let others = owners.zip(work.other_heads());
-        for (owner, job) in std::iter::once((&work.owner, &work.first)).chain(others) {
+        for (owner, record) in std::iter::once((&work.owner, &work.first)).chain(others) {
             let partition = &mut self.partitions[owner.partition];
-            let offset = job.receipt.offset;
+            let offset = record.receipt.offset;
             let is_lowest = partition
                 .assigned
                 .last_error
@@ -123,7 +123,8 @@ impl<T> Scheduler<T> {
     #[doc(hidden)]
     pub fn do_all_slots_hang(&self, route: RouteId, since: Instant) -> bool {
         let route = &self.routes[route.0];
-        route.running >= route.concurrency() && route.turns.last_start.is_some_and(|at| at <= since)
+        route.running >= route.concurrency()
+            && route.slot_claims.last_start.is_some_and(|at| at <= since)
     }
 
     /// Whether staged or unread records of the partition wait for room in its commit metadata, and not just for a slot.
@@ -145,7 +146,7 @@ impl<T> Scheduler<T> {
             // A job also pauses a partition that has reached its end.
             (self.is_full(id) || partition.assigned.is_paused)
                 && partition.is_reading()
-                && partition.jobs > partition.running
+                && partition.pending > partition.running
                 && partition.stage.bytes <= partition.bytes / 2
                 && partition.metadata_room(&self.limits) > 0
                 && matches!(
@@ -169,7 +170,7 @@ impl<T> Scheduler<T> {
         let waiting = partitions().map(|(_, found)| found.queue.len()).sum();
         let mut unfinished = 0;
         for (_, partition) in partitions() {
-            unfinished += partition.jobs;
+            unfinished += partition.pending;
             if partition.assigned.deferred.is_some() {
                 unfinished += 1;
             }

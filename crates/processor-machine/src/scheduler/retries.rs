@@ -12,7 +12,7 @@ use super::work::CallEnd;
 use super::{Outcome, Retry, RouteId, Scheduler};
 use crate::queue::{Batch, Dispatch};
 
-/// Calls and their partitions, by the end of the backoff and the number of the first job.
+/// Calls and their partitions, by the end of the backoff and the number of the first record.
 pub(super) type Backoffs<T> = BTreeMap<(Instant, u64), (usize, Batch<T>)>;
 
 impl<T> Scheduler<T> {
@@ -42,19 +42,19 @@ impl<T> Scheduler<T> {
             Retry::After(delay) => delay,
         };
         let due = now + delay;
-        for job in batch.jobs_mut() {
-            job.retries = job.retries.saturating_add(1);
-            job.has_delay = matches!(retry, Retry::After(_));
-            job.is_isolated |= matches!(outcome, Outcome::Failed | Outcome::Named);
-            let is_outage = outcome == Outcome::Outage && job.holds_key;
-            self.record_failed(id, job, is_outage, end);
+        for record in batch.records_mut() {
+            record.retries = record.retries.saturating_add(1);
+            record.has_delay = matches!(retry, Retry::After(_));
+            record.is_isolated |= matches!(outcome, Outcome::Failed | Outcome::Named);
+            let is_outage = outcome == Outcome::Outage && record.holds_key;
+            self.record_failed(id, record, is_outage, end);
         }
         if batch.first.holds_key || matches!(outcome, Outcome::Outage | Outcome::Overloaded) {
             return self.retry_at(due, id, batch);
         }
         // A retry would overtake the earlier record that holds the key.
-        for job in batch.into_jobs() {
-            self.partitions[id].queue.push(job);
+        for record in batch.into_records() {
+            self.partitions[id].queue.push(record);
         }
     }
 
@@ -127,7 +127,7 @@ impl<T> Scheduler<T> {
             let route = &mut self.routes[id.0];
             route.end_waits(self.limiter.as_mut(), now);
             route.adapt(|adaptive| adaptive.check(now));
-            if route.turn.is_blocked(now) {
+            if route.long_turn.is_blocked(now) {
                 self.waited(id);
             }
             self.grant_permits(id, now);

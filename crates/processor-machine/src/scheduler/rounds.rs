@@ -2,7 +2,7 @@
 //!
 //! In a large assignment, the lease of a partition that takes no records is *deferred*: the
 //! consumer keeps it, but does not offer it again until the scheduler *recalls* it. Every way out
-//! of [`Backlog::Parked`] is a recall, so no lease can be forgotten.
+//! of [`Backlog::Deferred`] is a recall, so no lease can be forgotten.
 
 use kafka_types::TopicPartition;
 
@@ -11,7 +11,7 @@ use super::changes::List;
 
 /// Offering the records of this many partitions in each round costs less than deferring their
 /// leases.
-const UNPARKED: usize = 32;
+const ALWAYS_OFFERED: usize = 32;
 
 /// Whether the consumer has leased records of a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -23,7 +23,7 @@ pub(super) enum Backlog {
     /// The consumer has offered records of this partition in the current intake round, or will in the next.
     Offered,
     /// The consumer has records of this partition, and does not offer them.
-    Parked,
+    Deferred,
 }
 
 impl<T> Scheduler<T> {
@@ -32,7 +32,7 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let previous = partition.assigned.backlog;
         partition.assigned.backlog = backlog;
-        if previous == Backlog::Parked {
+        if previous == Backlog::Deferred {
             self.recalled
                 .push((partition.assigned.served, partition.name.clone()));
         }
@@ -44,7 +44,7 @@ impl<T> Scheduler<T> {
     /// Gives the partition a turn in the next round.
     #[inline]
     pub(super) fn recall_lease(&mut self, id: usize) {
-        if self.partitions[id].assigned.backlog == Backlog::Parked {
+        if self.partitions[id].assigned.backlog == Backlog::Deferred {
             self.set_backlog(id, Backlog::Offered);
         }
     }
@@ -55,8 +55,9 @@ impl<T> Scheduler<T> {
     /// If this returns `true`, the partition needs no further turn until
     /// [`begin_round`](Self::begin_round) returns it. Report it as [`exhausted`](Self::exhausted)
     /// if its lease ends before that.
+    #[doc(alias = "defer_lease")]
     pub fn park(&mut self, name: &TopicPartition) -> bool {
-        if self.size() <= UNPARKED {
+        if self.size() <= ALWAYS_OFFERED {
             return false;
         }
         let Some(&id) = self.by_name.get(name) else {
@@ -65,7 +66,7 @@ impl<T> Scheduler<T> {
         if self.wants_records(id) {
             return false;
         }
-        self.set_backlog(id, Backlog::Parked);
+        self.set_backlog(id, Backlog::Deferred);
         true
     }
 
@@ -108,7 +109,7 @@ impl<T> Scheduler<T> {
                     ended.push(id);
                     false
                 }
-                Backlog::None | Backlog::Parked => false,
+                Backlog::None | Backlog::Deferred => false,
             }
         });
         ended.sort_unstable();

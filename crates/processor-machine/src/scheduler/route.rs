@@ -12,9 +12,9 @@ use super::dependency::{Dependency, Slots};
 use super::rate::{Limiter, Rate};
 use super::retry_backoff::RetryBackoff;
 use super::sink::{Collector, WriteLimits};
-use super::turns::current::CurrentTurn;
-use super::turns::{Turn, Turns, spare};
-use super::work::{Call, Purpose, Stage};
+use super::turns::current::LongTurn;
+use super::turns::{SlotClaim, SlotClaims, spare};
+use super::work::{Call, CallStage, Purpose};
 use super::{Limits, Scheduler, Source};
 use crate::handler_time::HandlerTime;
 use crate::queue::Dispatch;
@@ -177,13 +177,13 @@ pub(super) struct Route {
     recent_call_nanos: u64,
     last_return: Option<Instant>,
     /// The partitions that claim a slot, in order.
-    pub(super) turns: Turns,
+    pub(super) slot_claims: SlotClaims,
     /// The highest slot time of a partition at one of its starts.
     pub(super) slot_time: Duration,
     /// The slots in use.
     pub(super) running: usize,
     /// A bound on `running` so far. It doubles when it is exceeded.
-    pub(super) busiest: usize,
+    pub(super) running_bound: usize,
     /// The last deliveries that a stopping share group [starts regardless](Scheduler::exempt) of the route's waits.
     pub(super) exempt: BTreeSet<RecordId>,
     /// The route's handler has returned outputs that are written outside a transaction.
@@ -196,7 +196,7 @@ pub(super) struct Route {
     pub(super) requested: usize,
     /// The number of the route's latest call.
     pub(super) last_call: u64,
-    pub(super) turn: CurrentTurn,
+    pub(super) long_turn: LongTurn,
 }
 
 impl Route {
@@ -225,17 +225,17 @@ impl Route {
             hold: None,
             recent_call_nanos: 0,
             last_return: None,
-            turns: Turns::default(),
+            slot_claims: SlotClaims::default(),
             slot_time: Duration::ZERO,
             running: 0,
-            busiest: FIRST_WORKERS / 2,
+            running_bound: FIRST_WORKERS / 2,
             exempt: BTreeSet::new(),
             has_outputs: false,
             first_attempts: 0,
             fresh: 0,
             requested: 0,
             last_call: 0,
-            turn: CurrentTurn::NONE,
+            long_turn: LongTurn::NONE,
         }
     }
 
@@ -266,9 +266,10 @@ impl Route {
     #[inline]
     pub(super) fn has_slot(&self) -> bool {
         let free = self.concurrency().saturating_sub(self.running);
-        let is_allowed =
-            |turn: &Turn| turn.running < self.allowance(turn.partition, turn.running + free);
-        free > 0 && self.turns.first().is_none_or(is_allowed)
+        let is_allowed = |claim: &SlotClaim| {
+            claim.running < self.allowance(claim.partition, claim.running + free)
+        };
+        free > 0 && self.slot_claims.first().is_none_or(is_allowed)
     }
 
     /// Whether the route has enough slots to keep some free for other partitions.
@@ -296,7 +297,7 @@ impl Route {
             // In a share group the broker chooses the partition, so a record that is acquired for a reserved slot would usually have to wait.
             Source::Log | Source::ShareGroup => 0,
         };
-        self.turns.allowance(id, slots, available, reserve)
+        self.slot_claims.allowance(id, slots, available, reserve)
     }
 
     /// The route's slots, and whether first attempts wait for them. A sink's records wait for a
@@ -340,10 +341,10 @@ impl Route {
     /// Notes that the call's handler has returned, unless that is known already.
     #[inline]
     pub(super) fn returned(&mut self, call: &mut Call, times: &mut HandlerTime, now: Instant) {
-        if call.stage != Stage::InHandler {
+        if call.stage != CallStage::InHandler {
             return;
         }
-        call.stage = Stage::Returned;
+        call.stage = CallStage::Returned;
         if call.purpose != Purpose::Retry {
             self.first_attempts -= 1;
         }
@@ -371,7 +372,7 @@ impl Route {
         if self.is_stopped() {
             return STOPPED_PACE;
         }
-        let partitions = u32::try_from(self.turns.len().max(1)).unwrap_or(u32::MAX);
+        let partitions = u32::try_from(self.slot_claims.len().max(1)).unwrap_or(u32::MAX);
         self.limiter
             .as_ref()
             .map_or(Duration::ZERO, |Limiter { rate, .. }| {
@@ -394,7 +395,7 @@ impl Route {
     }
 
     /// Reports a call that has failed under load to an adaptive limit. Returns whether a lower limit is the remedy.
-    pub(super) fn adapt_to_strain(
+    pub(super) fn adapt_to_overload(
         &mut self,
         call: &Call,
         cause: OverloadSignal,
@@ -472,7 +473,7 @@ impl Route {
         {
             next = earlier(Some(hold.until), next);
         }
-        next = earlier(next, self.turn.next_check());
+        next = earlier(next, self.long_turn.next_check());
         next = earlier(next, self.next_permit());
         next = earlier(next, self.relief.next_turn());
         if let Some(adaptive) = &self.adaptive {
@@ -522,9 +523,9 @@ impl<T> Scheduler<T> {
     pub fn workers(&self, route: RouteId) -> usize {
         let route = &self.routes[route.0];
         if route.is_exempt() {
-            2 * route.busiest
+            2 * route.running_bound
         } else {
-            route.limits.concurrency.min(2 * route.busiest)
+            route.limits.concurrency.min(2 * route.running_bound)
         }
     }
 

@@ -16,8 +16,8 @@ use self::collector::Track;
 pub use self::collector::WriteLimits;
 pub(super) use self::collector::{Collector, Writer};
 pub use self::partial_writes::{Chain, RecordResult, Remains};
-use self::writes::Draft;
-use super::drain::Life;
+use self::writes::WriteDraft;
+use super::drain::SchedulerPhase;
 use super::work::{CallEnd, Purpose};
 use super::{Outcome, RouteId, Scheduler, Work};
 
@@ -28,12 +28,12 @@ impl<T> Scheduler<T> {
     /// Takes a slot and the records of the first track that is due.
     pub(super) fn start_write(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
         let state = &self.routes[route.0];
-        for track in state.collector.turns(&state.dependency.writes) {
+        for track in state.collector.track_order(&state.dependency.writes) {
             let collector = &self.routes[route.0].collector;
             if !collector.is_due(track, self.is_write_urgent()) {
                 continue;
             }
-            if let Some(work) = Draft::start(self, route, track, now) {
+            if let Some(work) = WriteDraft::start(self, route, track, now) {
                 return Some(work);
             }
         }
@@ -111,7 +111,9 @@ impl<T> Scheduler<T> {
 
     /// Whether no further record can join a batch.
     pub(super) const fn is_write_urgent(&self) -> bool {
-        self.is_flushing || !matches!(self.life, Life::Running) || self.budget.free() == 0
+        self.is_flushing
+            || !matches!(self.phase, SchedulerPhase::Running)
+            || self.budget.free() == 0
     }
 
     /// Updates the partition's contribution to its sink's next write.

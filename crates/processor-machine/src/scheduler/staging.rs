@@ -273,18 +273,18 @@ impl<T> Scheduler<T> {
         let mut batch = Batch::single(work.first);
         let end = CallEnd { call, outcome, now };
         self.end_part(id, &mut batch, end);
-        let mut job = batch.first;
+        let mut record = batch.first;
         if outcome == Outcome::Succeeded {
-            self.record_succeeded(id, &job, call);
+            self.record_succeeded(id, &record, call);
         }
-        self.uncount(id, &mut job);
+        self.uncount(id, &mut record);
         self.close_unfounded_breaker(route);
 
         let partition = &mut self.partitions[id];
-        let number = job.receipt.number;
+        let number = record.receipt.number;
         if !holds_key {
-            partition.queue.release(&job);
-            job.holds_key = false;
+            partition.queue.release(&record);
+            record.holds_key = false;
         }
         let stage = &mut partition.stage;
         let is_written = matches!(state, State::Writing(_));
@@ -293,10 +293,10 @@ impl<T> Scheduler<T> {
         let own_bytes = match packed_bytes {
             // A packed record that has never failed can be rebuilt from its entry, so it needs no
             // object.
-            Some(packed) if packed > 0 && job.failures == 0 => packed,
+            Some(packed) if packed > 0 && record.failures == 0 => packed,
             _ => {
-                job.bytes += overdrawn;
-                partition.objects.entry(number).or_insert(job).bytes
+                record.bytes += overdrawn;
+                partition.objects.entry(number).or_insert(record).bytes
             }
         };
         let bytes = own_bytes + added - overdrawn;
@@ -328,13 +328,13 @@ impl<T> Scheduler<T> {
         let receipt = stored.receipt();
         let key = stored.order_key();
         let packed = |blank: fn() -> T| PendingRecord::new(blank(), receipt, key, stored.bytes());
-        let mut job = partition
+        let mut record = partition
             .objects
             .remove(&number)
             .or_else(|| self.blank.map(packed))?;
         let stage = &mut partition.stage;
-        job.holds_key = holds_key;
-        let bytes = job.bytes + stored.state().added_bytes();
+        record.holds_key = holds_key;
+        let bytes = record.bytes + stored.state().added_bytes();
         self.budget.release(&mut partition.bytes, bytes);
         stage.count -= 1;
         stage.bytes -= bytes;
@@ -346,7 +346,7 @@ impl<T> Scheduler<T> {
                 self.staging.largest = 0;
             }
         }
-        Some((job, how))
+        Some((record, how))
     }
 
     /// Takes a record out of the stage without its outputs, and returns it as running.
@@ -356,10 +356,10 @@ impl<T> Scheduler<T> {
         number: u64,
         now: Instant,
     ) -> Option<(Work<T>, Finish)> {
-        let (job, how) = self.unstage(id, number)?;
+        let (record, how) = self.unstage(id, number)?;
         let partition = &mut self.partitions[id];
-        self.budget.charge(&mut partition.bytes, job.bytes);
-        partition.jobs += 1;
+        self.budget.charge(&mut partition.bytes, record.bytes);
+        partition.pending += 1;
         let (state, key) = partition.assigned.tracker.as_mut()?.state_mut(number)?;
         let previous = std::mem::replace(state, State::Pending);
         if let State::Writing(write) = previous {
@@ -372,10 +372,10 @@ impl<T> Scheduler<T> {
                 partition.stage.chains.recall(key, write.place);
             }
         } else {
-            partition.stage.rejected.insert(job.receipt);
-            partition.stage.held.take_if(|held| *held == job.receipt);
+            partition.stage.rejected.insert(record.receipt);
+            partition.stage.held.take_if(|held| *held == record.receipt);
         }
-        Some((self.dismissal(id, Batch::single(job), now), how))
+        Some((self.dismissal(id, Batch::single(record), now), how))
     }
 
     /// Drops the staged records that a rewind has made stale, unless the open transaction has them.

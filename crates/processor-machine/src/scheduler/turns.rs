@@ -2,7 +2,7 @@
 //!
 //! Turns divide the slots among the partitions that have a record ready, so one that has caught up loses all its slots. If the calls
 //! of another partition then hang, its next record waits for their timeout. No call is interrupted, so the slots must be kept free
-//! before a hang begins. The [allowance](Turns::allowance) does that.
+//! before a hang begins. The [allowance](SlotClaims::allowance) does that.
 
 pub(super) mod current;
 
@@ -27,7 +27,7 @@ pub(super) const fn spare(slots: usize) -> usize {
 
 /// A partition's claim to the next slot. The lowest is served first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Turn {
+pub(super) struct SlotClaim {
     pub(super) running: usize,
     pub(super) slot_time: Duration,
     pub(super) partition: usize,
@@ -36,8 +36,8 @@ pub(super) struct Turn {
 /// The claims of a route's partitions: a binary heap that knows the place of each partition,
 /// because every call changes a claim twice.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
-    heap: Vec<Turn>,
+pub(super) struct SlotClaims {
+    heap: Vec<SlotClaim>,
     /// Each partition's index in `heap`. A sift moves many claims, and would miss the CPU cache for
     /// each if the partitions held their places.
     places: Vec<Option<u32>>,
@@ -52,7 +52,7 @@ pub(super) struct Turns {
     pub(super) has_new_partitions: bool,
 }
 
-impl Turns {
+impl SlotClaims {
     /// The calls that the partition may run, if others leave it `available` of the `slots`. While another partition has traffic, it
     /// takes more than half only after a success at that load, and leaves the `reserve` to partitions with fewer calls than that.
     #[inline]
@@ -121,13 +121,13 @@ impl Turns {
         }
     }
 
-    pub(super) fn first(&self) -> Option<&Turn> {
+    pub(super) fn first(&self) -> Option<&SlotClaim> {
         self.heap.first()
     }
 
     /// The partitions, in no order.
     pub(super) fn partitions(&self) -> impl Iterator<Item = usize> {
-        self.heap.iter().map(|turn| turn.partition)
+        self.heap.iter().map(|claim| claim.partition)
     }
 
     pub(super) const fn len(&self) -> usize {
@@ -140,16 +140,16 @@ impl Turns {
 
     /// Adds or replaces a partition's claim.
     #[inline]
-    pub(super) fn set(&mut self, turn: Turn) {
-        if self.places.len() <= turn.partition {
-            self.places.resize(turn.partition + 1, None);
+    pub(super) fn set(&mut self, claim: SlotClaim) {
+        if self.places.len() <= claim.partition {
+            self.places.resize(claim.partition + 1, None);
         }
-        match self.places[turn.partition] {
-            Some(place) if self.heap[place as usize] == turn => {}
-            Some(place) => self.sift(turn, place as usize),
+        match self.places[claim.partition] {
+            Some(place) if self.heap[place as usize] == claim => {}
+            Some(place) => self.sift(claim, place as usize),
             None => {
-                self.heap.push(turn);
-                self.sift(turn, self.heap.len() - 1);
+                self.heap.push(claim);
+                self.sift(claim, self.heap.len() - 1);
             }
         }
     }
@@ -166,24 +166,24 @@ impl Turns {
     }
 
     /// Stores `claim` where it belongs, above or below the vacant `place`.
-    fn sift(&mut self, turn: Turn, mut place: usize) {
+    fn sift(&mut self, claim: SlotClaim, mut place: usize) {
         let heap = &mut self.heap[..];
         let places = &mut self.places[..];
         loop {
             let parent = place.saturating_sub(1) / 2;
             let child = 2 * place + 1;
             let next = match heap.get(child..) {
-                _ if place > 0 && turn < heap[parent] => parent,
-                Some([left, right, ..]) if right < left && *right < turn => child + 1,
-                Some([left, ..]) if *left < turn => child,
+                _ if place > 0 && claim < heap[parent] => parent,
+                Some([left, right, ..]) if right < left && *right < claim => child + 1,
+                Some([left, ..]) if *left < claim => child,
                 _ => break,
             };
             heap[place] = heap[next];
             places[heap[place].partition] = Some(place as u32);
             place = next;
         }
-        heap[place] = turn;
-        places[turn.partition] = Some(place as u32);
+        heap[place] = claim;
+        places[claim.partition] = Some(place as u32);
     }
 }
 
@@ -194,30 +194,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_turn_is_the_lowest() {
-        let mut turns = Turns::default();
+    fn the_first_claim_is_the_lowest() {
+        let mut claims = SlotClaims::default();
         let mut model = BTreeMap::new();
         let mut random = fastrand::Rng::with_seed(1);
         for _ in 0..20_000 {
             // Changing the first claim makes the others surface.
-            let first = turns.first().filter(|_| random.bool());
-            let partition = first.map_or(random.usize(..20), |turn| turn.partition);
+            let first = claims.first().filter(|_| random.bool());
+            let partition = first.map_or(random.usize(..20), |claim| claim.partition);
             if random.u8(..3) == 0 {
-                turns.remove(partition);
+                claims.remove(partition);
                 model.remove(&partition);
             } else {
                 let running = random.usize(..3);
                 let slot_time = Duration::from_secs(random.u64(..9));
-                let turn = Turn {
+                let claim = SlotClaim {
                     running,
                     slot_time,
                     partition,
                 };
-                turns.set(turn);
-                model.insert(partition, turn);
+                claims.set(claim);
+                model.insert(partition, claim);
             }
             assert_eq!(
-                (turns.first(), turns.len()),
+                (claims.first(), claims.len()),
                 (model.values().min(), model.len())
             );
         }

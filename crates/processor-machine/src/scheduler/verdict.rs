@@ -6,7 +6,7 @@ use super::crowding::Setback;
 use super::dependency::{Blame, Last};
 use super::partition::Partition;
 use super::route::Route;
-use super::work::Stage;
+use super::work::CallStage;
 use super::{Outcome, OverloadSignal, Retry, Scheduler, Work};
 use crate::wall_time::WallTime;
 
@@ -120,8 +120,8 @@ impl<T> Scheduler<T> {
             self.charge_slot(id, now.saturating_duration_since(call.started));
             self.partitions[id].detached += 1;
         }
-        if call.stage == Stage::Returned {
-            call.stage = Stage::Detached;
+        if call.stage == CallStage::Returned {
+            call.stage = CallStage::Detached;
             self.routes[call.route.0].running -= 1;
         }
         self.refresh(id);
@@ -148,7 +148,7 @@ impl<T> Scheduler<T> {
         }
         // An adaptive limit may take the failure as a sign of overload.
         let is_relieved = match fault.strain {
-            Some(cause) => route.adapt_to_strain(&work.call, cause, now),
+            Some(cause) => route.adapt_to_overload(&work.call, cause, now),
             None => false,
         };
         let time_left = self.partitions[id].time_left(&work, route, fault.at);

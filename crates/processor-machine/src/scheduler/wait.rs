@@ -149,9 +149,9 @@ impl<T> Partition<T> {
             Some(for_outputs)
         } else if self.permits.is_probing() {
             Some(Wait::Outage)
-        } else if !self.is_busy() && self.jobs > 0 {
+        } else if !self.is_busy() && self.pending > 0 {
             Some(Wait::Backoff)
-        } else if self.jobs == 0 && self.is_delayed() {
+        } else if self.pending == 0 && self.is_delayed() {
             Some(Wait::Delay)
         } else {
             Some(Wait::NoRecord)
@@ -169,7 +169,7 @@ impl<T> Scheduler<T> {
                 .filter(|limiter| limiter.available() == 0)?;
             Some(Wait::RateLimit(limiter.reopens_at()))
         };
-        if route.turn.partition().is_some() {
+        if route.long_turn.partition().is_some() {
             Some(Wait::Turn)
         } else if route.is_exempt() {
             // Only the hold spaces a sink's failed writes.
@@ -199,7 +199,7 @@ impl<T> Scheduler<T> {
             return route.collector.has_write(self.is_write_urgent());
         }
         // A partition whose next records are about to be admitted keeps its turn meanwhile, or a slow one would take its slot.
-        let first = route.turns.first();
+        let first = route.slot_claims.first();
         first.is_some_and(|claim| self.partitions[claim.partition].wait.is_none())
     }
 
@@ -240,8 +240,11 @@ impl<T> Scheduler<T> {
         if route.is_paused() && !route.is_exempt() {
             return Some(Wait::Paused);
         }
-        let is_next =
-            route.is_sink() || route.turns.first().is_some_and(|turn| turn.partition == id);
+        let is_next = route.is_sink()
+            || route
+                .slot_claims
+                .first()
+                .is_some_and(|claim| claim.partition == id);
         if let Some(wait) = partition.wait.or_else(|| self.route_wait(route)) {
             Some(wait)
         } else if route.is_sink() && !self.has_work(route) {

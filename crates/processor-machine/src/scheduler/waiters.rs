@@ -12,7 +12,7 @@ use super::rounds::Backlog;
 const MISSES: usize = 16;
 
 #[derive(Clone, Copy)]
-enum Order {
+enum WaiterOrder {
     /// The partitions that may use the pool, the least recently served first.
     Age,
     /// The partitions that may use the pool, by the bytes that they need from it.
@@ -23,26 +23,28 @@ enum Order {
     Claim,
 }
 
-/// One index per [`Order`]. Each key begins with the partition's route.
+/// One index per [`WaiterOrder`]. Each key begins with the partition's route.
 #[derive(Debug, Default)]
 pub(super) struct Waiters([Index<(usize, u64)>; 4]);
 
 impl Waiters {
     /// The route's partitions whose key is at most `last`, in order.
-    fn up_to(&self, order: Order, route: usize, last: u64) -> impl Iterator<Item = usize> {
+    fn up_to(&self, order: WaiterOrder, route: usize, last: u64) -> impl Iterator<Item = usize> {
         let range = ((route, 0), 0)..=((route, last), usize::MAX);
         self.0[order as usize].range(range).map(|(_, id)| *id)
     }
 
     /// The free bytes that the pool must have for the partition to continue.
     fn need(&self, id: usize) -> u64 {
-        self.0[Order::Need as usize].key(id).map_or(0, |key| key.1)
+        self.0[WaiterOrder::Need as usize]
+            .key(id)
+            .map_or(0, |key| key.1)
     }
 }
 
 impl<T> Scheduler<T> {
-    /// The partition's key in each [`Order`]. A partition that is not running low has records to
-    /// start, so its own changes list it in time.
+    /// The partition's key in each [`WaiterOrder`]. A partition that is not running low has records
+    /// to start, so its own changes list it in time.
     fn waiter_keys(&self, id: usize) -> Option<[Option<(usize, u64)>; 4]> {
         let partition = self.partitions.get(id)?;
         if !partition.is_reading() || partition.is_deferred_in_backoff() {
@@ -62,14 +64,14 @@ impl<T> Scheduler<T> {
                 0 => 0,
                 lacking => lacking + self.pool_left_by(id),
             };
-            keys[Order::Age as usize] = key(assigned.served);
-            keys[Order::Need as usize] = key(need);
+            keys[WaiterOrder::Age as usize] = key(assigned.served);
+            keys[WaiterOrder::Need as usize] = key(need);
             if is_leased && partition.records() == 0 {
-                keys[Order::Empty as usize] = key(assigned.served);
+                keys[WaiterOrder::Empty as usize] = key(assigned.served);
             }
         }
         if is_leased && let Some(claim) = assigned.claim {
-            keys[Order::Claim as usize] = key(claim);
+            keys[WaiterOrder::Claim as usize] = key(claim);
         }
         Some(keys)
     }
@@ -89,7 +91,7 @@ impl<T> Scheduler<T> {
         let mut found = Vec::new();
         for route in (0..self.routes.len()).filter(|route| !self.routes[*route].is_stopped()) {
             // Small needs may overtake large ones, but only with the memory that the longest waiting cannot use.
-            for order in [Order::Age, Order::Need] {
+            for order in [WaiterOrder::Age, WaiterOrder::Need] {
                 let mut pool = self.budget.pool_free();
                 let mut misses = 0;
                 for id in self.waiters.up_to(order, route, u64::MAX) {
@@ -109,7 +111,7 @@ impl<T> Scheduler<T> {
                 }
             }
             if self.can_overdraw() {
-                let mut empty = self.waiters.up_to(Order::Empty, route, u64::MAX);
+                let mut empty = self.waiters.up_to(WaiterOrder::Empty, route, u64::MAX);
                 found.extend(empty.find(|id| self.wants_records(*id)));
             }
         }
@@ -122,7 +124,7 @@ impl<T> Scheduler<T> {
     pub(super) fn claimant_before(&mut self, claim: u64) -> Option<usize> {
         self.update_waiters();
         let first = |route| {
-            let earlier = self.waiters.up_to(Order::Claim, route, claim - 1);
+            let earlier = self.waiters.up_to(WaiterOrder::Claim, route, claim - 1);
             // A stopped route can have many claimants, of which only those with room in their own shares want records.
             let most = if self.routes[route].is_stopped() {
                 MISSES

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use kafka_types::TopicPartition;
 
-use super::work::{Call, Purpose, Stage};
+use super::work::{Call, CallStage, Purpose};
 use super::{Scheduler, Work};
 use crate::queue::Batch;
 use crate::segments::Stored;
@@ -50,17 +50,21 @@ impl<T> Scheduler<T> {
         if let Some((work, _)) = self.recall(id, stored.receipt().number, now) {
             return Withdrawal::Taken(Box::new(work));
         }
-        let has_record = |batch: &Batch<T>| batch.jobs().any(|job| job.receipt.offset == offset);
+        let has_record = |batch: &Batch<T>| {
+            batch
+                .records()
+                .any(|record| record.receipt.offset == offset)
+        };
         let mut in_backoff =
             self.extract_backoffs(|other, _, batch| other == id && has_record(batch));
         let partition = &mut self.partitions[id];
-        // After a rewind, one offset can name several jobs.
+        // After a rewind, one offset can name several records.
         let found = in_backoff.pop().map(|(_, batch)| batch);
         for (_, batch) in in_backoff {
             partition.queue.push_retry(batch);
         }
         let found = found.or_else(|| partition.queue.take_containing(offset));
-        let Some((job, rest)) = found.and_then(|batch| batch.without(offset)) else {
+        let Some((record, rest)) = found.and_then(|batch| batch.without(offset)) else {
             if let Some(deferred) = &mut partition.assigned.deferred {
                 deferred.retry_at = None;
             }
@@ -70,15 +74,15 @@ impl<T> Scheduler<T> {
         if let Some(rest) = rest {
             partition.queue.push_retry(rest);
         }
-        Withdrawal::Taken(Box::new(self.dismissal(id, Batch::single(job), now)))
+        Withdrawal::Taken(Box::new(self.dismissal(id, Batch::single(record), now)))
     }
 
     /// Counts a record as running without a slot or a handler call, so that the caller can give it
     /// up.
     pub(super) fn dismissal(&mut self, id: usize, batch: Batch<T>, now: Instant) -> Work<T> {
         let route = self.partitions[id].route;
-        let mut call = Call::new(route, self.calls, Purpose::Dismissal, 1, now);
-        call.stage = Stage::WithoutSlot;
+        let mut call = Call::new(route, self.last_call_id, Purpose::Dismissal, 1, now);
+        call.stage = CallStage::WithoutSlot;
         let owner = self.run(id, &batch);
         self.derive(id);
         Work::new(call, owner, batch)

@@ -37,7 +37,7 @@ pub(super) struct Call {
     /// The records with which the call started. `records` becomes 1 if they are settled singly.
     pub(super) size: u32,
     pub(super) partitions: u32,
-    pub(super) stage: Stage,
+    pub(super) stage: CallStage,
     /// The call's partition counts it as [detached](super::Scheduler::detach).
     pub(super) is_detached: bool,
     pub(super) is_metered: bool,
@@ -67,7 +67,7 @@ impl Call {
             records,
             size: u32::try_from(records).unwrap_or(u32::MAX),
             partitions: 1,
-            stage: Stage::InHandler,
+            stage: CallStage::InHandler,
             is_detached: false,
             is_metered: false,
             turn_place: 0,
@@ -125,7 +125,7 @@ pub(super) enum Purpose {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum CallStage {
     InHandler,
     /// The handler has returned, and the slot is still taken, as for a dead letter.
     Returned,
@@ -248,8 +248,9 @@ impl<T> Work<T> {
     }
 
     /// All records, partition by partition.
+    #[doc(alias = "records")]
     pub fn jobs(&self) -> impl Iterator<Item = &PendingRecord<T>> {
-        let others = self.others.iter().flat_map(|(_, batch)| batch.jobs());
+        let others = self.others.iter().flat_map(|(_, batch)| batch.records());
         std::iter::once(&self.first).chain(&self.rest).chain(others)
     }
 

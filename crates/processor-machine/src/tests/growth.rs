@@ -20,7 +20,7 @@ struct World {
     scheduler: Scheduler<()>,
     names: Vec<TopicPartition>,
     next: Vec<i64>,
-    /// The partitions that are not parked.
+    /// The partitions whose leases are not deferred.
     offered: Vec<usize>,
     record_bytes: Option<u64>,
     now: Instant,
@@ -162,7 +162,7 @@ fn reviews_and_the_ends_of_transactions_do_not_visit_all_partitions() {
 }
 
 #[test]
-fn parked_partitions_take_turns_with_the_pool_and_the_overdraft() {
+fn partitions_with_deferred_leases_take_turns_with_the_pool_and_the_overdraft() {
     for bytes in [3 * SHARE, 100_000 * SHARE] {
         let mut world = World::new(600, Some(bytes), |_| {});
         let mut served = BTreeSet::new();

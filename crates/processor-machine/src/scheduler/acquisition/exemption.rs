@@ -28,16 +28,16 @@ impl<T> Scheduler<T> {
         self.end_turn(RouteId::ONLY);
         let is_other = |_, partition: &_, batch: &_| !includes(&records, partition, batch);
         for (id, mut batch) in self.extract_backoffs(is_other) {
-            for job in batch.jobs_mut() {
-                self.remove(id, job);
+            for record in batch.records_mut() {
+                self.remove(id, record);
             }
         }
         for id in Vec::from_iter(self.by_name.values().copied()) {
-            for mut job in self.partitions[id].queue.take_all() {
-                if contains(&records, &self.partitions[id], &job) {
-                    self.partitions[id].queue.push(job);
+            for mut record in self.partitions[id].queue.take_all() {
+                if contains(&records, &self.partitions[id], &record) {
+                    self.partitions[id].queue.push(record);
                 } else {
-                    self.remove(id, &mut job);
+                    self.remove(id, &mut record);
                 }
             }
             // The drain may have closed the partition, because a call as long as the recent ones
@@ -62,13 +62,15 @@ impl<T> Scheduler<T> {
 }
 
 fn includes<T>(records: &BTreeSet<RecordId>, partition: &Partition<T>, batch: &Batch<T>) -> bool {
-    batch.jobs().any(|job| contains(records, partition, job))
+    batch
+        .records()
+        .any(|record| contains(records, partition, record))
 }
 
 fn contains<T>(
     records: &BTreeSet<RecordId>,
     partition: &Partition<T>,
-    job: &PendingRecord<T>,
+    record: &PendingRecord<T>,
 ) -> bool {
-    records.contains(&(job.receipt.offset, partition.name.clone()))
+    records.contains(&(record.receipt.offset, partition.name.clone()))
 }

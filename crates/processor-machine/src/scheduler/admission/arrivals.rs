@@ -201,18 +201,18 @@ impl<T> Scheduler<T> {
             }
         };
         self.sequence = receipt.number.max(self.sequence + 1);
-        let mut job = PendingRecord::new(arrival.record, receipt, arrival.key, arrival.bytes);
+        let mut record = PendingRecord::new(arrival.record, receipt, arrival.key, arrival.bytes);
         // A deferred record continues with the attempts that it had used as the overdraft.
         if let Some(earlier) = deferred {
-            job.failures = earlier.failures;
-            job.retries = earlier.retries;
-            job.first_failure = earlier.first_failure;
-            job.is_isolated = earlier.failures > 0;
-            job.batch_limit = if job.is_isolated { 1 } else { UNLIMITED };
+            record.failures = earlier.failures;
+            record.retries = earlier.retries;
+            record.first_failure = earlier.first_failure;
+            record.is_isolated = earlier.failures > 0;
+            record.batch_limit = if record.is_isolated { 1 } else { UNLIMITED };
         }
-        self.budget.charge(&mut partition.bytes, job.bytes);
-        partition.jobs += 1;
-        partition.queue.arrive(job);
+        self.budget.charge(&mut partition.bytes, record.bytes);
+        partition.pending += 1;
+        partition.queue.arrive(record);
         Some(receipt.number)
     }
 }

@@ -12,12 +12,12 @@ pub(super) struct Failed {
     /// The time from which the record's end is near; `None` if its latest failure was not its own,
     /// or it is retried indefinitely.
     pub(super) ends_from: Option<Instant>,
-    pub(super) standing: Standing,
+    pub(super) status: GiveUpStatus,
 }
 
 /// Whether a record may be given up early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum GiveUpStatus {
     /// The record's route gives nothing up early, or its latest failure was no ordinary error of
     /// its own.
     Protected,
@@ -57,12 +57,12 @@ impl Failures {
 
     pub(in crate::scheduler) fn is_sacrificed(&self, number: u64) -> bool {
         self.get(number)
-            .is_some_and(|failed| failed.standing == Standing::Sacrificed)
+            .is_some_and(|failed| failed.status == GiveUpStatus::Sacrificed)
     }
 
     pub(super) fn set(&mut self, number: u64, failed: Failed) {
         self.forget(number);
-        if failed.standing == Standing::Sacrificed {
+        if failed.status == GiveUpStatus::Sacrificed {
             self.sacrificed += 1;
         }
         self.records.insert(number, failed);
@@ -83,7 +83,7 @@ impl Failures {
     fn forget(&mut self, number: u64) {
         self.candidates.remove(&number);
         let failed = self.records.remove(&number);
-        if failed.is_some_and(|failed| failed.standing == Standing::Sacrificed) {
+        if failed.is_some_and(|failed| failed.status == GiveUpStatus::Sacrificed) {
             self.sacrificed -= 1;
         }
     }
@@ -98,10 +98,10 @@ impl Failures {
             return;
         }
         // A record that has failed alone can join a batch again, whose failure is not its own.
-        for number in batch.jobs().map(|job| job.receipt.number) {
+        for number in batch.records().map(|record| record.receipt.number) {
             if let Some(mut failed) = self.get(number) {
                 failed.ends_from = None;
-                failed.standing = Standing::Protected;
+                failed.status = GiveUpStatus::Protected;
                 self.set(number, failed);
             }
         }
@@ -112,7 +112,7 @@ impl Failures {
     pub(in crate::scheduler) fn awaits_retry(&mut self, number: u64, due: Instant) {
         if self
             .get(number)
-            .is_some_and(|failed| failed.standing != Standing::Protected)
+            .is_some_and(|failed| failed.status != GiveUpStatus::Protected)
         {
             self.candidates.insert(number, due);
         }

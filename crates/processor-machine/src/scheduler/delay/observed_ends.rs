@@ -9,11 +9,11 @@ use crate::wall_time::WallTime;
 
 /// A partition keeps about twice this many observed log ends per delay. Merging the others prolongs
 /// a delay by at most one part in this many.
-const SIGHTINGS: u32 = 64;
+const ENDS_PER_DELAY: u32 = 64;
 
-/// Like [`SIGHTINGS`], for the observed log ends in a commit. A timestamp that is ahead by less
-/// than this part of the delay needs none.
-const STORED_SIGHTINGS: u32 = 16;
+/// Like [`ENDS_PER_DELAY`], for the observed log ends in a commit. A timestamp that is ahead by
+/// less than this part of the delay needs none.
+const STORED_ENDS_PER_DELAY: u32 = 16;
 
 #[derive(Debug, Clone, Copy)]
 struct ObservedEnd {
@@ -72,7 +72,7 @@ impl ObservedEnds {
             millis: millis(view.wall),
             leader_epoch: view.log.leader_epoch,
         };
-        self.push(new, view.now, delay / SIGHTINGS);
+        self.push(new, view.now, delay / ENDS_PER_DELAY);
     }
 
     /// Appends an observed log end. It replaces the latest one if that delays the records by less
@@ -136,7 +136,7 @@ impl ObservedEnds {
     pub(super) fn wait_for(&mut self, offset: i64, timestamp: i64, delay: Duration) {
         let is_usable = |seen: &ObservedEnd| {
             let ahead = u64::try_from(timestamp).map(|stamp| stamp.saturating_sub(seen.millis));
-            ahead.is_ok_and(|ahead| Duration::from_millis(ahead) <= delay / STORED_SIGHTINGS)
+            ahead.is_ok_and(|ahead| Duration::from_millis(ahead) <= delay / STORED_ENDS_PER_DELAY)
         };
         if !self.covering(offset).is_some_and(is_usable) {
             self.needed_end = self.entries.back().map_or(0, |latest| latest.end);
@@ -155,7 +155,7 @@ impl ObservedEnds {
             return None;
         }
         let log = self.log?;
-        let step = (delay / STORED_SIGHTINGS).as_millis() as u64;
+        let step = (delay / STORED_ENDS_PER_DELAY).as_millis() as u64;
         let mut ends: Vec<(i64, u64)> = Vec::new();
         for seen in self.entries.iter().filter(|seen| seen.end > committed) {
             let before_latest = ends.iter().nth_back(1);
@@ -201,7 +201,7 @@ impl ObservedEnds {
     }
 
     /// The observed log ends for the partition's next assignment, if there are any.
-    pub(super) fn bequeath(mut self) -> Option<Self> {
+    pub(super) fn for_next_assignment(mut self) -> Option<Self> {
         self.is_inherited = true;
         self.log.is_some().then_some(self)
     }
@@ -220,15 +220,15 @@ mod tests {
     }
 
     #[test]
-    fn merged_sightings_are_few_and_never_early() {
+    fn merged_observed_ends_are_few_and_never_early() {
         let mut observed_ends = ObservedEnds::default();
         let start = actor_kit::now();
         for second in 0..20_000 {
             let view = view(second.into(), start, SECOND * second);
             observed_ends.see(view, HOUR);
-            assert!(observed_ends.entries.len() <= 2 * SIGHTINGS as usize + 2);
+            assert!(observed_ends.entries.len() <= 2 * ENDS_PER_DELAY as usize + 2);
             let exact = i64::from(second.saturating_sub(3_600));
-            let latest = exact - i64::from(3_600 / SIGHTINGS) - 1;
+            let latest = exact - i64::from(3_600 / ENDS_PER_DELAY) - 1;
             assert!((latest..=exact).contains(&observed_ends.due_end(view.now).0));
         }
     }
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn inherited_sightings_hold_only_for_the_same_topic_and_leader_epoch() {
+    fn inherited_observed_ends_hold_only_for_the_same_topic_and_leader_epoch() {
         let start = actor_kit::now();
         for (log, due_end) in [
             (LogId::new(None, Some(1)), 100),
@@ -257,7 +257,7 @@ mod tests {
         ] {
             let mut observed_ends = ObservedEnds::default();
             observed_ends.see(view(100, start, Duration::ZERO), HOUR);
-            let mut observed_ends = observed_ends.bequeath().unwrap();
+            let mut observed_ends = observed_ends.for_next_assignment().unwrap();
             let later = view(200, start, HOUR);
             observed_ends.see(LogView { log, ..later }, HOUR);
             assert_eq!(observed_ends.due_end(later.now).0, due_end);
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_sightings_are_few_never_early_and_do_not_drift_over_many_owners() {
+    fn stored_observed_ends_are_few_never_early_and_do_not_drift_over_many_owners() {
         let (mut stored, start): (Option<Seen>, _) = (None, actor_kit::now());
         let mut due_end = 0;
         for second in (0..20_000).step_by(10) {
@@ -277,10 +277,10 @@ mod tests {
             owner.see(view, HOUR);
             due_end = owner.due_end(view.now).0.max(due_end);
             let exact = (i64::from(second) - 3_599).max(0);
-            assert!((exact - i64::from(3_600 / STORED_SIGHTINGS)..=exact).contains(&due_end));
+            assert!((exact - i64::from(3_600 / STORED_ENDS_PER_DELAY)..=exact).contains(&due_end));
             owner.wait_for(due_end, -1, HOUR);
             stored = owner.to_store(due_end, HOUR);
-            assert!(stored.as_ref().unwrap().ends.len() <= 2 * STORED_SIGHTINGS as usize + 2);
+            assert!(stored.as_ref().unwrap().ends.len() <= 2 * STORED_ENDS_PER_DELAY as usize + 2);
         }
     }
 

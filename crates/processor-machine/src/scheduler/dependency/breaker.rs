@@ -36,7 +36,7 @@ const IDLE: Duration = Duration::from_secs(60);
 type Key = (usize, OrderKey);
 
 #[derive(Debug, PartialEq, Eq)]
-enum Failing {
+enum FailureSource {
     /// One record, which stays the same if its partition is revoked and assigned again.
     Record(TopicPartition, i64),
     /// All records of a key that has had a singled-out record.
@@ -66,7 +66,7 @@ pub(in crate::scheduler) enum Blame {
 /// The latest failure of a record or a suspect.
 #[derive(Debug)]
 struct Failure {
-    of: Failing,
+    of: FailureSource,
     call: u64,
     has_waited: bool,
     at: Instant,
@@ -96,19 +96,19 @@ impl Breaker {
     /// Judges the failure of a call with one record, and opens the breaker if enough records fail.
     fn failed<T>(&mut self, work: &mut Work<T>, name: &TopicPartition, now: Instant) -> Blame {
         let partition = work.owner.partition;
-        let job = &mut work.first;
+        let record = &mut work.first;
         let has_waited = work.call.contact == Contact::Likely;
         let call = work.call.number;
         if call <= self.recovery {
             return Blame::Outage;
         }
-        if job.first_failure <= self.recovery {
-            job.first_failure = call;
+        if record.first_failure <= self.recovery {
+            record.first_failure = call;
         }
         if self.is_open() {
             return Blame::Outage;
         }
-        let key = job.key.map(|key| (partition, key));
+        let key = record.key.map(|key| (partition, key));
         let suspect = key.filter(|key| self.suspects.contains(key));
         let evidence = if has_waited {
             self.last_proof
@@ -116,7 +116,7 @@ impl Breaker {
             self.last_success
         };
         // A later call has succeeded while this record kept failing, so the record is singled out.
-        if job.first_failure < evidence {
+        if record.first_failure < evidence {
             if let Some(key) = key
                 && suspect.is_none()
             {
@@ -126,8 +126,8 @@ impl Breaker {
             return Blame::Record;
         }
         let of = match suspect {
-            Some(key) => Failing::Suspect(key),
-            None => Failing::Record(name.clone(), job.receipt.offset),
+            Some(key) => FailureSource::Suspect(key),
+            None => FailureSource::Record(name.clone(), record.receipt.offset),
         };
         self.run.retain(|failure| failure.of != of);
         self.run.push(Failure {
@@ -218,13 +218,13 @@ impl Route {
 
     /// Stops suspecting the key of a record that has succeeded.
     #[inline]
-    pub(super) fn key_succeeded<T>(&mut self, id: usize, job: &PendingRecord<T>) {
+    pub(super) fn key_succeeded<T>(&mut self, id: usize, record: &PendingRecord<T>) {
         if let Some(breaker) = &mut self.dependency.breaker
             && !breaker.suspects.is_empty()
         {
             breaker
                 .suspects
-                .retain(|(partition, key)| *partition != id || Some(*key) != job.key);
+                .retain(|(partition, key)| *partition != id || Some(*key) != record.key);
         }
     }
 }
@@ -242,6 +242,6 @@ impl<T> Scheduler<T> {
             .partitions
             .iter()
             .filter(|(_, partition)| partition.route == route);
-        own.any(|(_, partition)| partition.jobs > 0 || partition.assigned.deferred.is_some())
+        own.any(|(_, partition)| partition.pending > 0 || partition.assigned.deferred.is_some())
     }
 }

@@ -251,7 +251,7 @@ impl RetryBudget {
         let queue = &partition.queue;
         // Delayed records return to their sink's queue, where the permit for its next write covers
         // them.
-        let rejoins = queue.next_retry().is_some_and(|job| job.is_delayed);
+        let rejoins = queue.next_retry().is_some_and(|record| record.is_delayed);
         for (attempt, is_wanted) in [(Attempt::First, wants_first), (Attempt::Retry, wants_retry)] {
             let permit = &mut partition.permits.permits[attempt as usize];
             let rejoins = rejoins && attempt == Attempt::Retry;
@@ -365,7 +365,7 @@ impl<T> Scheduler<T> {
     pub(in crate::scheduler) fn record_failed(
         &mut self,
         id: usize,
-        job: &mut PendingRecord<T>,
+        record: &mut PendingRecord<T>,
         is_outage: bool,
         end: CallEnd<'_>,
     ) {
@@ -377,11 +377,11 @@ impl<T> Scheduler<T> {
             Outcome::Abandoned => Duration::ZERO,
             _ => now.saturating_duration_since(call.started).max(least),
         };
-        job.slot_micros =
+        record.slot_micros =
             u32::try_from(time.as_micros() / u128::from(call.size)).unwrap_or(u32::MAX);
         let budget = &mut route.dependency.budget;
         budget.share.begin(now);
-        let was_outage = std::mem::replace(&mut job.is_in_outage, is_outage);
+        let was_outage = std::mem::replace(&mut record.is_in_outage, is_outage);
         match (was_outage, is_outage) {
             (false, true) => budget.key_failed(topic, now),
             (true, false) => budget.key_left(topic),
@@ -397,21 +397,21 @@ impl<T> Scheduler<T> {
     pub(in crate::scheduler) fn record_succeeded(
         &mut self,
         id: usize,
-        job: &PendingRecord<T>,
+        record: &PendingRecord<T>,
         call: &Call,
     ) {
         let route = &mut self.routes[call.route.0];
         let partition = &mut self.partitions[id];
-        route.key_succeeded(id, job);
+        route.key_succeeded(id, record);
         route.relief.succeeded(call);
-        partition.queue.forget_failure(job);
-        if job.retries > 0 {
+        partition.queue.forget_failure(record);
+        if record.retries > 0 {
             let capacity = u32::try_from(route.capacity()).unwrap_or(u32::MAX);
             route
                 .dependency
                 .budget
                 .share
-                .succeeded(job.slot_time(), capacity);
+                .succeeded(record.slot_time(), capacity);
         }
         partition.permits.forget_failures();
         if route.dependency.budget.probes.is_some() && call.contact != Contact::None {
@@ -421,8 +421,8 @@ impl<T> Scheduler<T> {
 
     /// Stops counting the key of a record that has finished or was discarded as failing.
     #[inline]
-    pub(in crate::scheduler) fn record_left(&mut self, id: usize, job: &mut PendingRecord<T>) {
-        if std::mem::take(&mut job.is_in_outage) {
+    pub(in crate::scheduler) fn record_left(&mut self, id: usize, record: &mut PendingRecord<T>) {
+        if std::mem::take(&mut record.is_in_outage) {
             let Partition { route, topic, .. } = self.partitions[id];
             self.routes[route.0].dependency.budget.key_left(topic);
         }

@@ -26,7 +26,7 @@ pub struct WriteLimits {
     pub wait: Duration,
     /// The most bytes per write.
     pub bytes: u64,
-    /// The part of a job's bytes that is bookkeeping, and does not count against `bytes`.
+    /// The part of a record's bytes that is bookkeeping, and does not count against `bytes`.
     pub record_overhead: u64,
 }
 
@@ -68,7 +68,7 @@ pub(super) enum WriteState {
 
 /// Why a partition's writes have failed since its latest success.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Failures {
+pub(super) enum WriteFailures {
     #[default]
     None,
     /// All writes have met the same outage of the whole store. The number of earlier recoveries identifies that outage.
@@ -91,7 +91,7 @@ pub(super) enum FailedRecord {
 
 /// The order of the partitions in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Due {
+pub(super) enum WriteDue {
     /// The partition's records were in a failed write of twice this many partitions. Small groups
     /// go first, which finds one faulty partition without trying all when the whole store is
     /// failing.
@@ -103,13 +103,13 @@ pub(super) enum Due {
 }
 
 /// A partition's place in the order of a batch: when it is due, the number of its latest batch, and its id.
-type Queued = ((Due, u64), usize);
+type Queued = ((WriteDue, u64), usize);
 
 /// A sink's state of one partition. `run_batches` uses the fields of the search.
 #[derive(Debug, Clone, Copy, Default)]
 pub(in crate::scheduler) struct Writer {
     pub(super) write_state: WriteState,
-    pub(super) failures: Failures,
+    pub(super) failures: WriteFailures,
     /// The circuit breaker has closed since the partition's latest failure.
     pub(super) is_acquitted: bool,
     /// The partition was in a failed write with others, so its records do not wait for a batch again.
@@ -140,7 +140,7 @@ impl Writer {
 /// The records that are collected for one track.
 #[derive(Debug, Default)]
 struct Batches {
-    partitions: Index<(Due, u64)>,
+    partitions: Index<(WriteDue, u64)>,
     /// The partitions that have no room for more records. They make a write due, but do not get ahead of the others.
     full: Index<()>,
     records: usize,
@@ -202,13 +202,13 @@ impl Collector {
     fn waits_until(&self, batches: &Batches) -> Option<Instant> {
         let ((first, _), _) = batches.partitions.first()?;
         match *first {
-            Due::At(due) if Some(due) > self.clock => Some(due),
+            WriteDue::At(due) if Some(due) > self.clock => Some(due),
             _ => None,
         }
     }
 
     /// The tracks in the order in which they may have the next write.
-    pub(super) fn turns(&self, writes: &FailedWrites) -> [Track; 4] {
+    pub(super) fn track_order(&self, writes: &FailedWrites) -> [Track; 4] {
         let mut rotation = self.rotation;
         // Most partitions of a failed write are not at fault, so they do not wait for the search in
         // the faulty one. If the whole store may be down, only that search can show it to the
@@ -244,7 +244,7 @@ impl Collector {
     /// The partitions that wait for their part of a failed write.
     pub(super) fn split(&self) -> impl Iterator<Item = usize> {
         let trial = self.batches[Track::Trial as usize].partitions.iter();
-        trial.map_while(|((due, _), id)| matches!(due, Due::Split(_)).then_some(*id))
+        trial.map_while(|((due, _), id)| matches!(due, WriteDue::Split(_)).then_some(*id))
     }
 
     pub(in crate::scheduler) fn has_write(&self, is_urgent: bool) -> bool {
@@ -314,7 +314,7 @@ impl Collector {
 
 impl<T> Partition<T> {
     /// The track that takes the partition's next records, and their place in its order.
-    fn place(&self, wait: Duration, source: Source) -> (Track, (Due, u64)) {
+    fn place(&self, wait: Duration, source: Source) -> (Track, (WriteDue, u64)) {
         let (served_at, served) = self.writer.served.unzip();
         let track = match self.write_state() {
             WriteState::Clear => Track::Shared,
@@ -330,9 +330,9 @@ impl<T> Partition<T> {
             Some(received + wait).max(served_at.map(|at| at + rest))
         };
         let due = match self.writer.write_state {
-            WriteState::Doubted(partitions) if self.writer.is_split => Due::Split(partitions),
-            _ if self.assigned.is_draining => Due::Flushed,
-            _ => due().map_or(Due::Flushed, Due::At),
+            WriteState::Doubted(partitions) if self.writer.is_split => WriteDue::Split(partitions),
+            _ if self.assigned.is_draining => WriteDue::Flushed,
+            _ => due().map_or(WriteDue::Flushed, WriteDue::At),
         };
         (track, (due, served.unwrap_or(0)))
     }
@@ -359,6 +359,6 @@ impl<T> Partition<T> {
     /// Whether an outage of the whole store explains the partition's latest error, so that it only awaits its turn once that is over.
     pub(in crate::scheduler) const fn has_only_past_errors(&self) -> bool {
         (self.writer.is_acquitted && self.assigned.last_error.is_some())
-            || matches!(self.writer.failures, Failures::OneOutage(_))
+            || matches!(self.writer.failures, WriteFailures::OneOutage(_))
     }
 }

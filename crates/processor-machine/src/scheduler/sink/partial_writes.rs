@@ -65,8 +65,8 @@ impl<T> Work<T> {
         let mut singles = Vec::with_capacity(self.len());
         for (owner, batch) in self.into_parts() {
             partitions[owner.partition].running += batch.len() - 1;
-            let jobs = batch.into_jobs();
-            singles.extend(jobs.map(|job| Self::new(call, owner, Batch::single(job))));
+            let records = batch.into_records();
+            singles.extend(records.map(|record| Self::new(call, owner, Batch::single(record))));
         }
         singles
     }

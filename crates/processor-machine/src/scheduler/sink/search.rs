@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use actor_kit::Jitter;
 
-use super::collector::{Collector, FailedRecord, Failures, WriteState, Writer};
+use super::collector::{Collector, FailedRecord, WriteFailures, WriteState, Writer};
 use crate::queue::{Batch, UNLIMITED};
 use crate::scheduler::dependency::FailedWrites;
 use crate::scheduler::partition::Partition;
@@ -45,8 +45,8 @@ impl Halved {
     fn succeeded<T>(&mut self, batch: &Batch<T>) {
         let numbers = self.first..=self.last;
         let own = batch
-            .jobs()
-            .filter(|job| numbers.contains(&job.receipt.number));
+            .records()
+            .filter(|record| numbers.contains(&record.receipt.number));
         self.left = self.left.saturating_sub(own.count());
     }
 }
@@ -58,7 +58,7 @@ impl<T> Partition<T> {
         let Self { writer, queue, .. } = self;
         writer.write_state = WriteState::Clear;
         writer.search_streak = 0;
-        writer.failures = Failures::None;
+        writer.failures = WriteFailures::None;
         if writer.failed_record == FailedRecord::Found {
             writer.failed_record = FailedRecord::NotAlone;
             queue.acquit_unnamed();
@@ -172,15 +172,15 @@ impl<T> Scheduler<T> {
         let CallEnd { call, outcome, now } = end;
         let partition = &mut self.partitions[id];
         let route = &self.routes[call.route.0];
-        let outage = Failures::OneOutage(route.dependency.writes.recoveries);
+        let outage = WriteFailures::OneOutage(route.dependency.writes.recoveries);
         partition.writer.is_acquitted = false;
         let failures = &mut partition.writer.failures;
         *failures = match outcome {
-            Outcome::Outage if [Failures::None, outage].contains(failures) => outage,
-            _ => Failures::Unexplained,
+            Outcome::Outage if [WriteFailures::None, outage].contains(failures) => outage,
+            _ => WriteFailures::Unexplained,
         };
         if call.purpose != Purpose::Retry {
-            partition.pass_search_on(&route.dependency.writes, self.calls);
+            partition.pass_search_on(&route.dependency.writes, self.last_call_id);
         }
         if outcome == Outcome::Failed && call.records == 1 {
             partition.failed_alone(call);
@@ -208,32 +208,33 @@ impl<T> Scheduler<T> {
         let is_first_failure = batch.first.retries == 0;
         // The records of one write get the same jitter, so that they can share the next.
         let jitter = Jitter::new(call.number).next();
-        // In reverse order, each job returns to the front of its key's list, so no other job has to move.
-        for (index, mut job) in (0..batch.len()).rev().zip(batch.into_jobs().rev()) {
-            self.record_failed(id, &mut job, is_in_outage, end);
-            job.batch_limit = job.batch_limit.min(limit);
-            job.is_isolated |= outcome == Outcome::Named;
+        // In reverse order, each record returns to the front of its key's list, so no other record
+        // has to move.
+        for (index, mut record) in (0..batch.len()).rev().zip(batch.into_records().rev()) {
+            self.record_failed(id, &mut record, is_in_outage, end);
+            record.batch_limit = record.batch_limit.min(limit);
+            record.is_isolated |= outcome == Outcome::Named;
             let delay = match call.retry {
                 Retry::After(delay) => delay,
-                _ if is_in_outage => backoff.delay(job.retries, jitter),
+                _ if is_in_outage => backoff.delay(record.retries, jitter),
                 // A failure of a few milliseconds would otherwise reach the single records, and use their attempts.
                 _ if is_halved_batch && is_first_failure => backoff.delay(0, jitter),
                 // The second half waits for the retry budget, or a partition full of bad records would take the others' slots. The
                 // first half does not, so that the circuit breaker soon gets single records as evidence.
                 _ if is_halved_batch && index >= limit as usize => Duration::ZERO,
                 _ => {
-                    self.partitions[id].queue.put_back(job);
+                    self.partitions[id].queue.put_back(record);
                     continue;
                 }
             };
-            job.has_delay = matches!(call.retry, Retry::After(_));
-            if job.has_delay || is_in_outage {
-                job.retries = job.retries.saturating_add(1);
+            record.has_delay = matches!(call.retry, Retry::After(_));
+            if record.has_delay || is_in_outage {
+                record.retries = record.retries.saturating_add(1);
             } else {
                 // A search counts as one retry, or the record that it finds would begin with the longest backoff.
-                job.retries = job.retries.max(1);
+                record.retries = record.retries.max(1);
             }
-            if let Some(delayed) = self.partitions[id].queue.delay(job) {
+            if let Some(delayed) = self.partitions[id].queue.delay(record) {
                 self.retry_at(now + delay, id, delayed);
             }
         }

@@ -3,21 +3,21 @@
 use std::time::Instant;
 
 use super::collector::{Collector, Track, WriteState};
-use crate::queue::{Batch, Pick, Room};
+use crate::queue::{Batch, Pick, WriteRoom};
 use crate::scheduler::dependency::Attempt;
 use crate::scheduler::work::{Owner, Purpose};
 use crate::scheduler::{RouteId, Scheduler, Work};
 
 /// A write that is taking its records. They count as running from the moment at which they are added.
-pub(super) struct Draft<'a, T> {
+pub(super) struct WriteDraft<'a, T> {
     scheduler: &'a mut Scheduler<T>,
     route: RouteId,
     now: Instant,
-    room: Room,
+    room: WriteRoom,
     parts: Vec<(Owner, Batch<T>)>,
 }
 
-impl<'a, T> Draft<'a, T> {
+impl<'a, T> WriteDraft<'a, T> {
     /// Takes a slot and the track's next records, unless they all wait for their keys.
     pub(super) fn start(
         scheduler: &'a mut Scheduler<T>,
@@ -26,7 +26,7 @@ impl<'a, T> Draft<'a, T> {
         now: Instant,
     ) -> Option<Work<T>> {
         let collector = &scheduler.routes[route.0].collector;
-        let room = Room::new(collector.batch_size.get(), collector.limits.bytes);
+        let room = WriteRoom::new(collector.batch_size.get(), collector.limits.bytes);
         let mut draft = Self {
             scheduler,
             route,
@@ -62,7 +62,12 @@ impl<'a, T> Draft<'a, T> {
     fn add_retry(&mut self) -> Option<Purpose> {
         let retries = &self.collector().retries;
         let partitions = &self.scheduler.partitions;
-        let failures = |id: &usize| partitions[*id].queue.next_retry().map(|job| job.retries);
+        let failures = |id: &usize| {
+            partitions[*id]
+                .queue
+                .next_retry()
+                .map(|record| record.retries)
+        };
         let id = retries.iter().map(|(_, id)| *id).min_by_key(failures)?;
         let batch = self.scheduler.partitions[id].pop_retry()?;
         let owner = self.scheduler.run(id, &batch);
@@ -86,7 +91,7 @@ impl<'a, T> Draft<'a, T> {
     /// Adds the records of the track's partitions in their order, until the write is full. Only
     /// partitions in the same [`WriteState`] share a write.
     fn add_batch(&mut self, track: Track) -> Purpose {
-        let number = self.scheduler.calls + 1;
+        let number = self.scheduler.last_call_id + 1;
         let mut queued = None;
         let mut group = None;
         while let Some(next @ (_, id)) = self.collector().next_queued(track, queued) {

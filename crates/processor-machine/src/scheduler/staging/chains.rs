@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use smallvec::{SmallVec, smallvec};
 
-use crate::queue::{Identity, OrderKey};
+use crate::queue::{IdentityHasher, OrderKey};
 use crate::state::Write;
 
 /// The unfinished writes of a key have the [places](Write::place) from `first` up to `next`, which wrap around.
 #[derive(Debug)]
-struct Chain {
+struct WriteChain {
     first: u32,
     next: u32,
     /// When the chain began, or last finished a record, as a [tick](Chains::tick).
@@ -27,7 +27,7 @@ struct Chain {
 
 #[derive(Debug, Default)]
 pub(super) struct Chains {
-    by_key: HashMap<OrderKey, Chain, BuildHasherDefault<Identity>>,
+    by_key: HashMap<OrderKey, WriteChain, BuildHasherDefault<IdentityHasher>>,
     /// The number of each written record that waits for an earlier one, by its place. `None` is a record that did not have to wait.
     ahead: BTreeMap<(OrderKey, u32), Option<u64>>,
     /// This owner finishes no record of these keys from that place on.
@@ -63,7 +63,7 @@ impl Chains {
         now: Instant,
     ) -> (u32, Duration) {
         let now = self.tick(now);
-        let chain = self.by_key.entry(key).or_insert(Chain {
+        let chain = self.by_key.entry(key).or_insert(WriteChain {
             first: 0,
             next: 0,
             since: now,

@@ -123,7 +123,7 @@ impl<T> Scheduler<T> {
         if partition
             .queue
             .first_fresh()
-            .is_some_and(|job| is_exempt(job.receipt))
+            .is_some_and(|record| is_exempt(record.receipt))
         {
             Backpressure::OldestFresh
         } else if partition.queue.oldest_retry().is_some_and(is_exempt) {
@@ -192,7 +192,7 @@ impl<T> Scheduler<T> {
     pub(in crate::scheduler) fn check_next_gate(&mut self, route: RouteId) {
         while self.staging.has_outputs()
             && let Some(id) = self.routes[route.0]
-                .turns
+                .slot_claims
                 .first()
                 .map(|claim| claim.partition)
             && self.partitions[id].gate != self.gate(id)

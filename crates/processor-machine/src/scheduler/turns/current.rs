@@ -48,7 +48,7 @@ struct Open {
 }
 
 #[derive(Debug)]
-pub(in crate::scheduler) struct CurrentTurn {
+pub(in crate::scheduler) struct LongTurn {
     /// The moving average of the calls' durations, times [`WINDOW`].
     total_nanos: u64,
     is_short: bool,
@@ -57,7 +57,7 @@ pub(in crate::scheduler) struct CurrentTurn {
     check: Option<(Instant, u64)>,
 }
 
-impl CurrentTurn {
+impl LongTurn {
     pub(in crate::scheduler) const NONE: Self = Self {
         total_nanos: LONG_NANOS * WINDOW,
         is_short: false,
@@ -126,7 +126,7 @@ impl<T> Scheduler<T> {
     /// Reports a call that has succeeded without waiting.
     #[inline]
     pub fn returned_at_once(&mut self, route: RouteId, duration: Duration) {
-        let turn = &mut self.routes[route.0].turn;
+        let turn = &mut self.routes[route.0].long_turn;
         let nanos = u64::from(duration.min(LONGEST_CALL).subsec_nanos());
         let total = turn.total_nanos - turn.total_nanos / WINDOW + nanos;
         turn.total_nanos = total.min(LONG_NANOS * WINDOW);
@@ -141,14 +141,14 @@ impl<T> Scheduler<T> {
     /// Reports a call that has waited or failed. If it [is solo](Work::is_solo), report this as soon as it begins to wait.
     pub fn waited(&mut self, route: RouteId) {
         self.end_turn(route);
-        self.routes[route.0].turn = CurrentTurn::NONE;
+        self.routes[route.0].long_turn = LongTurn::NONE;
     }
 
     /// Keeps a long turn open beyond this call. Before anything else, the caller must end the call, and then call [`start`](Self::start).
     #[doc(hidden)]
     #[inline]
     pub fn keep_turn(&mut self, work: &Work<T>) {
-        let turn = &mut self.routes[work.call.route.0].turn;
+        let turn = &mut self.routes[work.call.route.0].long_turn;
         if turn.is_short
             && let Some(open) = &mut turn.open
             && open.call == Some(work.call.number)
@@ -165,12 +165,15 @@ impl<T> Scheduler<T> {
         route: RouteId,
         now: Instant,
     ) -> Option<Work<T>> {
-        let own = &self.routes[route.0];
-        let id = own.turn.partition().filter(|id| own.turn.is_between(*id))?;
+        let state = &self.routes[route.0];
+        let id = state
+            .long_turn
+            .partition()
+            .filter(|id| state.long_turn.is_between(*id))?;
         let partition = &self.partitions[id];
-        let may_continue = own.own_wait().is_none()
-            && own.running < own.concurrency()
-            && own.limiter.is_none()
+        let may_continue = state.own_wait().is_none()
+            && state.running < state.concurrency()
+            && state.limiter.is_none()
             && self.limiter.is_none()
             && !self.is_suspended
             && self.closing.is_empty()
@@ -191,7 +194,7 @@ impl<T> Scheduler<T> {
 
     /// Ends the route's long turn, and derives the state that the turn has left outdated.
     pub(in crate::scheduler) fn end_turn(&mut self, route: RouteId) {
-        if let Some(open) = self.routes[route.0].turn.open.take() {
+        if let Some(open) = self.routes[route.0].long_turn.open.take() {
             self.derive(open.partition);
         }
     }
