@@ -6,7 +6,7 @@
 //! The consumer owns the position. The tracker follows it through the records that were delivered and the jumps that the consumer
 //! reports between them, and never infers a jump from an offset.
 //!
-//! K1 to K5 are the invariants of the commit metadata in `docs/commit-metadata.md`.
+//! K1 to K4 are the invariants of the commit metadata in `docs/commit-metadata.md`.
 
 mod checkpoint;
 mod folding;

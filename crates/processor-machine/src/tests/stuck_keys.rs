@@ -1,4 +1,4 @@
-//! The tracker's commits behind stuck keys, against a model of the log. `docs/commit-metadata.md` defines K1 to K5.
+//! The tracker's commits behind stuck keys, against a model of the log. `docs/commit-metadata.md` defines K1 to K4.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -152,7 +152,7 @@ impl Model {
         self.staged.split_off(&to);
         self.finished.extend(self.next..to);
         self.passed.extend(self.next..to);
-        // K5: every record from there on is delivered.
+        // K4: every record from there on is delivered.
         self.finished.split_off(&to);
         self.passed.split_off(&to);
         self.next = to;

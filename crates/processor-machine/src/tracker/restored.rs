@@ -1,7 +1,7 @@
 //! What an earlier owner has finished at or after the position.
 //!
 //! The ranges and the entries are only true together: without its entry, a stuck key's records would count as finished. They are
-//! therefore discarded together (K5).
+//! therefore discarded together (K4).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
