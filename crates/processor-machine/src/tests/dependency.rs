@@ -1,4 +1,11 @@
 //! The failure policy, against simulated dependencies. The maximum backoff is 30 s.
+//!
+//! In each partial failure, the healthy records must keep 90 % of the rate that they have when no
+//! record is retried. This command prints the part that they keep:
+//!
+//! ```sh
+//! cargo test -p processor-machine dependency:: -- --nocapture
+//! ```
 
 use std::time::Duration;
 
