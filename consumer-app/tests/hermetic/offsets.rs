@@ -326,35 +326,33 @@ async fn after_deletion(broker: &TestBroker) -> Consumer {
 }
 
 #[test]
-fn later_lookups_of_a_deleted_topic_fail_after_a_few_metadata_requests() {
+fn every_lookup_of_a_deleted_topic_retries_for_four_seconds() {
     run(async {
-        let broker = broker(24);
+        let broker = broker(1);
         let consumer = after_deletion(&broker).await;
-        broker.clear_requests();
         let begun = Instant::now();
-        for partition in partitions(24) {
-            let error = consumer.end_offsets([&partition]).await.unwrap_err();
-            assert!(
-                error.to_string().contains("UNKNOWN_TOPIC_OR_PARTITION"),
-                "{error}"
-            );
-        }
-        assert!(count(&broker, broker.node_ids()[0], ApiKey::Metadata) <= 3 * 24);
-        let each = begun.elapsed().as_millis() / 24;
-        assert!((200..400).contains(&each), "{each} ms on the paused clock");
+        let error = consumer.end_offsets([&tp(0)]).await.unwrap_err();
+        assert!(
+            error.to_string().contains("UNKNOWN_TOPIC_OR_PARTITION"),
+            "{error}"
+        );
+        let seconds = begun.elapsed().as_secs();
+        assert!((4..6).contains(&seconds), "{seconds} s on the paused clock");
     });
 }
 
 #[test]
 fn later_lookup_finds_a_topic_that_has_yet_to_reach_the_broker() {
-    run(async {
-        let broker = broker(1);
-        let consumer = after_deletion(&broker).await;
-        let lookup = tokio::spawn(consumer.end_offsets([&tp(0)]));
-        sleep(Duration::from_millis(190)).await;
-        broker.create_topic("t", 1).unwrap();
-        lookup.await.unwrap().unwrap();
-    });
+    for delay in [190, 600, 2500].map(Duration::from_millis) {
+        run(async {
+            let broker = broker(1);
+            let consumer = after_deletion(&broker).await;
+            let lookup = tokio::spawn(consumer.end_offsets([&tp(0)]));
+            sleep(delay).await;
+            broker.create_topic("t", 1).unwrap();
+            assert_eq!(lookup.await.unwrap().unwrap()[&tp(0)], 0);
+        });
+    }
 }
 
 #[test]

@@ -14,7 +14,6 @@ mod lookup_queue;
 mod lookups;
 mod machine;
 pub mod messages;
-mod missing_topics;
 mod model;
 mod partition_counts;
 mod queries;

@@ -41,9 +41,8 @@ use kafka_wire::WireError;
 pub use self::report::MetadataReport;
 use super::listing::{ListingResult, Listings};
 use super::lookups::{Api, Lookups, PartitionLookup};
-use super::missing_topics::MissingTopics;
 use super::partition_counts::{PartitionCounts, PartitionsUnknown};
-use super::queries::{Listed, OffsetsUnknown, Queries, QueryId};
+use super::queries::{Ended, Listed, OffsetsUnknown, Queries, QueryId};
 use super::refresh::Refresh;
 use super::request_queue::{Kind, RequestQueue, Topics};
 use super::topic_ids::{Assigned, TopicIds};
@@ -157,7 +156,6 @@ pub(super) struct MetadataMachine {
     refresh: Refresh,
     lookups: Lookups,
     queries: Queries,
-    missing_topics: MissingTopics,
     listings: Listings,
     refreshed: Option<Instant>,
     /// The start of the current wait for a Metadata response, or `None` if there is no such wait. After
@@ -182,7 +180,6 @@ impl MetadataMachine {
             refresh: Refresh::new(config.retry, config.reconnect, config.request_timeout, seed),
             lookups: Lookups::new(config.retry, config.api_timeout, seed),
             queries: Queries::default(),
-            missing_topics: MissingTopics::default(),
             listings: Listings::default(),
             config,
             snapshot: Arc::default(),
@@ -390,6 +387,13 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
+    fn end_queries(&mut self, ended: impl IntoIterator<Item = Ended>, effects: &mut Vec<Effect>) {
+        for (id, result) in ended {
+            self.lookups.remove_query(id);
+            effects.push(Effect::Listed(id, result));
+        }
+    }
+
     /// Handles the result of the Metadata request in flight.
     pub(super) fn refreshed(
         &mut self,
@@ -527,7 +531,7 @@ impl MetadataMachine {
         let attempt = self.refresh.next(now, &self.snapshot, &bootstrap, trigger);
         if let Some(attempt) = attempt {
             self.silent_since.get_or_insert(now);
-            let topics = self.next_topics(now);
+            let topics = self.next_topics();
             effects.push(Effect::RequestMetadata {
                 peer: attempt.peer,
                 may_create: self.may_create(&topics),
@@ -548,10 +552,9 @@ impl MetadataMachine {
     }
 
     /// Marks the next queued Metadata request as in flight, and returns the topics to request.
-    fn next_topics(&mut self, now: Instant) -> Topics {
+    fn next_topics(&mut self) -> Topics {
         match self.requests.begin() {
             Kind::Names => {
-                self.missing_topics.request_sent(now);
                 self.requested_names = self.names();
                 Topics::Names(self.requested_names.clone())
             }

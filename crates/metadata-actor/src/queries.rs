@@ -193,21 +193,6 @@ impl Queries {
         ids.filter_map(|id| self.update(id, review)).collect()
     }
 
-    /// Fails a call without a grace period, if one of its unknown partitions is of a topic that `was_missing` before.
-    pub(super) fn fail_if_unknown(
-        &mut self,
-        id: QueryId,
-        was_missing: impl Fn(&str) -> bool,
-    ) -> Option<Ended> {
-        self.update(id, |query| {
-            let fails = query
-                .unknown
-                .iter()
-                .any(|(_, name)| was_missing(name.topic()));
-            fails.then(|| Err(query.rejected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)))
-        })
-    }
-
     /// Fails every pending `list_offsets` call, because no broker can be reached.
     pub(super) fn unreachable(&mut self, error: &WireError) -> Vec<Ended> {
         let open = std::mem::take(self).open.into_keys();

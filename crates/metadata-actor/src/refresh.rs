@@ -182,16 +182,6 @@ impl Refresh {
         self.equal_responses = 0;
     }
 
-    /// Lets the backoff for a missing topic or leader begin at its minimum again.
-    pub(super) fn restart_retry_backoff(&mut self, now: Instant) {
-        self.incomplete_responses = 0;
-        self.forget_equal_responses();
-        if self.failed_rounds == 0 {
-            let soon = now + self.retry.delay(0, self.jitter.next());
-            self.not_before = self.not_before.map(|at| at.min(soon));
-        }
-    }
-
     /// Records a Metadata response. `is_complete` means that it had every needed topic and leader, and `is_equal` that
     /// it left the snapshot unchanged. After a complete response with a change, the backoff returns to its minimum.
     pub(super) fn succeeded(&mut self, now: Instant, is_complete: bool, is_equal: bool) {

@@ -221,7 +221,6 @@ impl MetadataMachine {
         let overdue = self
             .queries
             .overdue(now, self.silent_since.and(cause.as_ref()));
-        self.missing_topics.remember(now, &overdue);
         self.end_queries(overdue, effects);
         end_listings(self.listings.overdue(now), cause, effects);
     }

@@ -154,11 +154,6 @@ impl MetadataMachine {
             }
         });
         self.end_queries(ended, effects);
-        self.missing_topics
-            .forget(now, |topic| described.contains(topic));
-        if kind == Kind::Names {
-            self.fail_queries_of_missing_topics(now, effects);
-        }
         let complete = self.unavailable.is_empty()
             && self.partition_counts.is_empty()
             && !self.lookups.is_leaderless(&self.snapshot)

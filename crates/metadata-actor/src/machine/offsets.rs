@@ -8,7 +8,7 @@ use kafka_wire::WireError;
 
 use super::super::failure::Failure;
 use super::super::lookups::{PartitionLookup, Requester, Wanted};
-use super::super::queries::{Ended, QueryId};
+use super::super::queries::QueryId;
 use super::super::request_queue::Kind;
 use super::super::view::lookup_error;
 use super::{Effect, MetadataMachine, Offset};
@@ -26,15 +26,6 @@ impl MetadataMachine {
         wanted: BTreeMap<TopicPartition, OffsetSpec>,
         effects: &mut Vec<Effect>,
     ) {
-        if wanted
-            .keys()
-            .any(|name| self.missing_topics.contains(now, name.topic()))
-        {
-            self.missing_topics.call_began(now, id);
-            // The call is no retry, so it does not inherit the backoff of the earlier ones.
-            self.refresh.restart_retry_backoff(now);
-            self.requests.want(Kind::Names);
-        }
         self.begin_query(now, id, wanted);
         self.send_requests(now, effects);
     }
@@ -74,33 +65,6 @@ impl MetadataMachine {
                 },
             );
         }
-    }
-
-    pub(super) fn end_queries(
-        &mut self,
-        ended: impl IntoIterator<Item = Ended>,
-        effects: &mut Vec<Effect>,
-    ) {
-        for (id, result) in ended {
-            self.lookups.remove_query(id);
-            self.missing_topics.call_ended(id);
-            effects.push(Effect::Listed(id, result));
-        }
-    }
-
-    /// Fails the calls for which a Metadata response by name has confirmed that a topic is still missing.
-    pub(super) fn fail_queries_of_missing_topics(
-        &mut self,
-        now: Instant,
-        effects: &mut Vec<Effect>,
-    ) {
-        let covered = self.missing_topics.take_covered().into_iter();
-        let was_missing = |topic: &str| self.missing_topics.contains(now, topic);
-        let ended: Vec<_> = covered
-            .filter_map(|id| self.queries.fail_if_unknown(id, was_missing))
-            .collect();
-        self.missing_topics.remember(now, &ended);
-        self.end_queries(ended, effects);
     }
 
     /// Handles the result of a ListOffsets request.
