@@ -1,6 +1,7 @@
 //! The admin client. The suite `comparison` checks the same calls against Kafka and Java's `Admin`.
 
 mod bootstrap;
+mod dead_connections;
 mod groups;
 mod partitions;
 mod records;

@@ -2,6 +2,7 @@
 //! producer. They have connections of their own, so they delay no fetch, write or heartbeat.
 
 mod client;
+mod connections;
 mod error;
 mod offsets;
 mod partitions;

@@ -16,10 +16,11 @@ use kafka_protocol::protocol::{Request, VersionRange};
 use kafka_types::{Address, ErrorCode, Peer};
 use kafka_wire::WireError;
 use kafka_wire::control::{
-    ControlClient, LinkOptions, Pool, found_coordinator, group_coordinator_request,
+    ControlClient, LinkOptions, found_coordinator, group_coordinator_request,
 };
 use tokio::time::{sleep, timeout};
 
+use super::connections::{Connections, LastResponse};
 use super::peers::Peers;
 use super::probe::Probe;
 use super::round::{any_response, first_response};
@@ -79,7 +80,7 @@ pub struct ClusterClient {
     pub(super) config: ClusterConfig,
     options: LinkOptions,
     probe: Rc<Probe>,
-    pool: RefCell<Pool>,
+    connections: RefCell<Connections>,
     peers: RefCell<Peers>,
 }
 
@@ -104,6 +105,7 @@ pub struct Connection {
     client: ControlClient,
     address: Address,
     probe: Rc<Probe>,
+    last_response: LastResponse,
     limit: Duration,
     api_timeout: Duration,
 }
@@ -121,7 +123,7 @@ impl ClusterClient {
         Self {
             peers: RefCell::new(Peers::new(&config.bootstrap)),
             probe: Rc::default(),
-            pool: RefCell::default(),
+            connections: RefCell::default(),
             config,
             options,
         }
@@ -135,7 +137,9 @@ impl ClusterClient {
         }
         let mut peers = self.peers.borrow_mut();
         peers.set_brokers(brokers);
-        self.pool.borrow_mut().retain(|address| peers.has(address));
+        self.connections
+            .borrow_mut()
+            .retain(|address| peers.has(address));
     }
 
     /// A peer that is silent for this long counts as failed. A call has time for several of those.
@@ -198,17 +202,28 @@ impl ClusterClient {
         };
         if timeout(limit, attempts).await.is_err() {
             self.pass_over(in_use.as_ref());
+            // The call may have waited on a dead connection. What killed that one has often
+            // killed the idle ones too, and each of them would fail a further call.
+            self.connections
+                .borrow_mut()
+                .drop_silent(now(), self.patience());
         }
         result
     }
 
+    fn close_idle(&self) {
+        self.connections
+            .borrow_mut()
+            .close_idle(now(), self.config.max_idle);
+    }
+
     /// Connects to a broker, or shares the open connection.
     pub async fn connect(&self, peer: Peer) -> Result<Connection, RequestError> {
-        let link = {
-            let mut pool = self.pool.borrow_mut();
-            pool.close_idle(now(), self.config.max_idle);
-            pool.share(now(), peer, &self.options)
-        };
+        self.close_idle();
+        let (link, last_response) = self
+            .connections
+            .borrow_mut()
+            .share(now(), peer, &self.options);
         // The calls that wait for a link try to open it one after another, so the setup timeout does not bound their wait.
         let patience = self.config.request_timeout.max(self.options.setup_timeout);
         let stalled = |_| WireError::NoResponse {
@@ -222,9 +237,25 @@ impl ClusterClient {
             client: client.clone(),
             address: link.peer().address.clone(),
             probe: Rc::clone(&self.probe),
+            last_response,
             limit: self.config.request_timeout,
             api_timeout: self.config.api_timeout,
         })
+    }
+
+    /// Connects for the Metadata request with which an attempt begins.
+    async fn connect_for_lookup(&self, peer: &Peer) -> Result<Connection, RequestError> {
+        self.close_idle();
+        let is_dormant =
+            self.connections
+                .borrow()
+                .is_dormant(now(), &peer.address, self.patience());
+        let mut broker = self.connect(peer.clone()).await?;
+        if is_dormant {
+            // The connection may have died unnoticed, so the call keeps time for a new one.
+            broker.limit = broker.limit.min(self.api_timeout() / 2);
+        }
+        Ok(broker)
     }
 
     async fn connect_first(&self) -> Result<Connection, RequestError> {
@@ -301,7 +332,7 @@ impl ClusterClient {
                 began: now(),
             };
             let response = async {
-                let broker = self.connect(peer.clone()).await?;
+                let broker = self.connect_for_lookup(&peer).await?;
                 self.metadata_from(&broker, topic, auto_create).await
             };
             let metadata = (response.await)
@@ -393,6 +424,7 @@ impl Connection {
         let response =
             (self.client).pipeline_throttled(version, &request, self.limit, Throttled::throttle);
         let response = response.await?;
+        self.last_response.set(now());
         self.probe.renew(&self.address);
         Ok(response)
     }
