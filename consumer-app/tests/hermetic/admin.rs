@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod dead_connections;
+mod forwarded_port;
 mod groups;
 mod partitions;
 mod records;

@@ -103,7 +103,7 @@ impl Drop for Lookup<'_> {
 #[derive(Debug)]
 pub struct Connection {
     client: ControlClient,
-    address: Address,
+    peer: Peer,
     probe: Rc<Probe>,
     last_response: LastResponse,
     limit: Duration,
@@ -135,8 +135,12 @@ impl ClusterClient {
         if brokers.is_empty() {
             return;
         }
-        let mut peers = self.peers.borrow_mut();
-        peers.set_brokers(brokers);
+        self.peers.borrow_mut().set_brokers(brokers);
+        self.disconnect_former_brokers();
+    }
+
+    fn disconnect_former_brokers(&self) {
+        let peers = self.peers.borrow();
         self.connections
             .borrow_mut()
             .retain(|address| peers.has(address));
@@ -148,6 +152,7 @@ impl ClusterClient {
     }
 
     fn first(&self) -> Option<Peer> {
+        self.review_connections();
         self.peers.borrow().first().cloned()
     }
 
@@ -211,19 +216,22 @@ impl ClusterClient {
         result
     }
 
-    fn close_idle(&self) {
-        self.connections
+    /// Closes the idle connections, and applies all closures to the order of the peers.
+    fn review_connections(&self) {
+        let mut connections = self.connections.borrow_mut();
+        connections.close_idle(now(), self.config.max_idle);
+        self.peers
             .borrow_mut()
-            .close_idle(now(), self.config.max_idle);
+            .demote_bootstrap_servers(|address| connections.is_open(address));
     }
 
     /// Connects to a broker, or shares the open connection.
     pub async fn connect(&self, peer: Peer) -> Result<Connection, RequestError> {
-        self.close_idle();
-        let (link, last_response) = self
-            .connections
-            .borrow_mut()
-            .share(now(), peer, &self.options);
+        self.review_connections();
+        let (link, last_response) =
+            self.connections
+                .borrow_mut()
+                .share(now(), peer.clone(), &self.options);
         // The calls that wait for a link try to open it one after another, so the setup timeout does not bound their wait.
         let patience = self.config.request_timeout.max(self.options.setup_timeout);
         let stalled = |_| WireError::NoResponse {
@@ -235,7 +243,7 @@ impl ClusterClient {
         let client = timeout(patience, link.client()).await.map_err(stalled)??;
         Ok(Connection {
             client: client.clone(),
-            address: link.peer().address.clone(),
+            peer,
             probe: Rc::clone(&self.probe),
             last_response,
             limit: self.config.request_timeout,
@@ -245,7 +253,7 @@ impl ClusterClient {
 
     /// Connects for the Metadata request with which an attempt begins.
     async fn connect_for_lookup(&self, peer: &Peer) -> Result<Connection, RequestError> {
-        self.close_idle();
+        self.review_connections();
         let is_dormant =
             self.connections
                 .borrow()
@@ -278,6 +286,13 @@ impl ClusterClient {
 
     /// Connects to the controller that `metadata` names. With ZooKeeper, no other broker creates or deletes a topic.
     pub(super) async fn controller(&self, metadata: &Metadata) -> Result<Connection, RequestError> {
+        // The advertised addresses may be unreachable, and with KRaft every broker forwards to the
+        // controller. After NOT_CONTROLLER, the retry passes over the bootstrap server.
+        self.review_connections();
+        let server = self.peers.borrow().bootstrap_server_in_turn().cloned();
+        if let Some(server) = server {
+            return self.connect(server).await;
+        }
         let controller = Some(metadata.controller);
         match metadata.cluster.peers().find(|it| it.node == controller) {
             Some(peer) => self.connect(peer).await,
@@ -339,6 +354,7 @@ impl ClusterClient {
                 .inspect_err(|_| self.peers.borrow_mut().record_failure(peer.clone()))?;
             Ok((peer.address.clone(), metadata))
         };
+        self.review_connections();
         let round = self.peers.borrow_mut().round();
         let recovered = any_response(round.failed_brokers, self.patience(), request).await?;
         let (address, metadata) = match recovered {
@@ -385,7 +401,10 @@ impl ClusterClient {
         if let Some(check) = self.options.cluster_check() {
             check.learn(cluster.id.as_deref());
         }
-        self.set_brokers(cluster.peers());
+        self.peers
+            .borrow_mut()
+            .record_response(&broker.peer, &cluster);
+        self.disconnect_former_brokers();
         Ok(Metadata {
             cluster,
             controller: response.controller_id.0,
@@ -425,7 +444,7 @@ impl Connection {
             (self.client).pipeline_throttled(version, &request, self.limit, Throttled::throttle);
         let response = response.await?;
         self.last_response.set(now());
-        self.probe.renew(&self.address);
+        self.probe.renew(&self.peer.address);
         Ok(response)
     }
 }

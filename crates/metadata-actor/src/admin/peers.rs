@@ -2,13 +2,32 @@
 //!
 //! The bootstrap servers may belong to another cluster by now, so they get a request only after every known broker has failed. With
 //! many silent brokers that takes longer than one call, so the failures are kept until a response arrives.
+//!
+//! Behind a forwarded port, the advertised addresses may all be unreachable. A bootstrap server
+//! that has responded with the cluster's id therefore counts as one of the brokers, but only while
+//! that connection stays open: a new connection could lead to another cluster.
 
 use std::collections::VecDeque;
 
 use kafka_types::{Address, Peer};
 
+use super::ClusterDescription;
+
+/// The id of the cluster that the client is working with.
+#[derive(Debug, PartialEq, Eq)]
+enum ClusterId {
+    /// No peer has responded yet.
+    Unknown,
+    /// The id in the first response, or in the latest from an advertised address. Some
+    /// Kafka-compatible services have none.
+    Reported(Option<String>),
+}
+
 #[derive(Debug)]
 pub(super) struct Peers {
+    cluster_id: ClusterId,
+    /// The advertised brokers, and the bootstrap servers that count as brokers. Those have no
+    /// node id.
     brokers: VecDeque<Peer>,
     bootstrap: VecDeque<Peer>,
     /// Those that the current round has found unusable.
@@ -22,6 +41,7 @@ impl Peers {
             address: address.clone(),
         };
         Self {
+            cluster_id: ClusterId::Unknown,
             brokers: VecDeque::new(),
             bootstrap: bootstrap.iter().map(peer).collect(),
             failed: Vec::new(),
@@ -35,6 +55,11 @@ impl Peers {
     /// The peer for requests that any broker can serve.
     pub(super) fn first(&self) -> Option<&Peer> {
         self.all().next()
+    }
+
+    /// The first peer, if it is a bootstrap server that counts as a broker.
+    pub(super) fn bootstrap_server_in_turn(&self) -> Option<&Peer> {
+        self.brokers.front().filter(|peer| peer.node.is_none())
     }
 
     pub(super) fn has(&self, address: &Address) -> bool {
@@ -51,6 +76,37 @@ impl Peers {
         }
         if let Some(address) = in_use {
             self.prefer(&address);
+        }
+    }
+
+    /// Adopts the brokers of a Metadata response from `sender`.
+    pub(super) fn record_response(&mut self, sender: &Peer, cluster: &ClusterDescription) {
+        let reported = ClusterId::Reported(cluster.id.clone());
+        let is_same_cluster = self.cluster_id == ClusterId::Unknown || self.cluster_id == reported;
+        let mut brokers = VecDeque::from_iter(cluster.peers());
+        if is_same_cluster {
+            for peer in self.brokers.iter().chain([sender]) {
+                let is_bootstrap_server = peer.node.is_none();
+                if is_bootstrap_server && !brokers.iter().any(|it| it.address == peer.address) {
+                    brokers.push_back(peer.clone());
+                }
+            }
+        }
+        // A bootstrap server cannot vouch for its own cluster, or the next retry would use it.
+        if is_same_cluster || sender.node.is_some() {
+            self.cluster_id = reported;
+        }
+        self.set_brokers(brokers);
+    }
+
+    /// Stops counting a bootstrap server as a broker once its connection has closed.
+    pub(super) fn demote_bootstrap_servers(&mut self, is_open: impl Fn(&Address) -> bool) {
+        for server in &self.bootstrap {
+            if self.brokers.contains(server) && !is_open(&server.address) {
+                self.brokers.retain(|peer| peer != server);
+                // Only the old connection has failed, so the round must still try a new one.
+                self.failed.retain(|peer| peer != server);
+            }
         }
     }
 
