@@ -122,6 +122,8 @@ fn apply_unless<T, E: From<ResponseError>>(
 pub(crate) enum Step {
     /// The response is ready.
     Respond(Payload),
+    /// The response is held for this long: a DeleteRecords waits for the followers.
+    RespondAfter(Duration, Payload),
     /// The request expects no response: a Produce with `acks=0`.
     NoResponse,
     /// The connection is closed.
@@ -163,9 +165,7 @@ pub(crate) fn handle(
             context,
             &create_partitions::handle(cluster, context, &request),
         ),
-        Request::DeleteRecords(request) => {
-            respond(context, &delete_records::handle(cluster, context, &request))
-        }
+        Request::DeleteRecords(request) => delete_records::handle(cluster, context, &request),
         Request::DeleteGroups(request) => {
             respond(context, &delete_groups::handle(cluster, context, &request))
         }

@@ -52,6 +52,7 @@ impl Default for Builder {
                 default_partitions: 1,
                 replication_factor: 1,
                 fetch_max_bytes: 55 << 20,
+                replica_fetch_wait: Duration::ZERO,
                 max_request_bytes: 100 << 20,
                 max_idle: Duration::from_secs(600),
                 rack_aware: false,
@@ -280,6 +281,25 @@ impl Builder {
     /// `fetch.max.bytes` of the broker, which caps that of each request; 55 MiB by default.
     pub fn fetch_max_bytes(mut self, bytes: i32) -> Self {
         self.settings.fetch_max_bytes = bytes;
+        self
+    }
+
+    /// `replica.fetch.wait.max.ms`: the interval at which idle followers fetch. 0 by default, to
+    /// keep tests fast; Kafka's default is 500 ms.
+    ///
+    /// Only DeleteRecords waits for the followers. A leader deletes the records of a replicated
+    /// partition at once, but responds at their next fetch, or with REQUEST_TIMED_OUT at the
+    /// request's timeout. Later requests on that connection wait too.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// let like_kafka = test_broker::TestBroker::builder()
+    ///     .nodes(3)
+    ///     .replication_factor(3)
+    ///     .replica_fetch_wait(Duration::from_millis(500));
+    /// ```
+    pub fn replica_fetch_wait(mut self, wait: Duration) -> Self {
+        self.settings.replica_fetch_wait = wait;
         self
     }
 

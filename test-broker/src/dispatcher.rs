@@ -1,10 +1,11 @@
 //! The path of a request: decoding, the request log, fault selection, the API handler and any wait.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
-use tokio::time::sleep_until;
+use tokio::time::{sleep, sleep_until};
 
 use crate::api::{self, DelayedFetch, DelayedGroup, DelayedShareFetch, RequestContext, Step};
 use crate::cluster::{Cluster, PartitionId, Waiter};
@@ -151,6 +152,7 @@ impl Dispatcher {
             cluster.groups.advance(context.now);
             match api::handle(&mut cluster, client, context, request) {
                 Step::Respond(response) => return Ok(Some(response)),
+                Step::RespondAfter(delay, response) => Pending::Held(delay, response),
                 Step::NoResponse => return Ok(None),
                 Step::Close => return Err(Rejected::NoResponse),
                 // The waiter registers under the same lock as the read, so that no change is missed in between.
@@ -164,6 +166,10 @@ impl Dispatcher {
             }
         };
         match step {
+            Pending::Held(delay, response) => {
+                sleep(delay).await;
+                Ok(Some(response))
+            }
             Pending::Fetch(waiting, delayed) => Ok(Some(self.wait(*delayed, waiting).await)),
             Pending::ShareFetch(waiting, delayed) => {
                 Ok(Some(self.wait_for_share(*delayed, waiting).await))
@@ -255,6 +261,7 @@ impl Dispatcher {
 
 /// A request whose response is not due yet.
 enum Pending {
+    Held(Duration, Payload),
     Fetch(Waiting, Box<DelayedFetch>),
     ShareFetch(Waiting, Box<DelayedShareFetch>),
     Group(DelayedGroup),

@@ -23,6 +23,8 @@ pub(crate) struct Settings {
     pub(crate) replication_factor: i16,
     /// `fetch.max.bytes` of the broker.
     pub(crate) fetch_max_bytes: i32,
+    /// `replica.fetch.wait.max.ms`.
+    pub(crate) replica_fetch_wait: Duration,
     /// `socket.request.max.bytes`.
     pub(crate) max_request_bytes: usize,
     /// `connections.max.idle.ms`.

@@ -7,6 +7,7 @@ mod client;
 mod committed;
 mod consumer_group;
 mod data;
+mod delete_records;
 mod described_groups;
 mod faults;
 mod fetch;
