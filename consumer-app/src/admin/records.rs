@@ -159,7 +159,7 @@ async fn delete_at(
     let Some(leader) = leader else {
         return leaderless(&pending);
     };
-    let leader = client.connect(leader.clone()).await?;
+    let leader = client.connect_for_deletion(leader.clone()).await?;
     // The topic may have been recreated while the connection was being opened.
     client.confirm_topic(&leader, pinned).await?;
     let partitions = pending

@@ -1,9 +1,12 @@
 //! `delete_records`.
 
-use DeleteBefore::{End, Offset};
+use consumer_app::admin::DeleteBefore::{End, Offset};
+use futures_util::{StreamExt, stream};
+use test_broker::{ApiKey, Fault, Link, TestBroker};
+use tokio::time::sleep;
 
-use super::*;
-use crate::support::{broker_with, older_broker, produce, produce_each};
+use super::{SECOND, assert_fails, lose_response, receivers, start};
+use crate::support::{broker_of, broker_with, older_broker, produce, produce_each, run};
 
 const API: ApiKey = ApiKey::DeleteRecords;
 
@@ -198,5 +201,39 @@ fn an_end_is_looked_up_only_at_a_leader_that_confirms_the_topic() {
         let result = start(&broker).delete_records("t", [(1, End)]).await;
         assert_fails(result, &["UNKNOWN_TOPIC_OR_PARTITION"]);
         assert!(receivers(&broker, ApiKey::ListOffsets).is_empty());
+    });
+}
+
+/// Returns three brokers that wait for their followers as Kafka does, and the names of their
+/// topics. Each topic has three partitions with two records.
+fn replicated_topics(count: usize) -> (TestBroker, Vec<String>) {
+    let broker = TestBroker::builder()
+        .nodes(3)
+        .replication_factor(3)
+        .replica_fetch_wait(SECOND / 2)
+        .start_in_memory()
+        .unwrap();
+    broker.set_link(Link::default().round_trip(SECOND / 10));
+    let topics = Vec::from_iter((0..count).map(|number| format!("topic-{number}")));
+    for topic in &topics {
+        broker.create_topic(topic, 3).unwrap();
+        for partition in 0..3 {
+            broker.produce(topic, partition, ["a", "b"]).unwrap();
+        }
+    }
+    (broker, topics)
+}
+
+#[test]
+fn the_lookup_of_an_end_does_not_wait_behind_the_deletions_of_other_calls() {
+    run(async {
+        let (broker, topics) = replicated_topics(50);
+        let admin = start(&broker);
+        let empty = |topic: &String| admin.delete_records(topic, [(0, End), (1, End), (2, End)]);
+        let mut results = stream::iter(&topics).map(empty).buffer_unordered(40);
+        while let Some(starts) = results.next().await {
+            assert_eq!(starts.unwrap(), [(0, 2), (1, 2), (2, 2)].into());
+        }
+        assert_eq!(broker.counters().connections_accepted, 6);
     });
 }

@@ -75,12 +75,14 @@ pub struct ClusterConfig {
     pub max_idle: Option<Duration>,
 }
 
-/// Runs any number of concurrent calls in a `LocalSet`, with at most one connection per address.
+/// Runs any number of concurrent calls in a `LocalSet`, with at most one connection per address,
+/// and a second one for DeleteRecords.
 pub struct ClusterClient {
     pub(super) config: ClusterConfig,
     options: LinkOptions,
     probe: Rc<Probe>,
     connections: RefCell<Connections>,
+    deletion_connections: RefCell<Connections>,
     peers: RefCell<Peers>,
 }
 
@@ -124,6 +126,7 @@ impl ClusterClient {
             peers: RefCell::new(Peers::new(&config.bootstrap)),
             probe: Rc::default(),
             connections: RefCell::default(),
+            deletion_connections: RefCell::default(),
             config,
             options,
         }
@@ -139,11 +142,17 @@ impl ClusterClient {
         self.disconnect_former_brokers();
     }
 
+    fn all_connections(&self) -> [&RefCell<Connections>; 2] {
+        [&self.connections, &self.deletion_connections]
+    }
+
     fn disconnect_former_brokers(&self) {
         let peers = self.peers.borrow();
-        self.connections
-            .borrow_mut()
-            .retain(|address| peers.has(address));
+        for connections in self.all_connections() {
+            connections
+                .borrow_mut()
+                .retain(|address| peers.has(address));
+        }
     }
 
     /// A peer that is silent for this long counts as failed. A call has time for several of those.
@@ -209,17 +218,21 @@ impl ClusterClient {
             self.pass_over(in_use.as_ref());
             // The call may have waited on a dead connection. What killed that one has often
             // killed the idle ones too, and each of them would fail a further call.
-            self.connections
-                .borrow_mut()
-                .drop_silent(now(), self.patience());
+            for connections in self.all_connections() {
+                connections.borrow_mut().drop_silent(now(), self.patience());
+            }
         }
         result
     }
 
     /// Closes the idle connections, and applies all closures to the order of the peers.
     fn review_connections(&self) {
-        let mut connections = self.connections.borrow_mut();
-        connections.close_idle(now(), self.config.max_idle);
+        for connections in self.all_connections() {
+            connections
+                .borrow_mut()
+                .close_idle(now(), self.config.max_idle);
+        }
+        let connections = self.connections.borrow();
         self.peers
             .borrow_mut()
             .demote_bootstrap_servers(|address| connections.is_open(address));
@@ -227,9 +240,24 @@ impl ClusterClient {
 
     /// Connects to a broker, or shares the open connection.
     pub async fn connect(&self, peer: Peer) -> Result<Connection, RequestError> {
+        self.connect_in(&self.connections, peer).await
+    }
+
+    /// Connects to a leader for DeleteRecords. A leader holds that request until its followers
+    /// have fetched, and meanwhile reads nothing else from the connection. On the usual connection,
+    /// the lookups of other calls would time out behind a queue of deletions.
+    pub async fn connect_for_deletion(&self, leader: Peer) -> Result<Connection, RequestError> {
+        self.connect_in(&self.deletion_connections, leader).await
+    }
+
+    async fn connect_in(
+        &self,
+        connections: &RefCell<Connections>,
+        peer: Peer,
+    ) -> Result<Connection, RequestError> {
         self.review_connections();
         let (link, last_response) =
-            self.connections
+            connections
                 .borrow_mut()
                 .share(now(), peer.clone(), &self.options);
         // The calls that wait for a link try to open it one after another, so the setup timeout does not bound their wait.
