@@ -48,6 +48,8 @@ impl From<i64> for DeleteBefore {
 /// The progress of one partition, which outlasts an attempt.
 struct Deletion {
     before: Cell<DeleteBefore>,
+    /// What the caller has passed. An `End` in `before` is replaced by its offset.
+    requested: DeleteBefore,
     /// The partition's first offset, once its leader has confirmed the deletion.
     start: Cell<Option<i64>>,
 }
@@ -123,6 +125,7 @@ fn validate(offsets: Vec<(i32, DeleteBefore)>) -> Outcome<BTreeMap<i32, Deletion
         }
         let deletion = Deletion {
             before: Cell::new(before),
+            requested: before,
             start: Cell::new(None),
         };
         if deletions.insert(index, deletion).is_some() {
@@ -183,8 +186,18 @@ async fn delete_at(
     let api = ApiKey::DeleteRecords;
     let results = RequestError::only(api, leader.call(request).await?.topics)?;
     worst(results.partitions.iter().map(|result| {
+        let deletion = pending.get(&result.partition_index);
+        let is_end = deletion.is_some_and(|it| it.requested == DeleteBefore::End);
+        if is_end && ErrorCode(result.error_code) == ErrorCode::OFFSET_OUT_OF_RANGE {
+            // A new leader's high watermark can be behind its predecessor's until the followers
+            // have fetched (KIP-207). The retry keeps the offset, which spares newer records.
+            return Err(rejected(
+                result.partition_index,
+                ErrorCode::OFFSET_NOT_AVAILABLE,
+            ));
+        }
         check(api, result.partition_index, result.error_code)?;
-        if let Some(deletion) = pending.get(&result.partition_index) {
+        if let Some(deletion) = deletion {
             deletion.start.set(Some(result.low_watermark));
         }
         Ok(())

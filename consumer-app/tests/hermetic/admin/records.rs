@@ -1,5 +1,7 @@
 //! `delete_records`.
 
+use std::collections::BTreeMap;
+
 use consumer_app::admin::DeleteBefore::{End, Offset};
 use futures_util::{StreamExt, stream};
 use test_broker::{ApiKey, Fault, Link, TestBroker};
@@ -235,5 +237,47 @@ fn the_lookup_of_an_end_does_not_wait_behind_the_deletions_of_other_calls() {
             assert_eq!(starts.unwrap(), [(0, 2), (1, 2), (2, 2)].into());
         }
         assert_eq!(broker.counters().connections_accepted, 6);
+    });
+}
+
+/// Starts to empty a partition of ten records. Just before the deletion arrives, a leader takes
+/// over whose high watermark is still 6.
+async fn empty_during_an_election(
+    broker: &TestBroker,
+) -> impl Future<Output = consumer_app::Result<BTreeMap<i32, i64>>> + use<> {
+    produce(broker, 0, 6);
+    produce(broker, 0, 4);
+    broker.inject(Fault::delay(2 * SECOND).on(API).times(1));
+    let deleted = start(broker).delete_records("t", [(0, End)]);
+    sleep(SECOND).await;
+    broker.truncate("t", 0, 6).unwrap();
+    broker.hold_high_watermark("t", 0, true).unwrap();
+    produce(broker, 0, 4);
+    broker.move_leader("t", 0, 2).unwrap();
+    deleted
+}
+
+#[test]
+fn a_deletion_up_to_the_end_waits_for_the_high_watermark_of_a_new_leader() {
+    run(async {
+        let broker = broker_of(2, 1);
+        let deleted = empty_during_an_election(&broker).await;
+        sleep(3 * SECOND).await;
+        produce(&broker, 0, 5);
+        broker.hold_high_watermark("t", 0, false).unwrap();
+        assert_eq!(deleted.await.unwrap()[&0], 10);
+        assert_eq!(log_start(&broker, 0), 10);
+    });
+}
+
+#[test]
+fn an_end_that_the_new_leader_never_reaches_is_a_retriable_error() {
+    run(async {
+        let broker = broker_of(2, 1);
+        let deleted = empty_during_an_election(&broker).await;
+        let result = deleted.await;
+        assert!(result.as_ref().unwrap_err().is_retriable());
+        assert_fails(result, &["OFFSET_NOT_AVAILABLE", "check the replicas"]);
+        assert_eq!(log_start(&broker, 0), 0);
     });
 }

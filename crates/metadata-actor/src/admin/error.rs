@@ -216,6 +216,9 @@ const fn remedy(api: ApiKey, code: ErrorCode) -> &'static str {
             "; a follower has yet to delete the records, so check the replicas"
         }
         ErrorCode::OFFSET_OUT_OF_RANGE => "; pass an offset up to the partition's high watermark",
+        ErrorCode::OFFSET_NOT_AVAILABLE if matches!(api, ApiKey::DeleteRecords) => {
+            "; the leader has yet to reach the partition's end, so check the replicas, and repeat the call"
+        }
         ErrorCode::POLICY_VIOLATION if matches!(api, ApiKey::DeleteRecords) => {
             "; the topic's cleanup.policy must include delete"
         }
