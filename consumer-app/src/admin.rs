@@ -35,9 +35,10 @@ use tokio::sync::{mpsc, oneshot};
 pub use self::configs::{ConfigEntry, ConfigSource};
 pub use self::groups::{GroupDescription, GroupListing, GroupMember, GroupProtocol, GroupState};
 pub use self::records::DeleteBefore;
+use self::records::OffsetsByTopic;
 pub use crate::error::Operation;
 use crate::topic_name::check_subscribed_name;
-use crate::{Error, Result, TopicInfo};
+use crate::{Error, Result, TopicInfo, TopicPartition};
 
 /// A call, which runs where the client's connections are.
 type Call = Box<dyn FnOnce(Rc<ClusterClient>) -> LocalBoxFuture<'static, ()> + Send>;
@@ -143,6 +144,9 @@ impl Admin {
     /// Deletes the records before an offset in each listed partition; Java's `deleteRecords`. Returns the first offset that each
     /// of those partitions now has.
     ///
+    /// A leader serves one deletion at a time, and each can take half a second. For many topics,
+    /// use [`delete_records_of_topics`](Self::delete_records_of_topics).
+    ///
     /// ```
     /// # use consumer_app::admin::{Admin, DeleteBefore};
     /// # async fn example(admin: Admin) -> consumer_app::Result<()> {
@@ -177,8 +181,70 @@ impl Admin {
         self.run_for_topic(
             topic,
             Operation::DeleteRecords,
-            async move |client, topic| records::delete(client, topic, offsets).await,
+            async move |client, topic| {
+                let offsets = OffsetsByTopic::from([(topic.into(), offsets)]);
+                let starts = records::delete(client, &offsets).await;
+                let starts = starts.map_err(|error| error.cause)?.into_iter();
+                Ok(starts
+                    .map(|(name, start)| (name.partition(), start))
+                    .collect())
+            },
         )
+    }
+
+    /// Like [`delete_records`](Self::delete_records), for partitions of any number of topics. Each
+    /// leader gets one request for all of its partitions, as from Java's `deleteRecords`.
+    ///
+    /// ```
+    /// # use consumer_app::TopicPartition;
+    /// # use consumer_app::admin::{Admin, DeleteBefore};
+    /// # async fn example(admin: Admin) -> consumer_app::Result<()> {
+    /// let orders = TopicPartition::new("orders.test", 0);
+    /// let refunds = TopicPartition::new("refunds.test", 0);
+    /// let ends = [(orders, DeleteBefore::End), (refunds, DeleteBefore::End)];
+    /// admin.delete_records_of_topics(ends).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`delete_records`](Self::delete_records). The error names one topic for which the call
+    /// has failed. If a topic is missing, nothing is deleted from the others either.
+    #[doc(alias = "deleteRecords")]
+    pub fn delete_records_of_topics<I, O>(
+        &self,
+        offsets: I,
+    ) -> impl Future<Output = Result<BTreeMap<TopicPartition, i64>>> + Send + 'static + use<I, O>
+    where
+        I: IntoIterator<Item = (TopicPartition, O)>,
+        O: Into<DeleteBefore>,
+    {
+        let mut by_topic = OffsetsByTopic::new();
+        for (name, offset) in offsets {
+            let of_topic = by_topic.entry(name.shared_topic()).or_default();
+            of_topic.push((name.partition(), offset.into()));
+        }
+        self.delete_by_topic(by_topic)
+    }
+
+    /// Keeps the caller's types, which may borrow, out of the future.
+    fn delete_by_topic(
+        &self,
+        offsets: OffsetsByTopic,
+    ) -> impl Future<Output = Result<BTreeMap<TopicPartition, i64>>> + Send + 'static + use<> {
+        let first_topic = offsets.keys().next().cloned();
+        let checked = offsets.keys().try_for_each(|it| check_subscribed_name(it));
+        let started = checked
+            .map(|()| self.start(async move |client| Ok(records::delete(client, &offsets).await)));
+        async move {
+            let Some(first_topic) = first_topic else {
+                return Ok(BTreeMap::new());
+            };
+            let result = started?.await.unwrap_or_else(|stopped| Err(stopped.into()));
+            result.map_err(|error| Error::Admin {
+                operation: Operation::DeleteRecords(error.topic.unwrap_or(first_topic)),
+                source: Box::new(error.cause),
+            })
+        }
     }
 
     /// Returns all settings of a topic, including the defaults; Java's `describeConfigs`. A broker may learn of a change a moment

@@ -1,25 +1,27 @@
-//! Deletes the oldest records of a topic's partitions, with one request to each leader.
+//! Deletes the oldest records of partitions, with one request to each leader.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
 };
+use kafka_protocol::messages::delete_records_response::DeleteRecordsPartitionResult;
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use kafka_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use kafka_protocol::messages::{
     ApiKey, BrokerId, DeleteRecordsRequest, ListOffsetsRequest, TopicName,
 };
 use kafka_protocol::protocol::VersionRange;
-use kafka_types::{ErrorCode, Peer};
-use metadata_actor::admin::{ClusterClient, PinnedTopic, RequestError, text};
+use kafka_types::{ErrorCode, Peer, TopicPartition};
+use metadata_actor::admin::{ClusterClient, Connection, PinnedTopic, RequestError, text};
 use tokio::time::Instant;
 
-use super::Outcome;
-
-/// Bounds how much newer than the call a deleted record can be. It allows for silent bootstrap servers and distant brokers.
+/// Bounds how much newer than the call a deleted record can be. It allows for silent bootstrap
+/// servers and distant brokers.
 const END_LIMIT: Duration = Duration::from_secs(10);
 /// Later versions only add other kinds of offsets.
 const LIST_OFFSETS: VersionRange = VersionRange { min: 1, max: 6 };
@@ -45,223 +47,390 @@ impl From<i64> for DeleteBefore {
     }
 }
 
+/// The partitions of each topic, as the caller has listed them.
+pub(super) type OffsetsByTopic = BTreeMap<Arc<str>, Vec<(i32, DeleteBefore)>>;
+
+/// Why a call has failed, and for which of its topics, if that is known.
+pub(super) struct DeletionError {
+    pub(super) topic: Option<Arc<str>>,
+    pub(super) cause: RequestError,
+}
+
+impl DeletionError {
+    fn of_topic(topic: &str, cause: RequestError) -> Self {
+        let topic = Some(topic.into());
+        Self { topic, cause }
+    }
+
+    fn of_partition(name: &TopicPartition, cause: RequestError) -> Self {
+        Self::of_topic(name.topic(), cause.in_partition(name.partition()))
+    }
+}
+
+impl From<RequestError> for DeletionError {
+    fn from(cause: RequestError) -> Self {
+        Self { topic: None, cause }
+    }
+}
+
+type Result<T> = std::result::Result<T, DeletionError>;
+
+/// Returns the first offset that each listed partition has after the deletion.
+pub(super) async fn delete(
+    client: &ClusterClient,
+    offsets: &OffsetsByTopic,
+) -> Result<BTreeMap<TopicPartition, i64>> {
+    if offsets.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let call = DeletionCall::new(client, offsets)?;
+    call.resolve_ends().await?;
+    call.retry(call.remaining(), async || call.delete_once().await)
+        .await
+}
+
 /// The progress of one partition, which outlasts an attempt.
 struct Deletion {
-    before: Cell<DeleteBefore>,
-    /// What the caller has passed. An `End` in `before` is replaced by its offset.
+    name: TopicPartition,
+    /// What the caller has passed.
     requested: DeleteBefore,
+    /// The first offset to keep; `None` until an `End` has been looked up.
+    offset: Cell<Option<i64>>,
     /// The partition's first offset, once its leader has confirmed the deletion.
     start: Cell<Option<i64>>,
 }
 
-/// The unfinished partitions of one leader.
-type Pending<'a> = BTreeMap<i32, &'a Deletion>;
-
-pub(super) async fn delete(
-    client: &ClusterClient,
-    topic: &str,
-    offsets: Vec<(i32, DeleteBefore)>,
-) -> Outcome<BTreeMap<i32, i64>> {
-    let deletions = validate(offsets)?;
-    let (name, topic) = (TopicName(text(topic)?), PinnedTopic::new(topic));
-    let began = Instant::now();
-    resolve_ends(client, &topic, &name, &deletions).await?;
-    let attempt = async || {
-        let leaders = client.leaders(&topic).await?;
-        let requests = by_leader(&deletions, &leaders)?
-            .map(|(leader, pending)| delete_at(client, leader, &topic, &name, pending, began));
-        worst(join_all(requests).await)?;
-        let starts = deletions.iter().map(|(&index, deletion)| {
-            let omitted = || rejected(index, ErrorCode::UNKNOWN_SERVER_ERROR);
-            Ok((index, deletion.start.get().ok_or_else(omitted)?))
-        });
-        starts.collect()
-    };
-    let remaining = client.api_timeout().saturating_sub(began.elapsed());
-    client.retry_for(remaining, attempt).await
-}
-
-/// Replaces each `End` with an offset. Kafka could do that itself, but a request that is retried or arrives late would then
-/// delete newer records.
-async fn resolve_ends(
-    client: &ClusterClient,
-    topic: &PinnedTopic<'_>,
-    name: &TopicName,
-    deletions: &BTreeMap<i32, Deletion>,
-) -> Outcome<()> {
-    let first_unknown = || {
-        let unknown = deletions
-            .iter()
-            .find(|(_, it)| it.before.get() == DeleteBefore::End);
-        unknown.map(|(&index, _)| index)
-    };
-    if first_unknown().is_none() {
-        return Ok(());
+impl Deletion {
+    fn lacks_end(&self) -> bool {
+        self.offset.get().is_none()
     }
-    let attempt = async || {
-        let leaders = client.leaders(topic).await?;
-        let lookups = by_leader(deletions, &leaders)?
-            .map(|(leader, pending)| look_up_ends(client, leader, topic, name, pending));
-        worst(join_all(lookups).await)?;
-        first_unknown().map_or(Ok(()), |index| {
-            Err(rejected(index, ErrorCode::OFFSET_NOT_AVAILABLE))
-        })
-    };
-    let (began, limit) = (Instant::now(), END_LIMIT.min(client.api_timeout()));
-    match (client.retry_for(limit, attempt).await, first_unknown()) {
-        (Err(error), Some(index)) if error.is_retriable() && began.elapsed() >= limit => {
-            Err(error.into_end_unknown(index, limit))
+
+    fn is_unfinished(&self) -> bool {
+        self.start.get().is_none()
+    }
+
+    fn error(&self, api: ApiKey, code: ErrorCode) -> DeletionError {
+        DeletionError::of_partition(&self.name, RequestError::rejected(api, code))
+    }
+
+    fn record_end(&self, result: &ListOffsetsPartitionResponse) -> Result<()> {
+        let code = ErrorCode(result.error_code);
+        if code != ErrorCode::NONE {
+            return Err(self.error(ApiKey::ListOffsets, code));
         }
-        (result, _) => result,
+        if result.offset >= 0 {
+            self.offset.set(Some(result.offset));
+        }
+        Ok(())
+    }
+
+    fn record_start(&self, result: &DeleteRecordsPartitionResult) -> Result<()> {
+        match ErrorCode(result.error_code) {
+            ErrorCode::NONE => {
+                self.start.set(Some(result.low_watermark));
+                Ok(())
+            }
+            // A new leader's high watermark can be behind its predecessor's until the followers
+            // have fetched (KIP-207). The retry keeps the offset, which spares newer records.
+            ErrorCode::OFFSET_OUT_OF_RANGE if self.requested == DeleteBefore::End => {
+                Err(self.error(ApiKey::DeleteRecords, ErrorCode::OFFSET_NOT_AVAILABLE))
+            }
+            code => Err(self.error(ApiKey::DeleteRecords, code)),
+        }
     }
 }
 
-fn validate(offsets: Vec<(i32, DeleteBefore)>) -> Outcome<BTreeMap<i32, Deletion>> {
+/// A topic of a call, with its listed partitions by index.
+struct TopicDeletions<'a> {
+    pinned: PinnedTopic<'a>,
+    partitions: BTreeMap<i32, Deletion>,
+}
+
+/// The partitions for one request to a leader, by topic and index.
+struct LeaderPartitions<'a> {
+    /// `None` for the partitions that have no leader.
+    leader: Option<Peer>,
+    topics: BTreeMap<&'a str, BTreeMap<i32, &'a Deletion>>,
+}
+
+impl LeaderPartitions<'_> {
+    fn leader(&self) -> Result<Peer> {
+        if let Some(leader) = &self.leader {
+            return Ok(leader.clone());
+        }
+        let api = ApiKey::DeleteRecords;
+        let code = ErrorCode::LEADER_NOT_AVAILABLE;
+        match self.topics.values().flat_map(BTreeMap::values).next() {
+            Some(deletion) => Err(deletion.error(api, code)),
+            None => Err(RequestError::rejected(api, code).into()),
+        }
+    }
+
+    fn get(&self, topic: &str, index: i32) -> Option<&Deletion> {
+        self.topics.get(topic)?.get(&index).copied()
+    }
+}
+
+/// The state of one call.
+struct DeletionCall<'a> {
+    client: &'a ClusterClient,
+    topics: BTreeMap<&'a str, TopicDeletions<'a>>,
+    began: Instant,
+}
+
+impl<'a> DeletionCall<'a> {
+    fn new(client: &'a ClusterClient, offsets: &'a OffsetsByTopic) -> Result<Self> {
+        let mut topics = BTreeMap::new();
+        for (topic, offsets) in offsets {
+            let deletions = TopicDeletions {
+                pinned: PinnedTopic::new(topic),
+                partitions: validate(topic, offsets)?,
+            };
+            topics.insert(&**topic, deletions);
+        }
+        Ok(Self {
+            client,
+            topics,
+            began: Instant::now(),
+        })
+    }
+
+    fn deletions(&self) -> impl Iterator<Item = &Deletion> {
+        self.topics
+            .values()
+            .flat_map(|topic| topic.partitions.values())
+    }
+
+    /// The rest of `default.api.timeout.ms`.
+    fn remaining(&self) -> Duration {
+        self.client
+            .api_timeout()
+            .saturating_sub(self.began.elapsed())
+    }
+
+    /// Retries for at most `limit`. A failure that concerns no single topic, such as a timeout, is
+    /// reported for the first unfinished one.
+    async fn retry<T>(&self, limit: Duration, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+        let mut failed_topic = None;
+        let attempt = async || match attempt().await {
+            Ok(value) => Ok(value),
+            Err(error) => {
+                failed_topic = error.topic;
+                Err(error.cause)
+            }
+        };
+        let cause = match self.client.retry_for(limit, attempt).await {
+            Ok(value) => return Ok(value),
+            Err(cause) => cause,
+        };
+        let unfinished = self.deletions().find(|it| it.is_unfinished());
+        let topic = failed_topic.or(unfinished.map(|it| it.name.shared_topic()));
+        Err(DeletionError { topic, cause })
+    }
+
+    /// Finds the offset of each `End`. Kafka could do that itself, but a request that is retried
+    /// or arrives late would then delete newer records.
+    async fn resolve_ends(&self) -> Result<()> {
+        if !self.deletions().any(Deletion::lacks_end) {
+            return Ok(());
+        }
+        let limit = END_LIMIT.min(self.client.api_timeout());
+        let Err(error) = self.retry(limit, async || self.look_up_once().await).await else {
+            return Ok(());
+        };
+        let has_timed_out = error.cause.is_retriable() && self.began.elapsed() >= limit;
+        if !has_timed_out {
+            return Err(error);
+        }
+        // The message quotes the last failure, so it names a partition of the same topic if it can.
+        let unknown = || self.deletions().filter(|it| it.lacks_end());
+        let in_failed_topic = unknown().find(|it| Some(it.name.topic()) == error.topic.as_deref());
+        let Some(Deletion { name, .. }) = in_failed_topic.or_else(|| unknown().next()) else {
+            return Err(error);
+        };
+        let cause = error.cause.into_end_unknown(name.partition(), limit);
+        Err(DeletionError::of_topic(name.topic(), cause))
+    }
+
+    /// One attempt to look up the ends that are still unknown.
+    async fn look_up_once(&self) -> Result<()> {
+        let groups = self.group_by_leader(Deletion::lacks_end).await?;
+        worst(join_all(groups.iter().map(|group| self.look_up_at(group))).await)?;
+        match self.deletions().find(|it| it.lacks_end()) {
+            Some(omitted) => {
+                Err(omitted.error(ApiKey::ListOffsets, ErrorCode::OFFSET_NOT_AVAILABLE))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// One attempt to delete the records of the unfinished partitions.
+    async fn delete_once(&self) -> Result<BTreeMap<TopicPartition, i64>> {
+        let groups = self.group_by_leader(Deletion::is_unfinished).await?;
+        worst(join_all(groups.iter().map(|group| self.delete_at(group))).await)?;
+        let mut starts = BTreeMap::new();
+        for deletion in self.deletions() {
+            let Some(start) = deletion.start.get() else {
+                // The leader's response has omitted the partition.
+                return Err(deletion.error(ApiKey::DeleteRecords, ErrorCode::UNKNOWN_SERVER_ERROR));
+            };
+            starts.insert(deletion.name.clone(), start);
+        }
+        Ok(starts)
+    }
+
+    /// Looks up the leaders, and groups the wanted partitions by them. A listed partition that
+    /// does not exist fails the attempt before anything is deleted.
+    async fn group_by_leader(
+        &self,
+        is_wanted: fn(&Deletion) -> bool,
+    ) -> Result<Vec<LeaderPartitions<'_>>> {
+        let names = Vec::from_iter(self.topics.keys().copied());
+        let metadata = self.client.metadata(&names, false).await?;
+        let mut groups = BTreeMap::new();
+        for (&name, topic) in &self.topics {
+            let leaders = topic.pinned.leaders(&metadata);
+            let leaders = leaders.map_err(|cause| DeletionError::of_topic(name, cause))?;
+            for (&index, deletion) in &topic.partitions {
+                let Some(leader) = leaders.get(&index) else {
+                    let code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+                    return Err(deletion.error(ApiKey::DeleteRecords, code));
+                };
+                if !is_wanted(deletion) {
+                    continue;
+                }
+                let node = leader.as_ref().and_then(|peer| peer.node);
+                let group = groups.entry(node).or_insert_with(|| LeaderPartitions {
+                    leader: leader.clone(),
+                    topics: BTreeMap::new(),
+                });
+                group
+                    .topics
+                    .entry(name)
+                    .or_default()
+                    .insert(index, deletion);
+            }
+        }
+        Ok(groups.into_values().collect())
+    }
+
+    /// Fails if the leader knows another topic by one of the group's names, or none.
+    async fn confirm_topics(
+        &self,
+        leader: &Connection,
+        group: &LeaderPartitions<'_>,
+    ) -> Result<()> {
+        let names = Vec::from_iter(group.topics.keys().copied());
+        let metadata = self.client.metadata_from(leader, &names, false).await?;
+        for name in names {
+            let confirmed = self.topics[name].pinned.confirm(&metadata);
+            confirmed.map_err(|cause| DeletionError::of_topic(name, cause))?;
+        }
+        Ok(())
+    }
+
+    async fn look_up_at(&self, group: &LeaderPartitions<'_>) -> Result<()> {
+        let leader = self.client.connect(group.leader()?).await?;
+        // A leader that has yet to learn of a recreation would return the end of the deleted topic.
+        self.confirm_topics(&leader, group).await?;
+        let mut request = ListOffsetsRequest::default().with_replica_id(CLIENT);
+        for (name, deletions) in &group.topics {
+            let partitions = deletions.keys().map(|&index| {
+                ListOffsetsPartition::default()
+                    .with_partition_index(index)
+                    .with_timestamp(LATEST)
+            });
+            let topic = ListOffsetsTopic::default()
+                .with_name(TopicName(text(name)?))
+                .with_partitions(partitions.collect());
+            request.topics.push(topic);
+        }
+        let version = leader.version(ApiKey::ListOffsets, LIST_OFFSETS)?;
+        let mut results = Vec::new();
+        for topic in leader.call_version(version, request).await?.topics {
+            for result in &topic.partitions {
+                if let Some(deletion) = group.get(&topic.name, result.partition_index) {
+                    results.push(deletion.record_end(result));
+                }
+            }
+        }
+        worst(results)
+    }
+
+    async fn delete_at(&self, group: &LeaderPartitions<'_>) -> Result<()> {
+        let leader = self.client.connect_for_deletion(group.leader()?).await?;
+        // A topic may have been recreated while the connection was being opened.
+        self.confirm_topics(&leader, group).await?;
+        // The leader waits this long for its followers. Its report of a slow one must arrive while
+        // the client still waits.
+        let remaining_ms = self.remaining().as_millis().try_into().unwrap_or(i32::MAX);
+        let timeout_ms = leader.timeout_ms().min(remaining_ms) / 4 * 3;
+        let mut request = DeleteRecordsRequest::default().with_timeout_ms(timeout_ms);
+        for (name, deletions) in &group.topics {
+            let mut topic = DeleteRecordsTopic::default().with_name(TopicName(text(name)?));
+            for (&index, deletion) in deletions {
+                let Some(offset) = deletion.offset.get() else {
+                    return Err(
+                        deletion.error(ApiKey::ListOffsets, ErrorCode::OFFSET_NOT_AVAILABLE)
+                    );
+                };
+                let partition = DeleteRecordsPartition::default()
+                    .with_partition_index(index)
+                    .with_offset(offset);
+                topic.partitions.push(partition);
+            }
+            request.topics.push(topic);
+        }
+        let mut results = Vec::new();
+        for topic in leader.call(request).await?.topics {
+            for result in &topic.partitions {
+                if let Some(deletion) = group.get(&topic.name, result.partition_index) {
+                    results.push(deletion.record_start(result));
+                }
+            }
+        }
+        worst(results)
+    }
+}
+
+fn validate(topic: &Arc<str>, offsets: &[(i32, DeleteBefore)]) -> Result<BTreeMap<i32, Deletion>> {
     let mut deletions = BTreeMap::new();
-    for (index, before) in offsets {
-        // Kafka deletes everything for -1, which is also a common placeholder for an unknown offset.
-        if matches!(before, DeleteBefore::Offset(..0)) {
-            return Err(RequestError::NegativeOffset.in_partition(index));
+    for &(index, requested) in offsets {
+        let name = TopicPartition::new(Arc::clone(topic), index);
+        let offset = match requested {
+            // Kafka deletes everything for -1, which is also a common placeholder for an unknown
+            // offset.
+            DeleteBefore::Offset(..0) => {
+                return Err(DeletionError::of_partition(
+                    &name,
+                    RequestError::NegativeOffset,
+                ));
+            }
+            DeleteBefore::Offset(offset) => Some(offset),
+            DeleteBefore::End => None,
+        };
+        if deletions.contains_key(&index) {
+            return Err(DeletionError::of_partition(
+                &name,
+                RequestError::DuplicatePartition,
+            ));
         }
         let deletion = Deletion {
-            before: Cell::new(before),
-            requested: before,
+            name,
+            requested,
+            offset: Cell::new(offset),
             start: Cell::new(None),
         };
-        if deletions.insert(index, deletion).is_some() {
-            return Err(RequestError::DuplicatePartition.in_partition(index));
-        }
+        deletions.insert(index, deletion);
     }
     Ok(deletions)
 }
 
-/// Groups the unfinished partitions. One that does not exist fails the attempt before anything is deleted.
-fn by_leader<'a>(
-    deletions: &'a BTreeMap<i32, Deletion>,
-    leaders: &'a BTreeMap<i32, Option<Peer>>,
-) -> Outcome<impl Iterator<Item = (Option<&'a Peer>, Pending<'a>)>> {
-    let mut groups = BTreeMap::new();
-    for (&index, deletion) in deletions.iter().filter(|(_, it)| it.start.get().is_none()) {
-        let missing = || rejected(index, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-        let leader = leaders.get(&index).ok_or_else(missing)?.as_ref();
-        let group = groups.entry(leader.and_then(|peer| peer.node));
-        let (_, pending) = group.or_insert_with(|| (leader, Pending::new()));
-        pending.insert(index, deletion);
-    }
-    Ok(groups.into_values())
-}
-
-async fn delete_at(
-    client: &ClusterClient,
-    leader: Option<&Peer>,
-    pinned: &PinnedTopic<'_>,
-    topic: &TopicName,
-    pending: Pending<'_>,
-    began: Instant,
-) -> Outcome<()> {
-    let Some(leader) = leader else {
-        return leaderless(&pending);
-    };
-    let leader = client.connect_for_deletion(leader.clone()).await?;
-    // The topic may have been recreated while the connection was being opened.
-    client.confirm_topic(&leader, pinned).await?;
-    let partitions = pending
-        .iter()
-        .map(|(&index, deletion)| match deletion.before.get() {
-            DeleteBefore::Offset(offset) => Ok(DeleteRecordsPartition::default()
-                .with_partition_index(index)
-                .with_offset(offset)),
-            DeleteBefore::End => Err(rejected(index, ErrorCode::OFFSET_NOT_AVAILABLE)),
-        });
-    let entry = DeleteRecordsTopic::default()
-        .with_name(topic.clone())
-        .with_partitions(partitions.collect::<Outcome<_>>()?);
-    // The leader waits this long for its followers. Its report of a slow one must arrive while the client still waits.
-    let remaining = client.api_timeout().saturating_sub(began.elapsed());
-    let remaining_ms = remaining.as_millis().try_into().unwrap_or(i32::MAX);
-    let timeout_ms = leader.timeout_ms().min(remaining_ms) / 4 * 3;
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![entry])
-        .with_timeout_ms(timeout_ms);
-    let api = ApiKey::DeleteRecords;
-    let results = RequestError::only(api, leader.call(request).await?.topics)?;
-    worst(results.partitions.iter().map(|result| {
-        let deletion = pending.get(&result.partition_index);
-        let is_end = deletion.is_some_and(|it| it.requested == DeleteBefore::End);
-        if is_end && ErrorCode(result.error_code) == ErrorCode::OFFSET_OUT_OF_RANGE {
-            // A new leader's high watermark can be behind its predecessor's until the followers
-            // have fetched (KIP-207). The retry keeps the offset, which spares newer records.
-            return Err(rejected(
-                result.partition_index,
-                ErrorCode::OFFSET_NOT_AVAILABLE,
-            ));
-        }
-        check(api, result.partition_index, result.error_code)?;
-        if let Some(deletion) = deletion {
-            deletion.start.set(Some(result.low_watermark));
-        }
-        Ok(())
-    }))
-}
-
-async fn look_up_ends(
-    client: &ClusterClient,
-    leader: Option<&Peer>,
-    pinned: &PinnedTopic<'_>,
-    topic: &TopicName,
-    mut unknown: Pending<'_>,
-) -> Outcome<()> {
-    unknown.retain(|_, deletion| deletion.before.get() == DeleteBefore::End);
-    if unknown.is_empty() {
-        return Ok(());
-    }
-    let Some(leader) = leader else {
-        return leaderless(&unknown);
-    };
-    let leader = client.connect(leader.clone()).await?;
-    // A leader that has yet to learn of a recreation would return the end of the deleted topic.
-    client.confirm_topic(&leader, pinned).await?;
-    let partitions = unknown.keys().map(|&index| {
-        ListOffsetsPartition::default()
-            .with_partition_index(index)
-            .with_timestamp(LATEST)
-    });
-    let entry = ListOffsetsTopic::default()
-        .with_name(topic.clone())
-        .with_partitions(partitions.collect());
-    let request = ListOffsetsRequest::default()
-        .with_replica_id(CLIENT)
-        .with_topics(vec![entry]);
-    let api = ApiKey::ListOffsets;
-    let version = leader.version(api, LIST_OFFSETS)?;
-    let results = RequestError::only(api, leader.call_version(version, request).await?.topics)?;
-    worst(results.partitions.iter().map(|result| {
-        check(api, result.partition_index, result.error_code)?;
-        if let (Some(deletion), 0..) = (unknown.get(&result.partition_index), result.offset) {
-            deletion.before.set(DeleteBefore::Offset(result.offset));
-        }
-        Ok(())
-    }))
-}
-
-fn leaderless(pending: &Pending<'_>) -> Outcome<()> {
-    pending
-        .keys()
-        .try_for_each(|&index| Err(rejected(index, ErrorCode::LEADER_NOT_AVAILABLE)))
-}
-
-/// Consumes all results, and returns the first final error, or else the first retriable one.
-fn worst(results: impl IntoIterator<Item = Outcome<()>>) -> Outcome<()> {
+/// Returns the first final error, or else the first retriable one.
+fn worst(results: Vec<Result<()>>) -> Result<()> {
     let errors = results.into_iter().filter_map(Result::err);
-    errors
-        .min_by_key(RequestError::is_retriable)
-        .map_or(Ok(()), Err)
-}
-
-fn check(api: ApiKey, partition: i32, code: i16) -> Outcome<()> {
-    RequestError::check(api, code, None).map_err(|error| error.in_partition(partition))
-}
-
-fn rejected(partition: i32, code: ErrorCode) -> RequestError {
-    RequestError::rejected(ApiKey::DeleteRecords, code).in_partition(partition)
+    match errors.min_by_key(|error| error.cause.is_retriable()) {
+        Some(error) => Err(error),
+        None => Ok(()),
+    }
 }

@@ -12,7 +12,9 @@ mod round;
 mod throttle;
 mod topics;
 
-pub use self::client::{Broker, ClusterClient, ClusterConfig, ClusterDescription, Connection};
+pub use self::client::{
+    Broker, ClusterClient, ClusterConfig, ClusterDescription, Connection, Metadata,
+};
 pub use self::error::RequestError;
 pub use self::offsets::offsets_of;
 pub use self::partitions::PinnedTopic;

@@ -2,9 +2,12 @@
 
 mod oracle;
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
-use consumer_app::admin::NewTopic;
-use integration_tests::kafka::Cluster;
+use consumer_app::TopicPartition;
+use consumer_app::admin::{DeleteBefore, NewTopic};
+use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -32,6 +35,44 @@ async fn every_call_agrees_with_java() -> Result<()> {
     assert_eq!(missing, json!({"error": "GROUP_ID_NOT_FOUND"}));
     let blank = clients.agree("describeConsumerGroups", "", &[]).await?;
     assert_eq!(blank, json!({"error": "INVALID_GROUP_ID"}));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_call_deletes_records_of_several_replicated_topics() -> Result<()> {
+    let kafka = Cluster::builder().nodes(2).start()?;
+    let mut offsets = Vec::new();
+    let mut expected = BTreeMap::new();
+    for topic in ["a", "b", "c"] {
+        kafka.create_topic(topic, 2, 2, &[])?;
+        kafka.produce(ProduceSpec {
+            partitioning: Partitioning::RoundRobin,
+            ..ProduceSpec::new(topic, 20)
+        })?;
+        for (index, before, start) in [(0, DeleteBefore::Offset(4), 4), (1, DeleteBefore::End, 10)]
+        {
+            offsets.push((TopicPartition::new(topic, index), before));
+            expected.insert(TopicPartition::new(topic, index), start);
+        }
+    }
+    let admin = Clients::new(&kafka)?.builder().build_admin()?;
+    assert_eq!(admin.delete_records_of_topics(offsets).await?, expected);
+    for topic in ["a", "b", "c"] {
+        // A deletion before offset 0 changes nothing, and returns the partition's first offset.
+        let starts = kafka.java_admin("deleteRecords", topic, &[("0", "0"), ("1", "0")])?;
+        assert_eq!(starts, json!({"0": 4, "1": 10}));
+    }
+
+    let beyond_end = [
+        (TopicPartition::new("a", 0), 5),
+        (TopicPartition::new("b", 0), 11),
+    ];
+    let error = admin
+        .delete_records_of_topics(beyond_end)
+        .await
+        .unwrap_err();
+    let expected = "topic b: partition 0: DeleteRecords failed: OFFSET_OUT_OF_RANGE";
+    assert!(error.to_string().contains(expected), "{error}");
     Ok(())
 }
 

@@ -1,8 +1,9 @@
-//! `delete_records`.
+//! `delete_records` and `delete_records_of_topics`.
 
 use std::collections::BTreeMap;
 
-use consumer_app::admin::DeleteBefore::{End, Offset};
+use consumer_app::TopicPartition;
+use consumer_app::admin::DeleteBefore::{self, End, Offset};
 use futures_util::{StreamExt, stream};
 use test_broker::{ApiKey, Fault, Link, TestBroker};
 use tokio::time::sleep;
@@ -279,5 +280,122 @@ fn an_end_that_the_new_leader_never_reaches_is_a_retriable_error() {
         assert!(result.as_ref().unwrap_err().is_retriable());
         assert_fails(result, &["OFFSET_NOT_AVAILABLE", "check the replicas"]);
         assert_eq!(log_start(&broker, 0), 0);
+    });
+}
+
+/// Lists the three partitions of each topic, with the same offset.
+fn all_partitions(topics: &[String], before: DeleteBefore) -> Vec<(TopicPartition, DeleteBefore)> {
+    let mut offsets = Vec::new();
+    for topic in topics {
+        for index in 0..3 {
+            offsets.push((TopicPartition::new(topic.as_str(), index), before));
+        }
+    }
+    offsets
+}
+
+#[test]
+fn many_topics_take_as_few_requests_as_one() {
+    run(async {
+        let (broker, topics) = replicated_topics(140);
+        let mut offsets = all_partitions(&topics, End);
+        offsets[4].1 = Offset(1);
+        let (unlisted, _) = offsets.pop().unwrap();
+        let deleted = start(&broker).delete_records_of_topics(offsets.clone());
+        let starts = deleted.await.unwrap();
+
+        assert_eq!(starts.len(), offsets.len());
+        let log_start = |name: &TopicPartition| {
+            let offsets = broker.offsets(name.topic(), name.partition()).unwrap();
+            offsets.log_start_offset
+        };
+        for (name, before) in &offsets {
+            let expected = if *before == End { 2 } else { 1 };
+            assert_eq!(
+                (starts[name], log_start(name)),
+                (expected, expected),
+                "{name}"
+            );
+        }
+        assert_eq!(log_start(&unlisted), 0);
+        let apis = [ApiKey::Metadata, ApiKey::ListOffsets, API];
+        assert_eq!(apis.map(|api| receivers(&broker, api).len()), [8, 3, 3]);
+    });
+}
+
+#[test]
+fn an_invalid_entry_is_named_and_spares_the_other_topics() {
+    run(async {
+        let (broker, topics) = replicated_topics(2);
+        let admin = start(&broker);
+        for (topic, index, offset, expected) in [
+            ("topic-1", 0, 1, "topic-1: partition 0: it is listed twice"),
+            (
+                "topic-1",
+                3,
+                -1,
+                "topic-1: partition 3: the offset is negative",
+            ),
+            (
+                "topic-1",
+                3,
+                0,
+                "topic-1: partition 3: DeleteRecords failed: UNKNOWN_TOPIC",
+            ),
+            ("unknown", 0, 0, "unknown: Metadata failed: UNKNOWN_TOPIC"),
+            ("with space", 0, 0, "with space"),
+        ] {
+            let mut offsets = all_partitions(&topics, Offset(1));
+            offsets.push((TopicPartition::new(topic, index), Offset(offset)));
+            assert_fails(admin.delete_records_of_topics(offsets).await, &[expected]);
+        }
+        assert!(receivers(&broker, API).is_empty());
+    });
+}
+
+#[test]
+fn a_call_without_partitions_sends_nothing() {
+    run(async {
+        let broker = broker_of(1, 1);
+        let deleted = start(&broker).delete_records_of_topics(all_partitions(&[], End));
+        assert!(deleted.await.unwrap().is_empty());
+        sleep(SECOND).await;
+        assert_eq!(broker.counters().requests, 0);
+    });
+}
+
+#[test]
+fn a_failure_names_the_topic_that_has_caused_it() {
+    use test_broker::ResponseError::{LeaderNotAvailable, TopicAuthorizationFailed};
+
+    for (api, error, expected) in [
+        (API, TopicAuthorizationFailed, "Delete ACL"),
+        (API, LeaderNotAvailable, "LEADER_NOT_AVAILABLE"),
+        (
+            ApiKey::ListOffsets,
+            LeaderNotAvailable,
+            "nothing was deleted",
+        ),
+    ] {
+        run(async {
+            let (broker, topics) = replicated_topics(3);
+            broker.inject(Fault::error(error).on(api).partition("topic-1", 2));
+            let deleted = start(&broker).delete_records_of_topics(all_partitions(&topics, End));
+            assert_fails(deleted.await, &["topic topic-1", "partition 2", expected]);
+        });
+    }
+}
+
+#[test]
+fn a_retry_for_several_topics_spares_one_that_was_recreated() {
+    run(async {
+        let (broker, topics) = replicated_topics(2);
+        broker.inject(Fault::silence().on(API).times(3));
+        let deleted = start(&broker).delete_records_of_topics(all_partitions(&topics, End));
+        sleep(5 * SECOND).await;
+        broker.recreate_topic("topic-1").unwrap();
+        broker.produce("topic-1", 0, ["a", "b"]).unwrap();
+        assert_fails(deleted.await, &["topic topic-1", "recreated"]);
+        assert_eq!(broker.offsets("topic-1", 0).unwrap().log_start_offset, 0);
     });
 }

@@ -52,6 +52,13 @@ pub struct Broker {
 }
 
 impl ClusterDescription {
+    pub(super) fn peer(&self, id: i32) -> Option<Peer> {
+        Some(Peer {
+            node: Some(id),
+            address: self.brokers.get(&id)?.address.clone(),
+        })
+    }
+
     pub(super) fn peers(&self) -> impl Iterator<Item = Peer> {
         self.brokers.iter().map(|(id, broker)| Peer {
             node: Some(*id),
@@ -113,10 +120,19 @@ pub struct Connection {
 }
 
 /// The parts of a Metadata response.
-pub(super) struct Metadata {
+#[derive(Debug)]
+pub struct Metadata {
     pub(super) cluster: ClusterDescription,
     controller: i32,
-    pub(super) topics: Vec<MetadataResponseTopic>,
+    topics: BTreeMap<String, MetadataResponseTopic>,
+}
+
+impl Metadata {
+    /// The entry of a requested topic, which may have an error code.
+    pub(super) fn topic(&self, name: &str) -> Result<&MetadataResponseTopic, RequestError> {
+        let omitted = RequestError::rejected(ApiKey::Metadata, ErrorCode::UNKNOWN_SERVER_ERROR);
+        self.topics.get(name).ok_or(omitted)
+    }
 }
 
 impl ClusterClient {
@@ -321,8 +337,7 @@ impl ClusterClient {
         if let Some(server) = server {
             return self.connect(server).await;
         }
-        let controller = Some(metadata.controller);
-        match metadata.cluster.peers().find(|it| it.node == controller) {
+        match metadata.cluster.peer(metadata.controller) {
             Some(peer) => self.connect(peer).await,
             None => self.connect_first().await,
         }
@@ -358,16 +373,19 @@ impl ClusterClient {
 
     /// Requests the cluster's description, once.
     pub async fn describe(&self) -> Result<ClusterDescription, RequestError> {
-        Ok(self.metadata(None, false).await?.cluster)
+        Ok(self.metadata(&[], false).await?.cluster)
     }
 
-    pub(super) async fn metadata(
+    /// Requests the brokers and these topics from the first peer that responds, once.
+    pub async fn metadata(
         &self,
-        topic: Option<&str>,
+        topics: &[&str],
         auto_create: bool,
     ) -> Result<Metadata, RequestError> {
         // A name that is too long fails without a connection.
-        topic.map(text).transpose()?;
+        for topic in topics {
+            text(topic)?;
+        }
         let request = |peer: Peer| async move {
             let _lookup = Lookup {
                 client: self,
@@ -376,7 +394,7 @@ impl ClusterClient {
             };
             let response = async {
                 let broker = self.connect_for_lookup(&peer).await?;
-                self.metadata_from(&broker, topic, auto_create).await
+                self.metadata_from(&broker, topics, auto_create).await
             };
             let metadata = (response.await)
                 .inspect_err(|_| self.peers.borrow_mut().record_failure(peer.clone()))?;
@@ -396,16 +414,20 @@ impl ClusterClient {
         Ok(metadata)
     }
 
-    pub(super) async fn metadata_from(
+    /// Requests the brokers and these topics from one broker.
+    pub async fn metadata_from(
         &self,
         broker: &Connection,
-        topic: Option<&str>,
+        topics: &[&str],
         auto_create: bool,
     ) -> Result<Metadata, RequestError> {
-        let name = topic.map(text).transpose()?.map(TopicName);
-        let topics = name.map(|name| MetadataRequestTopic::default().with_name(Some(name)));
+        let mut entries = Vec::new();
+        for topic in topics {
+            let name = TopicName(text(topic)?);
+            entries.push(MetadataRequestTopic::default().with_name(Some(name)));
+        }
         let request = MetadataRequest::default()
-            .with_topics(Some(Vec::from_iter(topics)))
+            .with_topics(Some(entries))
             .with_allow_auto_topic_creation(auto_create);
         let api = ApiKey::Metadata;
         let response = (broker.call_version(broker.version(api, METADATA)?, request)).await?;
@@ -433,10 +455,14 @@ impl ClusterClient {
             .borrow_mut()
             .record_response(&broker.peer, &cluster);
         self.disconnect_former_brokers();
+        let named = response.topics.into_iter().filter_map(|topic| {
+            let name = topic.name.as_ref()?.to_string();
+            Some((name, topic))
+        });
         Ok(Metadata {
             cluster,
             controller: response.controller_id.0,
-            topics: response.topics,
+            topics: named.collect(),
         })
     }
 }

@@ -36,35 +36,38 @@ impl<'a> PinnedTopic<'a> {
         }
     }
 
-    fn partitions(
+    /// The topic's partitions, each with its leader if it has one.
+    pub fn leaders(
         &self,
-        metadata: Metadata,
-    ) -> Result<Vec<MetadataResponsePartition>, RequestError> {
-        let topic = RequestError::only(ApiKey::Metadata, metadata.topics)?;
+        metadata: &Metadata,
+    ) -> Result<BTreeMap<i32, Option<Peer>>, RequestError> {
+        let leaders = self.partitions(metadata)?.iter().map(|partition| {
+            let leader = metadata.cluster.peer(partition.leader_id.0);
+            (partition.partition_index, leader)
+        });
+        Ok(leaders.collect())
+    }
+
+    /// Fails if the response has another topic by this name, or none.
+    pub fn confirm(&self, metadata: &Metadata) -> Result<(), RequestError> {
+        self.partitions(metadata).map(drop)
+    }
+
+    fn partitions<'m>(
+        &self,
+        metadata: &'m Metadata,
+    ) -> Result<&'m [MetadataResponsePartition], RequestError> {
+        let topic = metadata.topic(self.name)?;
         RequestError::check(ApiKey::Metadata, topic.error_code, None)?;
         // Brokers before Kafka 2.8 have no ids.
         if !topic.topic_id.is_nil() && *self.id.get_or_init(|| topic.topic_id) != topic.topic_id {
             return Err(RequestError::TopicRecreated);
         }
-        Ok(topic.partitions)
+        Ok(&topic.partitions)
     }
 }
 
 impl ClusterClient {
-    /// Requests a topic's partitions, once, each with its leader if it has one.
-    pub async fn leaders(
-        &self,
-        topic: &PinnedTopic<'_>,
-    ) -> Result<BTreeMap<i32, Option<Peer>>, RequestError> {
-        let metadata = self.metadata(Some(topic.name), false).await?;
-        let brokers = BTreeMap::from_iter(metadata.cluster.peers().map(|peer| (peer.node, peer)));
-        let leaders = topic.partitions(metadata)?.into_iter().map(|partition| {
-            let leader = brokers.get(&Some(partition.leader_id.0));
-            (partition.partition_index, leader.cloned())
-        });
-        Ok(leaders.collect())
-    }
-
     /// Grows a topic to `total` partitions. Returns `false` if it has exactly that many.
     pub async fn create_partitions(&self, topic: &str, total: i32) -> Result<bool, RequestError> {
         let entry = CreatePartitionsTopic::default()
@@ -73,7 +76,7 @@ impl ClusterClient {
             .with_assignments(None);
         let (api, topic) = (ApiKey::CreatePartitions, PinnedTopic::new(topic));
         self.retry(async || {
-            let controller = self.controller(&self.metadata(None, false).await?).await?;
+            let controller = self.controller(&self.metadata(&[], false).await?).await?;
             // This fails for a recreated topic, and leaves a stalled broker with no change to apply later.
             self.count_at(&controller, &topic).await?;
             let request = CreatePartitionsRequest::default()
@@ -108,22 +111,13 @@ impl ClusterClient {
         }
     }
 
-    /// Fails if the broker knows another topic by this name, or none.
-    pub async fn confirm_topic(
-        &self,
-        broker: &Connection,
-        topic: &PinnedTopic<'_>,
-    ) -> Result<(), RequestError> {
-        self.count_at(broker, topic).await.map(drop)
-    }
-
     async fn count_at(
         &self,
         broker: &Connection,
         topic: &PinnedTopic<'_>,
     ) -> Result<i32, RequestError> {
-        let metadata = self.metadata_from(broker, Some(topic.name), false).await?;
-        let count = topic.partitions(metadata)?.len();
+        let metadata = self.metadata_from(broker, &[topic.name], false).await?;
+        let count = topic.partitions(&metadata)?.len();
         Ok(count.try_into().unwrap_or(i32::MAX))
     }
 }

@@ -81,7 +81,7 @@ impl ClusterClient {
             .with_configs(configs.collect::<Result<_, RequestError>>()?);
         let api = ApiKey::CreateTopics;
         self.retry(async || {
-            let controller = self.controller(&self.metadata(None, false).await?).await?;
+            let controller = self.controller(&self.metadata(&[], false).await?).await?;
             let request = CreateTopicsRequest::default()
                 .with_topics(vec![entry.clone()])
                 .with_timeout_ms(controller.timeout_ms());
@@ -111,8 +111,8 @@ impl ClusterClient {
         if message.is_some_and(|message| message.contains("marked for deletion")) {
             return Ok(true);
         }
-        let metadata = self.metadata_from(controller, Some(topic), false).await?;
-        let found = RequestError::only(ApiKey::Metadata, metadata.topics)?;
+        let metadata = self.metadata_from(controller, &[topic], false).await?;
+        let found = metadata.topic(topic)?;
         Ok(ErrorCode(found.error_code) == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
@@ -127,11 +127,11 @@ impl ClusterClient {
         // The ids that the controller does not know, although the metadata has had them.
         let mut stale = Vec::new();
         self.retry(async || {
-            let controller = self.controller(&self.metadata(None, false).await?).await?;
+            let controller = self.controller(&self.metadata(&[], false).await?).await?;
             loop {
                 // A broker that has stalled fails this lookup, and so is left with no deletion to apply later.
-                let metadata = self.metadata_from(&controller, Some(topic), false).await?;
-                let found = metadata.topics.first().map(|topic| topic.topic_id);
+                let metadata = self.metadata_from(&controller, &[topic], false).await?;
+                let found = metadata.topic(topic).ok().map(|topic| topic.topic_id);
                 let id = in_doubt.or(found.filter(|id| !id.is_nil() && !stale.contains(id)));
                 let Err(error) = request_deletion(&controller, &name, id).await else {
                     return Ok(true);
@@ -186,8 +186,8 @@ impl ClusterClient {
         auto_create: bool,
     ) -> Result<usize, RequestError> {
         self.retry(async || {
-            let metadata = self.metadata(Some(topic), auto_create).await?;
-            let topic = RequestError::only(ApiKey::Metadata, metadata.topics)?;
+            let metadata = self.metadata(&[topic], auto_create).await?;
+            let topic = metadata.topic(topic)?;
             RequestError::check(ApiKey::Metadata, topic.error_code, None)?;
             Ok(topic.partitions.len())
         })
