@@ -41,6 +41,7 @@ use std::time::{Duration, SystemTime};
 
 pub use self::driver::control::ControlError;
 pub use self::driver::handle::ProcessorHandle;
+use self::driver::shutdown::ShutdownSources;
 pub use self::driver::start::Processor;
 pub use self::entry::actor::{Join, ProcessorActor, Shutdown};
 pub use self::entry::handlers::with_state;
@@ -56,7 +57,7 @@ pub use self::model::error::{
 };
 pub use self::model::metadata::FullMetadata;
 pub use self::model::settings::Order;
-use self::model::settings::{FOREVER, LastResort, Stopper};
+use self::model::settings::{FOREVER, LastResort};
 use self::model::topics::Topics;
 pub use self::model::unwritable_topic::UnwritableTopic;
 use crate::ConsumerBuilder;
@@ -321,28 +322,34 @@ impl<S> Processor<S> {
     /// Shuts down when `signal` completes: drains, commits and leaves the group, within the
     /// [`drain_timeout`](Self::drain_timeout) plus 10 s.
     ///
+    /// To stop on the operating system's signals too, call
+    /// [`shutdown_on_signals`](Self::shutdown_on_signals) **before** this method. The first source
+    /// that completes stops the processor.
+    ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
-    /// let processor = builder.processor(["orders"]).shutdown_on(tokio::signal::ctrl_c());
+    /// let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    /// let processor = builder.processor(["orders"]).shutdown_on_signals().shutdown_on(stopped);
     /// # }
     /// ```
+    ///
+    /// A processor holds one future, so combine several with `select`. If another call of either
+    /// method follows this one, the start fails with [`ProcessorError::InvalidSetting`].
     pub fn shutdown_on<T: IntoFuture>(self, signal: T) -> Processor<T::IntoFuture> {
-        self.stopped_by(Stopper::Application, signal)
+        self.map_shutdown(|sources| sources.with_future(signal.into_future()))
     }
 
-    pub(crate) fn stopped_by<T: IntoFuture>(
-        mut self,
-        stopper: Stopper,
-        signal: T,
-    ) -> Processor<T::IntoFuture> {
-        self.settings.stopper = stopper;
+    fn map_shutdown<T>(
+        self,
+        change: impl FnOnce(ShutdownSources<S>) -> ShutdownSources<T>,
+    ) -> Processor<T> {
         Processor {
             builder: self.builder,
             settings: self.settings,
             workers: self.workers,
             early: self.early,
             started: self.started,
-            shutdown: signal.into_future(),
+            shutdown: change(self.shutdown),
         }
     }
 

@@ -12,6 +12,7 @@ pub(crate) mod handover;
 pub(crate) mod intake;
 pub(crate) mod log_start;
 pub(crate) mod share_group;
+pub(crate) mod shutdown;
 pub(crate) mod start;
 pub(crate) mod stuck;
 mod takeover;

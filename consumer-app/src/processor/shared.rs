@@ -382,10 +382,10 @@ impl Shared {
         self.with(|state| state.scheduler.stop(cause));
     }
 
-    /// Handles the completion of the shutdown future.
-    pub(crate) fn request_shutdown(&self) {
+    /// Handles the completion of a shutdown source.
+    pub(crate) fn request_shutdown(&self, stopper: Stopper) {
         if self.settings.is_bounded
-            && self.settings.stopper == Stopper::OperatingSystem
+            && stopper == Stopper::OperatingSystem
             && !self.stopping.initialized()
         {
             self.with(|state| state.interruption = Some(ProcessorError::Interrupted));

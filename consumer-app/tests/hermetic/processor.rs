@@ -61,6 +61,7 @@ mod share_group;
 mod share_isolation;
 mod share_leaders;
 mod short_calls;
+mod shutdown_sources;
 mod simulated_faults;
 mod sink;
 mod sink_order;

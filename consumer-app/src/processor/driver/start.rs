@@ -1,7 +1,7 @@
 //! Checks a processor's settings, and starts its consumer and its driver.
 
 use std::convert::Infallible;
-use std::future::{Pending, pending};
+use std::future::Pending;
 use std::sync::Arc;
 
 use buffer_actor::WaitingTopics;
@@ -12,6 +12,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::control::{self, EarlyControls};
 use super::handover::Listener;
+use super::shutdown::ShutdownSources;
 use super::workers::Worker;
 use super::{Member, drive};
 use crate::ConsumerBuilder;
@@ -31,7 +32,7 @@ pub struct Processor<S = Pending<()>> {
     pub(crate) workers: Vec<Worker>,
     pub(crate) started: watch::Sender<Option<Arc<Shared>>>,
     pub(crate) early: EarlyControls,
-    pub(crate) shutdown: S,
+    pub(crate) shutdown: ShutdownSources<S>,
 }
 
 impl Processor {
@@ -42,7 +43,7 @@ impl Processor {
             workers: Vec::new(),
             started: watch::Sender::new(None),
             early: EarlyControls::default(),
-            shutdown: pending(),
+            shutdown: ShutdownSources::none(),
         }
     }
 }
@@ -75,13 +76,20 @@ impl Drop for Running {
 }
 
 impl<S> Processor<S> {
-    /// Starts the consumer and the driver. Also returns the shutdown signal, for the caller to
+    /// Starts the consumer and the driver. Also returns the shutdown sources, for the caller to
     /// watch, and the routes' workers.
-    pub(crate) async fn start(self) -> Result<(Running, S, Vec<Worker>), ProcessorError> {
+    pub(crate) async fn start(
+        self,
+    ) -> Result<(Running, ShutdownSources<S>, Vec<Worker>), ProcessorError> {
         self.try_start().await.inspect_err(log::start_failed)
     }
 
-    async fn try_start(mut self) -> Result<(Running, S, Vec<Worker>), ProcessorError> {
+    async fn try_start(
+        mut self,
+    ) -> Result<(Running, ShutdownSources<S>, Vec<Worker>), ProcessorError> {
+        if let Some(rule) = self.shutdown.violation() {
+            return Err(ProcessorError::InvalidSetting(rule));
+        }
         for route in &mut self.settings.routes {
             route.topics.check()?;
             route.inherit(&self.settings.policy);

@@ -163,7 +163,7 @@ impl<S: Future> Processor<S> {
         tokio::select! {
             biased;
             result = running.result() => return result,
-            () = Arc::clone(&shared.signal).watch(shutdown) => shared.request_shutdown(),
+            stopper = Arc::clone(&shared.signal).watch(shutdown.first()) => shared.request_shutdown(stopper),
             () = &mut supervised => {}
         }
         // The supervision continues, because a drain may start more calls than ever ran at once.

@@ -3,7 +3,6 @@
 use tracing::error;
 
 use crate::processor::driver::start::Processor;
-use crate::processor::model::Stopper;
 use crate::signal::ShutdownSignal;
 
 impl<S> Processor<S> {
@@ -11,6 +10,10 @@ impl<S> Processor<S> {
     /// during the start is not lost. If it cannot listen, it logs an error, and a signal ends the process without a final commit.
     ///
     /// A [job](Self::until_end) that a signal stops returns [`Interrupted`](crate::processor::ProcessorError::Interrupted).
+    ///
+    /// To stop on a future too, call [`shutdown_on`](Self::shutdown_on) **after** this method. The
+    /// first source that completes stops the processor. In the other order, the start fails with
+    /// [`InvalidSetting`](crate::processor::ProcessorError::InvalidSetting).
     ///
     /// ```no_run
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -30,7 +33,10 @@ impl<S> Processor<S> {
 
     /// Lets a test signal one processor, whereas a real signal reaches the whole process.
     #[doc(hidden)]
-    pub fn shutdown_as_on_signal<T: Future>(self, signal: T) -> Processor<T> {
-        self.stopped_by(Stopper::OperatingSystem, signal)
+    pub fn shutdown_as_on_signal(
+        self,
+        signal: impl Future<Output = ()> + Send + 'static,
+    ) -> Processor {
+        self.map_shutdown(|sources| sources.with_signal(signal))
     }
 }

@@ -57,7 +57,7 @@ impl<S: Future + Send + 'static> Processor<S> {
             tokio::select! {
                 biased;
                 _ = shared.stopping.wait() => {}
-                () = Arc::clone(&shared.signal).watch(shutdown) => shared.request_shutdown(),
+                stopper = Arc::clone(&shared.signal).watch(shutdown.first()) => shared.request_shutdown(stopper),
             }
         });
         let deliveries = stream::unfold(Some((running, TimeSlice::new())), |state| async {

@@ -285,9 +285,8 @@ impl RouteSettings {
 }
 
 /// Who requests a shutdown.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stopper {
-    #[default]
     Application,
     /// The application does not learn of the signal, except through the processor's result.
     OperatingSystem,
@@ -312,7 +311,6 @@ pub(crate) struct Settings {
     pub(crate) unwritable_topic: UnwritableTopic,
     /// The processor is a job, which stops at the end of its topics (`until_end`).
     pub(crate) is_bounded: bool,
-    pub(crate) stopper: Stopper,
     pub(crate) is_redrive: bool,
     pub(crate) is_local: bool,
     /// The application has a rebalance listener, which may block and seek.

@@ -67,16 +67,15 @@ pub(crate) struct Signal {
 
 impl Signal {
     /// Waits for `shutdown`.
-    pub(crate) async fn watch(self: Arc<Self>, shutdown: impl Future) {
+    pub(crate) async fn watch<T>(self: Arc<Self>, shutdown: impl Future<Output = T>) -> T {
         let waker = Waker::from(Arc::clone(&self));
         let mut shutdown = pin!(shutdown);
         poll_fn(|task| {
             self.task.register(task.waker());
             self.is_woken.store(false, Ordering::Relaxed);
-            let poll = shutdown.as_mut().poll(&mut Context::from_waker(&waker));
-            poll.map(drop)
+            shutdown.as_mut().poll(&mut Context::from_waker(&waker))
         })
-        .await;
+        .await
     }
 }
 
