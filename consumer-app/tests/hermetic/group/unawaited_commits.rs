@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use consumer_app::Consumer;
+use consumer_app::testing::Link;
 use futures_util::FutureExt;
-use test_broker::{ApiKey, Fault};
+use test_broker::{ApiKey, Fault, TestBroker};
+use tokio::time::sleep;
 
 use super::support::{Protocol, commits_of, each, joined, joins, manual};
 use crate::support::{broker_with, poll, run, settle, tp};
@@ -49,5 +52,67 @@ fn a_poll_waits_while_the_actors_are_far_behind_the_commits() {
             .map(|commit| tokio::task::unconstrained(commit).now_or_never());
         let unread = results.filter(Option::is_none).count();
         assert!(unread <= 1_024, "{unread}");
+    });
+}
+
+/// Commits the offsets from 1 to `last` over a slow link, so that all but the first are queued.
+fn queue_commits(broker: &TestBroker, consumer: &Consumer, last: i64) {
+    broker.set_link(Link::default().round_trip(Duration::from_millis(100)));
+    for offset in 1..=last {
+        drop(consumer.commit_offsets([(tp(0), offset)]));
+    }
+}
+
+#[test]
+fn lookups_of_committed_offsets_see_all_earlier_commits() {
+    each(|protocol| async move {
+        let broker = broker_with(&[0]);
+        let consumer = joined(manual(&broker, protocol), 1).await;
+
+        queue_commits(&broker, &consumer, 5);
+        let listed = consumer.committed([&tp(0)]).await.unwrap();
+        assert_eq!(listed[&tp(0)].as_ref().unwrap().offset, 5);
+
+        queue_commits(&broker, &consumer, 9);
+        let all = consumer.all_committed().await.unwrap();
+        assert_eq!(all[&tp(0)].as_ref().unwrap().offset, 9);
+    });
+}
+
+#[test]
+fn a_lookup_of_committed_offsets_returns_while_later_commits_keep_arriving() {
+    each(|protocol| async move {
+        let broker = broker_with(&[0]);
+        let consumer = joined(manual(&broker, protocol), 1).await;
+        queue_commits(&broker, &consumer, 5);
+        let lookup = consumer.committed([&tp(0)]);
+        let later_commits = async {
+            for offset in 6..1_000 {
+                drop(consumer.commit_offsets([(tp(0), offset)]));
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+
+        let found = tokio::select! {
+            found = lookup => found.unwrap(),
+            () = later_commits => panic!("the lookup has waited for later commits"),
+        };
+
+        assert!(found[&tp(0)].as_ref().unwrap().offset >= 5);
+    });
+}
+
+#[test]
+fn an_assigned_partition_starts_at_the_last_of_the_earlier_commits() {
+    run(async {
+        let broker = broker_with(&[20, 0]);
+        let mut consumer = manual(&broker, Protocol::Eager).spawn_local().unwrap();
+        consumer.assign([tp(1)]).await.unwrap();
+        settle().await;
+
+        queue_commits(&broker, &consumer, 5);
+        consumer.assign([tp(0)]).await.unwrap();
+
+        assert_eq!(consumer.recv().await.unwrap().offset(), 5);
     });
 }

@@ -10,6 +10,7 @@
 //! caller must call `expire` and `act` after each input and at the time that `due` returns.
 
 mod codes;
+mod earlier;
 mod response;
 mod size;
 mod topics;
@@ -21,11 +22,12 @@ use std::time::Instant;
 use kafka_types::{ClusterSnapshot, TopicPartition};
 use kafka_wire::WireError;
 
+pub(super) use self::earlier::EarlierCommits;
 pub(super) use self::response::is_between_generations;
 use self::size::{SizeLimit, Split};
 use self::topics::MissingPartitions;
 pub(super) use self::topics::is_replaced;
-use self::waiters::Waiters;
+use self::waiters::{Key, Waiters};
 use super::context::{Context, Retry};
 #[cfg(test)]
 use super::tests::commit_cost::count_visit;
@@ -37,6 +39,7 @@ use crate::model::{CallId, Connection, Effect, Identity, Note, Request, RequestI
 pub(super) struct Commits {
     in_flight: Option<InFlight>,
     queued: Batch,
+    next_key: Key,
     retry: Retry,
     size: SizeLimit,
     missing: MissingPartitions,
@@ -202,13 +205,15 @@ impl Commits {
         }
         let revoked = revoked.into_iter().filter(|name| self.is_pending(name));
         let partitions = offsets.keys().cloned().chain(revoked.cloned()).collect();
-        self.queued.waiters.push(Waiter {
+        let waiter = Waiter {
             requester,
             partitions,
             unknown: BTreeMap::new(),
             deadline,
             outcome: CommitOutcome::default(),
-        });
+        };
+        self.queued.waiters.insert(self.next_key, waiter);
+        self.next_key += 1;
         if let Some(unchecked) = &mut self.queued.unchecked {
             unchecked.extend(offsets.keys().cloned());
         }
@@ -220,8 +225,13 @@ impl Commits {
     }
 
     /// See [`Waiters::prune`]. Only the queued commits can grow in number.
-    pub(super) fn prune(&mut self, is_abandoned: impl Fn(CallId) -> bool) -> Vec<CallId> {
-        self.queued.waiters.prune(is_abandoned)
+    pub(super) fn prune<'a>(
+        &mut self,
+        is_abandoned: impl Fn(CallId) -> bool,
+        lookups: impl Iterator<Item = &'a EarlierCommits>,
+    ) -> Vec<CallId> {
+        let boundaries = lookups.map(EarlierCommits::boundary);
+        self.queued.waiters.prune(is_abandoned, boundaries)
     }
 
     /// Sends the queued offsets in an OffsetCommit request, unless a request is in flight or a backoff is running.
@@ -246,7 +256,7 @@ impl Commits {
         if self.queued.offsets.is_empty() {
             // No offsets are left to send, so the queued commits, which are all empty, finish without an OffsetCommit
             // request.
-            ended.extend(self.queued.waiters.drain().map(Waiter::end));
+            ended.extend(self.queued.waiters.drain().map(|(_, waiter)| waiter.end()));
             return;
         }
         let identity = match identity {
@@ -283,7 +293,7 @@ impl Commits {
     /// Fails all queued commits.
     pub(super) fn fail_all(&mut self, error: &GroupError, ended: &mut Vec<Ended>) {
         let waiters = std::mem::take(&mut self.queued).waiters.drain();
-        ended.extend(waiters.map(|waiter| waiter.abort(error.clone())));
+        ended.extend(waiters.map(|(_, waiter)| waiter.abort(error.clone())));
     }
 
     /// Fails the pending commits of partitions that this member no longer owns, since a retry could overwrite the next

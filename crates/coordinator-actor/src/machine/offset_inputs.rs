@@ -40,7 +40,8 @@ impl CoordinatorMachine {
     /// Forgets commits that no caller awaits and that a later one supersedes, so that they do not fill the memory while the
     /// coordinator is unavailable. The returned calls get no [`Effect::Committed`].
     pub(crate) fn prune_commits(&mut self, is_abandoned: impl Fn(CallId) -> bool) -> Vec<CallId> {
-        self.commits.prune(is_abandoned)
+        self.commits
+            .prune(is_abandoned, self.committed.earlier_commits())
     }
 
     /// Queues an automatic commit of `offsets`, which the shell has read in response to an [`Effect::Collect`].
@@ -108,7 +109,8 @@ impl CoordinatorMachine {
         effects: &mut Vec<Effect>,
     ) {
         for (partition, epoch, name) in lookups {
-            self.committed.look_up(partition, epoch, name);
+            self.committed
+                .look_up(partition, epoch, name, &self.commits);
         }
         self.handle(now, effects, |_, _| ());
     }
@@ -129,14 +131,15 @@ impl CoordinatorMachine {
     ) {
         let deadline = now + self.config.api_timeout;
         self.committed
-            .call(call, partitions, Unstable::Awaited, deadline);
+            .call(call, partitions, Unstable::Awaited, deadline, &self.commits);
         self.handle(now, effects, |_, _| ());
     }
 
     /// Like [`fetch_committed`](Self::fetch_committed) for all partitions, but does not wait for open transactions.
     pub(crate) fn list_committed(&mut self, now: Instant, call: CallId, effects: &mut Vec<Effect>) {
         let deadline = now + self.config.api_timeout;
-        self.committed.call(call, None, Unstable::Listed, deadline);
+        self.committed
+            .call(call, None, Unstable::Listed, deadline, &self.commits);
         self.handle(now, effects, |_, _| ());
     }
 }

@@ -1,5 +1,5 @@
 //! Fetches committed offsets with OffsetFetch, for the positions of newly assigned partitions and for the application's
-//! calls.
+//! calls. Each lookup first waits for the earlier commits of its partitions.
 //!
 //! The inputs are `look_up`, `call`, `retain` and `handle_response`. The effects are one request at a time, the
 //! positions for the buffer, and one result per call. The caller must call `expire` and `act` after each input and at
@@ -14,6 +14,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
+use super::commits::{Commits, EarlierCommits};
 use super::context::{Context, Retry};
 use super::finder::rejection_error;
 use super::safe_reset::{self, SafeReset};
@@ -65,6 +66,7 @@ struct InFlight {
 struct Wanted {
     epoch: FetchEpoch,
     name: TopicPartition,
+    earlier: EarlierCommits,
     /// Whether the OffsetFetch request in flight was sent for this lookup. If the lookup was queued only after the
     /// request was sent, the response is not used for it, because it could predate the last commit of the partition's
     /// previous owner.
@@ -91,6 +93,7 @@ struct Call {
     /// request without a partition list.
     wants_all: bool,
     unstable: Unstable,
+    earlier: EarlierCommits,
     found: BTreeMap<TopicPartition, Option<OffsetAndMetadata>>,
     deadline: Instant,
     is_requested: bool,
@@ -105,6 +108,13 @@ impl CommittedOffsets {
         !self.positions.is_empty()
     }
 
+    /// The commits that each lookup is waiting for.
+    pub(super) fn earlier_commits(&self) -> impl Iterator<Item = &EarlierCommits> {
+        let positions = self.positions.values().map(|wanted| &wanted.earlier);
+        let calls = self.calls.iter().map(|call| &call.earlier);
+        positions.chain(calls)
+    }
+
     /// Queues the lookup of a newly assigned partition's committed offset, from which the buffer starts fetching. It
     /// replaces a pending lookup of the same partition.
     pub(super) fn look_up(
@@ -112,10 +122,13 @@ impl CommittedOffsets {
         partition: PartitionId,
         epoch: FetchEpoch,
         name: TopicPartition,
+        commits: &Commits,
     ) {
+        let earlier = commits.before_lookup(Some(std::slice::from_ref(&name)));
         let wanted = Wanted {
             epoch,
             name,
+            earlier,
             was_missing: false,
             needs_siblings: false,
             is_requested: false,
@@ -135,11 +148,13 @@ impl CommittedOffsets {
         partitions: Option<Vec<TopicPartition>>,
         unstable: Unstable,
         deadline: Instant,
+        commits: &Commits,
     ) {
         self.calls.push(Call {
             id,
             wants_all: partitions.is_none(),
             unstable,
+            earlier: commits.before_lookup(partitions.as_deref()),
             missing: partitions.into_iter().flatten().collect(),
             found: BTreeMap::new(),
             deadline,
@@ -147,7 +162,12 @@ impl CommittedOffsets {
         });
     }
 
-    pub(super) fn act(&mut self, identity: Option<Identity>, context: &mut Context<'_>) {
+    pub(super) fn act(
+        &mut self,
+        identity: Option<Identity>,
+        commits: &Commits,
+        context: &mut Context<'_>,
+    ) {
         self.calls.retain_mut(|call| {
             let waits = call.wants_all || !call.missing.is_empty();
             if !waits {
@@ -164,8 +184,19 @@ impl CommittedOffsets {
         {
             return;
         }
-        let positions = self.positions.values().map(|wanted| &wanted.name);
-        let calls = self.calls.iter().flat_map(|call| &call.missing);
+        for wanted in self.positions.values_mut() {
+            wanted.earlier.update(commits);
+        }
+        for call in &mut self.calls {
+            call.earlier.update(commits);
+        }
+        let ready_positions = self
+            .positions
+            .values()
+            .filter(|wanted| wanted.earlier.have_ended());
+        let mut ready_calls = self.calls.iter().filter(|call| call.earlier.have_ended());
+        let positions = ready_positions.map(|wanted| &wanted.name);
+        let calls = ready_calls.clone().flat_map(|call| &call.missing);
         let uncommitted = self
             .positions
             .values()
@@ -179,7 +210,7 @@ impl CommittedOffsets {
         let partitions: BTreeSet<_> = (positions.chain(calls).cloned().chain(siblings))
             .filter(|name| !deferred.contains(name.topic()))
             .collect();
-        let any_wants_all = self.calls.iter().any(|call| call.wants_all);
+        let any_wants_all = ready_calls.any(|call| call.wants_all);
         if partitions.is_empty() && !any_wants_all {
             return;
         }
@@ -199,12 +230,13 @@ impl CommittedOffsets {
             self.was_for_all = all;
             for wanted in self.positions.values_mut() {
                 let topic = wanted.name.topic();
-                wanted.is_requested = !all && !deferred.contains(topic);
+                wanted.is_requested =
+                    !all && !deferred.contains(topic) && wanted.earlier.have_ended();
                 wanted.was_missing = !context.cluster.topics.contains_key(topic)
                     && context.cluster.missing.contains_key(topic);
             }
             for call in &mut self.calls {
-                call.is_requested = call.wants_all == all;
+                call.is_requested = call.wants_all == all && call.earlier.have_ended();
             }
         }
     }

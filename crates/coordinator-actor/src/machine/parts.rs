@@ -261,7 +261,7 @@ impl Parts<'_> {
             self.apply_verdict(context);
             self.send_commits(context);
             let by_epoch = self.identity(context).filter(|identity| identity.by_epoch);
-            self.committed.act(by_epoch.clone(), context);
+            self.committed.act(by_epoch.clone(), self.commits, context);
             self.write_back
                 .act(by_epoch, self.commits, self.ended, context);
             if !self.release(context) && self.ended.is_empty() {

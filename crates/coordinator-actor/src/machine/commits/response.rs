@@ -171,12 +171,12 @@ impl Commits {
         } else {
             self.retry.succeeded();
         }
-        for mut waiter in sent.batch.waiters.drain() {
+        for (key, mut waiter) in sent.batch.waiters.drain() {
             waiter.apply(&fates);
             if waiter.partitions.is_empty() {
                 ended.push(waiter.end());
             } else {
-                self.queued.waiters.push(waiter);
+                self.queued.waiters.insert(key, waiter);
             }
         }
         self.queued.drop_unawaited(fates.keys());

@@ -12,7 +12,7 @@ use crate::model::CallId;
 /// Fewer commits than this are not worth a search for superseded ones.
 const MIN_PRUNED: usize = 64;
 
-/// Identifies a commit within one [`Waiters`]. Later commits have greater keys.
+/// Identifies a commit, also across its retries. Later commits have greater keys.
 pub(super) type Key = u64;
 
 type ByPartition = BTreeSet<(TopicPartition, Key)>;
@@ -53,13 +53,16 @@ impl Waiters {
         keys_of(&self.manual, name).chain(keys_of(&self.automatic, name))
     }
 
-    pub(super) fn next_deadline(&self) -> Option<Instant> {
-        self.deadlines.first().map(|&(at, _)| at)
+    /// Whether a commit with a key below `boundary` waits for this partition.
+    pub(super) fn has_before(&self, boundary: Key, name: &TopicPartition) -> bool {
+        [&self.manual, &self.automatic].into_iter().any(|index| {
+            let oldest = keys_of(index, name).next();
+            oldest.is_some_and(|key| key < boundary)
+        })
     }
 
-    pub(super) fn push(&mut self, waiter: Waiter) {
-        let key = self.all.last_key_value().map_or(0, |(last, _)| last + 1);
-        self.insert(key, waiter);
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|&(at, _)| at)
     }
 
     /// Adds a commit under a key that is not in use, such as the one that it had before its removal.
@@ -94,16 +97,27 @@ impl Waiters {
 
     /// Removes and returns the abandoned calls that are superseded: another call retries the same partitions for at
     /// least as long. The search runs only when the commits have doubled, so its cost per commit is constant.
-    pub(super) fn prune(&mut self, is_abandoned: impl Fn(CallId) -> bool) -> Vec<CallId> {
+    ///
+    /// Each of the `boundaries` is the first key after a lookup. A call supersedes none on the
+    /// other side of a boundary, because the lookup would then have no commit to wait for.
+    pub(super) fn prune(
+        &mut self,
+        is_abandoned: impl Fn(CallId) -> bool,
+        boundaries: impl Iterator<Item = Key>,
+    ) -> Vec<CallId> {
         if self.all.len() < MIN_PRUNED.max(2 * self.kept) {
             return Vec::new();
         }
-        let (mut retried, mut keys, mut calls) = (BTreeSet::new(), Vec::new(), Vec::new());
+        let boundaries: BTreeSet<Key> = boundaries.collect();
+        let mut retried = BTreeSet::new();
+        let mut keys = Vec::new();
+        let mut calls = Vec::new();
         for &(_, key) in self.deadlines.iter().rev() {
             count_visit();
+            let next_lookup = boundaries.range(key + 1..).next();
             if let Some(waiter) = self.all.get(&key)
                 && let Requester::Call(call) = waiter.requester
-                && !retried.insert(&waiter.partitions)
+                && !retried.insert((next_lookup, &waiter.partitions))
                 && is_abandoned(call)
             {
                 keys.push(key);
@@ -118,10 +132,10 @@ impl Waiters {
     }
 
     /// Removes all commits, the oldest first.
-    pub(super) fn drain(&mut self) -> impl Iterator<Item = Waiter> + use<> {
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = (Key, Waiter)> + use<> {
         std::mem::take(self)
             .all
-            .into_values()
+            .into_iter()
             .inspect(|_| count_visit())
     }
 

@@ -134,3 +134,74 @@ fn listing_all_committed_offsets_of_the_group_succeeds_while_offset_fetch_fails_
     world.respond("OffsetFetch", found(&[("t-0", 3)]));
     assert_eq!(world.positions.len(), 1);
 }
+
+#[test]
+fn lookups_wait_for_earlier_commits_and_their_retries_but_not_for_later_ones() {
+    for config in [eager(), cooperative(), consumer()] {
+        let mut world = World::member(config, &["t-0"]);
+        world.commit(&[("t-0", 1)]);
+        world.commit(&[("t-0", 2)]);
+        world.fetch(&["t-0"]);
+        world.fetch_of(None);
+        world.look_up("t-0", 1);
+        world.commit_ok();
+        world.commit(&[("t-0", 3)]);
+        world.respond_code("OffsetCommit", ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        world.pass(Duration::from_millis(120));
+        world.commit(&[("t-0", 4)]);
+        assert_eq!(world.count("OffsetFetch"), 0);
+
+        assert_eq!(world.commit_ok(), offsets(&[("t-0", 3)]));
+        assert!(world.is_in_flight("OffsetCommit"));
+        world.respond("OffsetFetch", found(&[("t-0", 3)]));
+        world.respond("OffsetFetch", found(&[("t-0", 3)]));
+        assert_eq!(world.fetched.len(), 2);
+        assert_eq!(world.positions.len(), 1);
+    }
+}
+
+#[test]
+fn a_lookup_that_waits_for_a_commit_does_not_use_the_response_to_another_lookup() {
+    let mut world = World::member(eager(), &["t-0", "t-1"]);
+    world.commit(&[("t-0", 1)]);
+    let waiting = world.fetch(&["t-0", "t-1"]);
+    world.look_up("t-0", 1);
+    let unaffected = world.fetch(&["t-1"]);
+
+    world.respond("OffsetFetch", found(&[("t-0", 0), ("t-1", 5)]));
+
+    assert!(world.fetched.contains_key(&unaffected));
+    assert!(!world.fetched.contains_key(&waiting));
+    assert!(world.positions.is_empty());
+}
+
+#[test]
+fn a_lookup_continues_when_an_earlier_commit_has_failed() {
+    let mut world = World::member(eager(), &["t-0"]);
+    let commit = world.commit(&[("t-0", 1)]);
+    let lookup = world.fetch(&["t-0"]);
+
+    world.respond_code("OffsetCommit", ErrorCode::OFFSET_METADATA_TOO_LARGE);
+    world.respond("OffsetFetch", found(&[("t-0", 0)]));
+
+    assert!(world.committed[&commit].is_err());
+    assert!(world.fetched[&lookup].is_ok());
+}
+
+#[test]
+fn a_lookup_waits_for_an_abandoned_commit_that_later_ones_supersede() {
+    let mut world = World::new(eager());
+    world.commit(&[("t-0", 1)]);
+    world.fetch(&["t-0"]);
+    let mut pruned = Vec::new();
+    for offset in 2..200 {
+        pruned.extend(world.machine.prune_commits(|_| true));
+        world.commit(&[("t-0", offset)]);
+    }
+    assert!(pruned.len() > 100, "{}", pruned.len());
+
+    world.find();
+    assert_eq!(world.count("OffsetFetch"), 0);
+    world.commit_ok();
+    assert_eq!(world.count("OffsetFetch"), 1);
+}
