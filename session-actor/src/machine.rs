@@ -387,8 +387,10 @@ impl SessionMachine {
             }
             State::Busy(work, Step::Connecting | Step::Authenticating { .. }) => work,
             State::Busy(work, _) => {
+                if self.session.id().is_some() {
+                    effects.push(Effect::SessionTrouble(reason));
+                }
                 self.session.lost();
-                effects.push(Effect::SessionTrouble(reason));
                 work
             }
         };

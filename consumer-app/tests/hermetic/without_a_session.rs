@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use consumer_app::Consumer;
-use test_broker::{SessionCacheConfig, TestBroker};
+use test_broker::{ApiKey, Fault, ResponseError, SessionCacheConfig, TestBroker};
 
 use crate::support::traffic::{fetch_offset_of, fetches};
 use crate::support::{
@@ -155,4 +155,27 @@ fn fetch_max_wait_is_kept_when_fetch_min_bytes_is_set() {
         assert_eq!(offsets_of(&poll(&mut consumer).await, 3).len(), 1);
         assert!(begun.elapsed() <= Duration::from_millis(502));
     });
+}
+
+/// Only the first of three successive failures finds a session to lose, and none does without a slot.
+#[test]
+fn a_failed_fetch_counts_as_a_lost_session_only_if_there_was_one() {
+    let rejection = || Fault::error(ResponseError::InvalidFetchSessionEpoch);
+    for (slots, lost) in [(0, 0), (1, 1)] {
+        for fault in [Fault::close(), rejection()] {
+            run(async {
+                let broker = broker(slots);
+                let mut consumer = reader_of(&broker, 1, &[]).await;
+                produce(&broker, 0, 1);
+                assert_eq!(poll(&mut consumer).await.len(), 1);
+
+                broker.inject(fault.on(ApiKey::Fetch).times(3));
+                tokio::time::sleep(Duration::from_secs(30)).await;
+                produce(&broker, 0, 1);
+                assert_eq!(poll(&mut consumer).await.len(), 1);
+
+                assert_eq!(consumer.metrics().await.unwrap().sessions_lost, lost);
+            });
+        }
+    }
 }

@@ -307,8 +307,12 @@ impl SessionActor {
                 attachment.arrival.response_time = latency;
                 attachment.arrival.throttle = response.throttle;
                 let spares = (&mut attachment.replies, &mut attachment.changes);
-                self.machine
-                    .receive(now, &mut response, received, spares, &mut self.effects);
+                let rejection =
+                    self.machine
+                        .receive(now, &mut response, received, spares, &mut self.effects);
+                if let Some(reason) = rejection {
+                    debug!(peer = %self.peer, lane = %self.lane, reason, "unusable Fetch response");
+                }
                 self.spare_partitions.put(response.partitions);
                 self.conclude(now, ctx);
             }

@@ -95,7 +95,7 @@ pub enum Effect<D> {
     /// Send the metadata actor the new leaders that a response reported.
     #[doc(alias = "NewLeaders")]
     LeadersTold(Vec<NewLeader>),
-    /// Log and count that the fetch session was reset, for this reason.
+    /// Log and count that an established fetch session was lost, for this reason.
     SessionTrouble(&'static str),
 }
 

@@ -23,7 +23,7 @@ impl SessionMachine {
     }
 
     /// Like [`answer`](Self::answer), but leaves the response's vector to the caller. The outcome uses `replies`, and the
-    /// grant's list goes to `changes`.
+    /// grant's list goes to `changes`. Returns the reason if the response was rejected.
     pub(crate) fn receive<D>(
         &mut self,
         now: Instant,
@@ -31,9 +31,10 @@ impl SessionMachine {
         received: u64,
         (replies, changes): (&mut Spare<PartitionReply<D>>, &mut Spare<Ask>),
         effects: &mut Vec<Effect<D>>,
-    ) {
+    ) -> Option<&'static str> {
         if !matches!(self.state, State::Busy(_, Step::Reading { .. })) {
-            return self.failed(now, "unsolicited response", effects);
+            self.failed(now, "unsolicited response", effects);
+            return None;
         }
         self.failures = 0;
         let head = AnswerHead {
@@ -48,6 +49,7 @@ impl SessionMachine {
                 .iter()
                 .any(|part| part.fetched.is_some())
         };
+        let had_session = self.session.id().is_some();
         let verdict = self.session.validate(now, head, mentioned, has_records);
         let mut delay = response.throttle;
         let outcome = match verdict {
@@ -78,7 +80,9 @@ impl SessionMachine {
                     delay = delay.max(self.config.reconnect.delay(before, random));
                 }
                 self.rejections = self.rejections.saturating_add(1);
-                effects.push(Effect::SessionTrouble(reason));
+                if had_session {
+                    effects.push(Effect::SessionTrouble(reason));
+                }
                 if refresh_metadata {
                     effects.push(Effect::RefreshMetadata);
                 }
@@ -97,6 +101,10 @@ impl SessionMachine {
             self.become_idle(now, effects);
         } else {
             self.state = State::Resting { until: now + delay };
+        }
+        match verdict {
+            Verdict::Accepted => None,
+            Verdict::Rejected { reason, .. } => Some(reason),
         }
     }
 
