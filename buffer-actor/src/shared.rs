@@ -12,6 +12,7 @@ mod by_partition;
 mod claims;
 mod end;
 mod epochs;
+mod group_offset;
 mod jump;
 mod lease;
 mod lost;
@@ -344,12 +345,12 @@ impl SharedState {
         progress.report_jump(cause);
         progress.entry.change();
         if cause == JumpCause::NewTopic {
-            progress.inherited = None;
+            progress.group_offset.forget_inherited();
             progress.unstored = Unstored::NONE;
             // A seek to the end may have kept an offset of the deleted topic.
             progress.rewind();
         }
-        match (progress.offsets.given, progress.committed) {
+        match (progress.offsets.given, progress.group_offset.last_commit()) {
             (Some(_), _) => progress.has_foreign_epochs = true,
             (None, Some(offset)) => self.mark_stale_commit(&state.name, offset),
             (None, None) => {}

@@ -12,6 +12,7 @@ use std::ops::Range;
 
 use super::age::Dates;
 use super::epochs::Epochs;
+use super::group_offset::GroupOffset;
 use super::lost::Lost;
 use super::next_commit::NextCommit;
 use super::rewinds::Rewinds;
@@ -58,15 +59,7 @@ pub(super) struct Progress {
     /// The topic id has changed since the last seek or reset, so the position's leader epoch may belong to the old
     /// topic.
     pub(super) has_foreign_epochs: bool,
-    /// The offset of the last commit that the group coordinator acknowledged.
-    pub(super) committed: Option<i64>,
-    /// The group's committed offset when the partition was assigned.
-    pub(super) inherited: Option<i64>,
-    /// Whether a lookup or a commit has shown the group's offset since the last seek. A transaction with `add_offsets` changes
-    /// that offset unnoticed, and a seek back then lets the position reach it again.
-    knows_group_offset: bool,
-    /// The position that a reset has chosen, until its commit is acknowledged.
-    uncommitted_start: Option<i64>,
+    pub(super) group_offset: GroupOffset,
     pub(super) topic_ids: TopicIds,
     /// Why the position last jumped, for example by a seek or a reset. It is `None` once [`PartitionState::take_jump`]
     /// has reported the jump with its new position.
@@ -118,10 +111,7 @@ impl Progress {
             undecoded: Vec::new(),
             is_blocked: false,
             has_foreign_epochs: false,
-            committed: None,
-            inherited: None,
-            knows_group_offset: false,
-            uncommitted_start: None,
+            group_offset: GroupOffset::UNKNOWN,
             topic_ids: TopicIds::UNKNOWN,
             unreported_jump: None,
             entry: Entry::UNLISTED,
@@ -186,7 +176,7 @@ impl Progress {
         self.seeks_end = matches!(to, SeekTo::End(ResetTo::Latest));
         self.report_jump(JumpCause::Seek);
         self.unstored.begin_seek();
-        self.knows_group_offset = false;
+        self.group_offset.doubt();
     }
 
     pub(super) fn report_jump(&mut self, cause: JumpCause) {
@@ -402,7 +392,7 @@ impl PartitionState {
 
     /// The offset of the last acknowledged commit under this assignment.
     pub fn last_committed(&self) -> Option<i64> {
-        self.lock().committed
+        self.lock().group_offset.last_commit()
     }
 
     pub(crate) fn note_truncation(&self) {
@@ -416,33 +406,32 @@ impl PartitionState {
 
     pub(crate) fn await_start_commit(&self) {
         let mut progress = self.lock();
-        progress.uncommitted_start = progress.offsets.given;
+        let start = progress.offsets.given;
+        progress.group_offset.await_commit_of(start);
     }
 
     pub(crate) fn has_uncommitted_start(&self) -> bool {
-        self.lock().uncommitted_start.is_some()
+        self.lock().group_offset.has_uncommitted_start()
     }
 
     pub(crate) fn inherit_commit(&self, offset: i64) {
-        self.lock().inherited = Some(offset);
+        self.lock().group_offset.inherit(offset);
     }
 
     pub(crate) fn note_commit_lookup(&self) {
-        self.lock().knows_group_offset = true;
+        self.lock().group_offset.confirm();
     }
 
     /// Whether the [group's offset](Self::group_offset) is `offset`, or is not known.
     #[doc(hidden)]
     pub fn may_group_have(&self, offset: i64) -> bool {
-        let progress = self.lock();
-        !progress.knows_group_offset || progress.committed.or(progress.inherited) == Some(offset)
+        self.lock().group_offset.may_be(offset)
     }
 
     /// The group's committed offset: the [last commit](Self::last_committed), or else the one that the assignment found.
     #[doc(hidden)]
     pub fn group_offset(&self) -> Option<i64> {
-        let progress = self.lock();
-        progress.committed.or(progress.inherited)
+        self.lock().group_offset.get()
     }
 
     /// The offset from which the committed lag counts. It is the [group's offset](Self::group_offset), unless there is
@@ -451,7 +440,7 @@ impl PartitionState {
     pub fn backlog_start(&self) -> Option<i64> {
         let progress = self.lock();
         let uncommitted = (!progress.uncommitted.is_empty()).then_some(progress.uncommitted.start);
-        let committed = progress.committed.or(progress.inherited);
+        let committed = progress.group_offset.get();
         let starts = [committed, uncommitted, progress.processed_end()];
         starts.into_iter().flatten().min()
     }

@@ -19,7 +19,7 @@ impl Progress {
             if !is_pending {
                 self.next_commit = NextCommit::New(next);
             }
-            let is_known = is_pending || self.committed == Some(next.offset);
+            let is_known = is_pending || self.group_offset.last_commit() == Some(next.offset);
             self.entry.store(next, is_known);
         }
         self.unstored.store(next.offset);
@@ -45,9 +45,7 @@ impl Progress {
     }
 
     fn acknowledge(&mut self, offset: i64) {
-        self.committed = Some(offset);
-        self.knows_group_offset = true;
-        self.uncommitted_start.take_if(|start| *start == offset);
+        self.group_offset.acknowledge(offset);
         self.uncommitted.start = self.uncommitted.start.max(offset);
         self.undecoded.retain(|first| *first >= offset);
         if self.next_commit.acknowledge(offset) {
