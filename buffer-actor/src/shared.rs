@@ -43,7 +43,7 @@ use kafka_types::NodeId;
 pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
 pub use self::moved_ends::MovedEnds;
-use self::progress::{CommitRules, Progress};
+use self::progress::{CommitRules, Progress, ProgressGuard};
 pub use self::settled::Stamp;
 pub use self::topic_id::CommitBinding;
 use self::unstored::Unstored;
@@ -270,8 +270,8 @@ impl PartitionState {
         self.lock().offsets.data_epoch = RETIRED;
     }
 
-    fn lock(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> ProgressGuard<'_> {
+        ProgressGuard(self.progress.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 

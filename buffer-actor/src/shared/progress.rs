@@ -1,15 +1,34 @@
 //! The application's progress in a partition, from which commits, readiness and the lag are derived.
 //!
-//! A delivered record is *processed* once its receiver requests more, with the next poll or the next item of the
-//! partition's stream, or once its offset is stored. Transaction markers, aborted records and gaps need no processing:
-//! they count as soon as the records before them do.
+//! A partition's offsets lie in this order, and neighbours are often equal:
+//!
+//! ```text
+//! ────┬───────────┬────────────┬─────────────┬────────────┬────▶ offsets
+//! committed     stored     processed     delivered     fetched
+//! ```
+//!
+//! | offset | the records before it | kept in |
+//! |---|---|---|
+//! | committed | are covered by the group's offset | `group_offset` |
+//! | stored | are covered by the next commit | `next_commit`, or `offsets.processed` with automatic stores |
+//! | processed | are finished by the application | `offsets.processed` |
+//! | delivered, *the position* | were returned to the application | `offsets.given` |
+//! | fetched | have reached the buffer | the buffer's machine |
+//!
+//! A seek back lowers all but the committed offset, which follows with the next commit.
+//!
+//! A delivered record is *processed* once its receiver requests more, with the next poll or the
+//! next item of the partition's stream, or once its offset is stored. Transaction markers, aborted
+//! records and gaps need no processing: they count as soon as the records before them do.
 
+mod check;
 mod commits;
 #[cfg(test)]
 mod tests;
 
 use std::ops::Range;
 
+pub(super) use self::check::ProgressGuard;
 use super::age::Dates;
 use super::epochs::Epochs;
 use super::group_offset::GroupOffset;
