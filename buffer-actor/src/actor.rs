@@ -33,7 +33,7 @@ use crate::messages::{
 };
 use crate::model::{BufferConfig, Effect, Item, TakeRequest};
 use crate::records::{FetchedRecords, LeasedError, LeasedItem};
-use crate::shared::{EndWatch, PartitionState, SharedState};
+use crate::shared::{EndWatch, NewPosition, PartitionState, SharedState};
 use crate::small_map::SmallMap;
 use crate::take_slot::ExpectedReader;
 use crate::ticket::{Attachment, Ticket};
@@ -271,6 +271,8 @@ impl BufferActor {
 
     fn perform(&mut self, now: Instant, effects: &mut Vec<Effect<FetchedRecords>>) {
         let mut end_reached = false;
+        // The divergence offset, between `Truncated` and the `Position` that follows it.
+        let mut divergence = None;
         for effect in effects.drain(..) {
             match effect {
                 Effect::Granted(grant) => {
@@ -307,7 +309,15 @@ impl BufferActor {
                     data_epoch,
                     offset,
                     leader_epoch,
-                } => self.position(partition, data_epoch, offset, leader_epoch),
+                } => {
+                    let to = NewPosition {
+                        data_epoch,
+                        offset,
+                        leader_epoch,
+                        divergence: divergence.take(),
+                    };
+                    self.position(partition, to);
+                }
                 Effect::Paused(partition, paused) => {
                     if let Some(state) = self.state(partition) {
                         state.set_paused(paused);
@@ -338,15 +348,14 @@ impl BufferActor {
                     self.outbox.redirects.push((partition, replica));
                 }
                 Effect::Truncated { name, offset, end } => {
-                    if let Some((state, end)) = self.shared.get(&name).zip(end) {
-                        state.note_divergence(end.offset);
-                    }
+                    divergence = end;
                     warn!(
                         partition = %name,
                         position = offset,
                         common_end = end.map(|end| end.offset),
                         "the log was truncated below the position, and the leader lost records that were already read; \
-                         resuming at the divergence offset or, if it is unknown, by auto.offset.reset"
+                         resuming at the divergence offset or, if it is unknown, by auto.offset.reset, unless a seek \
+                         has chosen another position"
                     );
                 }
                 Effect::Troubled {
@@ -439,11 +448,8 @@ impl BufferActor {
                 }
                 Item::Error(error) => {
                     if let Some(state) = self.shared.get(error.partition()) {
-                        if let crate::PartitionError::LogTruncated { end, .. } = &error {
+                        if let crate::PartitionError::LogTruncated { .. } = &error {
                             state.note_truncation();
-                            if let Some(end) = end {
-                                state.note_divergence(end.offset);
-                            }
                         }
                         let epoch = state.offsets().data_epoch;
                         leased.push(LeasedItem::Error(LeasedError {

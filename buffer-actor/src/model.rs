@@ -429,12 +429,13 @@ pub enum Effect<D> {
     /// To the planner: fetch this partition from a follower (KIP-392), or from its leader again. It is not fetched
     /// until the planner offers a node for it.
     ReadFrom(PartitionId, Option<NodeId>),
-    /// The shell must log a warning that the leader's log was truncated below the partition's position. The application
-    /// gets no error, because the buffer moves the position itself.
+    /// The shell must log a warning that the leader's log was truncated below the partition's
+    /// position. The next effect is the [`Position`](Self::Position) at which the partition resumes,
+    /// once its buffered records were delivered or a seek has discarded them.
     Truncated {
         /// The partition.
         name: TopicPartition,
-        /// The partition's fetch position when the truncation was detected.
+        /// The partition's fetch position before it resumes.
         offset: i64,
         /// The divergence offset; `None` if the leader does not know the epoch of the fetched records.
         end: Option<EpochEnd>,

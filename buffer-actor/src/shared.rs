@@ -40,6 +40,7 @@ pub use self::end::{EndWatch, PartitionEof, ReadLimit};
 use actor_kit::{Commands, Sampled, Samples};
 use kafka_types::NodeId;
 
+pub(crate) use self::jump::NewPosition;
 pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
 pub use self::moved_ends::MovedEnds;
@@ -226,16 +227,27 @@ impl PartitionState {
         })
     }
 
+    pub(crate) fn jump_to(&self, to: NewPosition) {
+        let mut progress = self.lock();
+        progress.jump(to);
+        self.end_state().position_reset();
+        self.data_epoch.store(to.data_epoch.0, Ordering::Release);
+    }
+
+    /// Like [`jump_to`](Self::jump_to), in a log that was not truncated.
+    #[cfg(test)]
     pub(crate) fn jump(
         &self,
         data_epoch: FetchEpoch,
         offset: Option<i64>,
         leader_epoch: Option<i32>,
     ) {
-        let mut progress = self.lock();
-        progress.jump(data_epoch, offset, leader_epoch);
-        self.end_state().position_reset();
-        self.data_epoch.store(data_epoch.0, Ordering::Release);
+        self.jump_to(NewPosition {
+            data_epoch,
+            offset,
+            leader_epoch,
+            divergence: None,
+        });
     }
 
     pub(crate) fn set_paused(&self, paused: bool) {
@@ -250,6 +262,8 @@ impl PartitionState {
         let position = {
             let mut progress = self.lock();
             progress.topic_ids.see_log_end(high);
+            // A Fetch has succeeded without a seek, so a later leader has the whole log again.
+            progress.is_truncated = false;
             progress.offsets.given
         };
         if let Some(position) = position {
@@ -389,7 +403,12 @@ impl SharedState {
             .inspect(|state| {
                 let mut progress = state.lock();
                 progress.begin_seek(to);
-                progress.jump(RETIRED, offset, leader_epoch);
+                progress.jump(NewPosition {
+                    data_epoch: RETIRED,
+                    offset,
+                    leader_epoch,
+                    divergence: None,
+                });
             })
             .is_some()
     }

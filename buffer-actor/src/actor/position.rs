@@ -6,35 +6,27 @@ use actix::{Context, Handler, ResponseFuture};
 use tokio::sync::oneshot;
 
 use super::BufferActor;
-use crate::ids::{FetchEpoch, PartitionId};
+use crate::ids::PartitionId;
 use crate::machine::NotAssigned;
 use crate::messages::{Assign, AwaitPosition, NoPosition, Seek, SeekInEpoch, SeekTo};
 use crate::model::CommittedOffset;
+use crate::shared::NewPosition;
 
 impl BufferActor {
-    pub(super) fn position(
-        &mut self,
-        id: PartitionId,
-        data_epoch: FetchEpoch,
-        offset: Option<i64>,
-        leader_epoch: Option<i32>,
-    ) {
+    pub(super) fn position(&mut self, id: PartitionId, to: NewPosition) {
         let Some(state) = self.state(id) else {
             return;
         };
-        state.jump(data_epoch, offset, leader_epoch);
+        state.jump_to(to);
         self.shared.count_jump();
-        let Some(offset) = offset else {
+        let Some(offset) = to.offset else {
             return;
         };
-        self.report_start(
-            id,
-            data_epoch,
-            CommittedOffset {
-                offset,
-                leader_epoch,
-            },
-        );
+        let start = CommittedOffset {
+            offset,
+            leader_epoch: to.leader_epoch,
+        };
+        self.report_start(id, to.data_epoch, start);
         let name = state.name().clone();
         for found in self.awaited.remove(&name).into_iter().flatten() {
             // A send error is ignored, because the caller that requested the position may have stopped waiting for it.

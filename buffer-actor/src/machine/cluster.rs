@@ -125,7 +125,7 @@ impl<D> BufferMachine<D> {
     fn awaits_lookup(&self, id: PartitionId) -> bool {
         self.partitions.get(id).is_some_and(|partition| {
             matches!(partition.position, Position::Wanted(_))
-                || matches!(partition.validity, Validity::Asked(_))
+                || matches!(partition.validity, Validity::Asked { .. })
         })
     }
 

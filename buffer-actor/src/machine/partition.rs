@@ -29,13 +29,27 @@ pub(super) enum Position {
 pub(super) enum Validity {
     /// No divergence is known, or the position cannot be validated.
     Valid,
-    /// An OffsetForLeaderEpoch request is in flight to validate the position. Only a result that carries this fetch
-    /// epoch is accepted.
-    Asked(FetchEpoch),
+    /// An OffsetForLeaderEpoch request is in flight to validate the position.
+    Asked {
+        /// Only a result that carries this fetch epoch is accepted.
+        epoch: FetchEpoch,
+        /// The divergence offset that an earlier validation of this position has found.
+        divergence: Option<EpochEnd>,
+    },
     /// The leader's log diverges below the position, or the leader does not know the leader epoch of the fetched
     /// records. Records that are already buffered are still delivered. Only then is the position moved or an error
     /// reported.
     Diverged(Option<EpochEnd>),
+}
+
+impl Validity {
+    /// The divergence offset of a truncation that the position has not followed yet.
+    pub(super) const fn divergence(self) -> Option<EpochEnd> {
+        match self {
+            Self::Valid => None,
+            Self::Asked { divergence, .. } | Self::Diverged(divergence) => divergence,
+        }
+    }
 }
 
 /// A follower that the partition is fetched from instead of the leader (KIP-392).
@@ -251,6 +265,20 @@ impl<D> Partition<D> {
     /// zero bytes.
     pub(super) fn has_unread(&self) -> bool {
         self.is_buffered() || self.held_by_reader
+    }
+
+    /// Builds the effect that reports a known truncation, for a jump of the position.
+    pub(super) fn truncation(&self) -> Option<Effect<D>> {
+        let Position::At(offset) = self.position else {
+            return None;
+        };
+        let end = match self.validity {
+            Validity::Diverged(end) => end,
+            Validity::Asked { divergence, .. } => Some(divergence?),
+            Validity::Valid => return None,
+        };
+        let name = self.name.clone();
+        Some(Effect::Truncated { name, offset, end })
     }
 
     /// Returns the Fetch response that the partition's newest buffered records came from.

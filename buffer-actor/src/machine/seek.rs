@@ -99,6 +99,7 @@ impl<D> BufferMachine<D> {
         if mutated!(self, SeekKeepsEpoch) {
             epoch = partition.epoch;
         }
+        effects.extend(partition.truncation());
         self.queued_bytes -= partition.queued_bytes;
         self.leased_bytes -= partition.leased_bytes;
         partition.jump(epoch, position);

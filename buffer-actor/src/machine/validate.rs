@@ -3,6 +3,10 @@
 //! A leader elected without the whole log (`unclean.leader.election.enable`) has lost records that may already have
 //! been read, and may have other records at their offsets. To detect that, the buffer requests the end offset of the
 //! leader epoch of the last fetched record.
+//!
+//! The partition's [`Validity`] is the only record of a truncation until the position jumps. That
+//! jump reports it. If the position becomes valid without a jump, no removed record was delivered,
+//! and nothing is reported.
 
 use std::time::Instant;
 
@@ -58,7 +62,8 @@ impl<D> BufferMachine<D> {
         self.end_backoff(id);
         let epoch = self.next_epoch();
         if let Some(partition) = self.partitions.get_mut(id) {
-            partition.validity = Validity::Asked(epoch);
+            let divergence = partition.validity.divergence();
+            partition.validity = Validity::Asked { epoch, divergence };
             partition.invalidate_requests(epoch);
             effects.push(Effect::Lookup(Lookup {
                 partition: id,
@@ -86,7 +91,8 @@ impl<D> BufferMachine<D> {
             let Position::At(offset) = partition.position else {
                 continue;
             };
-            if partition.validity != Validity::Asked(epoch) {
+            let is_awaited = matches!(partition.validity, Validity::Asked { epoch: asked, .. } if asked == epoch);
+            if !is_awaited {
                 continue;
             }
             match answer {
@@ -124,10 +130,9 @@ impl<D> BufferMachine<D> {
             return;
         };
         partition.validity = Validity::Diverged(end);
-        let name = partition.name.clone();
         if self.config.reset == ResetPolicy::None {
             let error = PartitionError::LogTruncated {
-                partition: name,
+                partition: partition.name.clone(),
                 offset,
                 leader_epoch: partition.offset_epoch,
                 end,
@@ -136,7 +141,6 @@ impl<D> BufferMachine<D> {
             self.notice_data(now, id, effects);
             self.back_off(now, id, BackoffKind::Maximum);
         } else {
-            effects.push(Effect::Truncated { name, offset, end });
             self.diverged.insert(id);
             self.resume_after_divergence(now, effects);
         }

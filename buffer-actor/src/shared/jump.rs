@@ -3,8 +3,22 @@
 use std::sync::atomic::Ordering;
 
 use super::{PartitionState, SharedState};
+use crate::ids::FetchEpoch;
 use crate::messages::SeekTo;
-use crate::model::CommittedOffset;
+use crate::model::{CommittedOffset, EpochEnd};
+
+/// Where a seek, a reset or a truncation moves a partition's position.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NewPosition {
+    /// Records that were fetched under an earlier epoch are stale.
+    pub(crate) data_epoch: FetchEpoch,
+    /// The next offset to deliver; `None` while it is being looked up.
+    pub(crate) offset: Option<i64>,
+    /// The leader epoch of the record before `offset`, if known.
+    pub(crate) leader_epoch: Option<i32>,
+    /// The divergence offset, if the log was truncated below the previous fetch position.
+    pub(crate) divergence: Option<EpochEnd>,
+}
 
 /// Why a partition's position jumped. If several jumps occur before the caller checks, only one cause is reported: the
 /// one that is declared last in this enum.
@@ -75,7 +89,7 @@ mod tests {
     use kafka_types::TopicPartition;
 
     use super::*;
-    use crate::{FetchEpoch, ResetTo};
+    use crate::ResetTo;
 
     #[test]
     fn seek_on_a_revoked_partition_stays_pending_until_its_target_offset_is_known() {

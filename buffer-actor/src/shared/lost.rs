@@ -26,8 +26,6 @@ struct Outstanding {
 
 #[derive(Debug)]
 pub(super) struct Lost {
-    /// The divergence offset of a truncation that the position has yet to follow.
-    pending: Option<i64>,
     /// Each divergence offset, with the latest epoch that was delivered before it was followed.
     truncations: Vec<(i64, i32)>,
     /// In the order of their delivery.
@@ -37,21 +35,19 @@ pub(super) struct Lost {
 impl Lost {
     pub(super) const fn new() -> Self {
         Self {
-            pending: None,
             truncations: Vec::new(),
             outstanding: VecDeque::new(),
         }
     }
 
-    pub(super) const fn diverge(&mut self, offset: i64) {
-        self.pending = Some(offset);
-    }
-
-    /// Notes a jump from this position, before which the application has yet to store the `unstored` records.
-    pub(super) fn jump(&mut self, from: Option<CommittedOffset>, mut unstored: Range<i64>) {
-        let Some((divergence, from)) = self.pending.take().zip(from) else {
-            return;
-        };
+    /// Notes that the position leaves `from`, because the log was truncated to `divergence`. The
+    /// application has yet to store the `unstored` records.
+    pub(super) fn truncate(
+        &mut self,
+        divergence: i64,
+        from: CommittedOffset,
+        mut unstored: Range<i64>,
+    ) {
         if let Some(epoch) = from.leader_epoch {
             if self.truncations.len() == REMEMBERED {
                 self.truncations.remove(0);

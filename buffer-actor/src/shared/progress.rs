@@ -38,7 +38,7 @@ use super::rewinds::Rewinds;
 use super::settled::Entry;
 use super::topic_id::TopicIds;
 use super::unstored::Unstored;
-use super::{JumpCause, Offsets, PartitionState};
+use super::{JumpCause, NewPosition, Offsets, PartitionState};
 use crate::ids::FetchEpoch;
 use crate::messages::SeekTo;
 use crate::model::{CommittedOffset, ResetTo};
@@ -53,7 +53,7 @@ pub(super) struct Progress {
     epoch: FetchEpoch,
     leader_epochs: Epochs,
     /// The leader has rejected the position's epoch, and the application must seek.
-    is_truncated: bool,
+    pub(super) is_truncated: bool,
     lost: Lost,
     is_revoked: bool,
     /// Delivered records that no acknowledged commit covers.
@@ -143,18 +143,20 @@ impl Progress {
     }
 
     /// Applies a seek or a reset, which makes records of earlier epochs stale.
-    pub(super) fn jump(
-        &mut self,
-        epoch: FetchEpoch,
-        offset: Option<i64>,
-        leader_epoch: Option<i32>,
-    ) {
-        self.rewinds.jump(epoch, offset);
-        let from = self.offsets.given.map(|offset| CommittedOffset {
+    pub(super) fn jump(&mut self, to: NewPosition) {
+        let NewPosition {
+            data_epoch: epoch,
             offset,
-            leader_epoch: self.offsets.leader_epoch,
-        });
-        self.lost.jump(from, self.unstored.records());
+            leader_epoch,
+            divergence,
+        } = to;
+        self.rewinds.jump(epoch, offset);
+        if let Some(divergence) = divergence
+            && let Some(from) = self.position()
+        {
+            self.lost
+                .truncate(divergence.offset, from, self.unstored.records());
+        }
         self.unstored.jump(self.offsets.given, offset);
         self.dates = match self.offsets.given.zip(offset) {
             Some((from, to)) if to <= from => self.dates.rewound(from, to),
@@ -416,11 +418,6 @@ impl PartitionState {
 
     pub(crate) fn note_truncation(&self) {
         self.lock().is_truncated = true;
-    }
-
-    /// The leader's log lacks the records from `offset` on, which may have been delivered.
-    pub(crate) fn note_divergence(&self, offset: i64) {
-        self.lock().lost.diverge(offset);
     }
 
     pub(crate) fn await_start_commit(&self) {

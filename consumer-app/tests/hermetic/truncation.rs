@@ -7,8 +7,8 @@ use test_broker::{ApiKey, BatchBuilder, Fault, RequestRecord, ResponseError, Tes
 
 use crate::support::traffic::{count, fetch_offset_of, fetch_offsets, fetches, wait_for_fetch_at};
 use crate::support::{
-    broker_of, builder, configured, consumer, offsets, poll, poll_error, produce, produce_each,
-    produce_many, read, reader_of, run, tp,
+    broker_of, builder, configured, consumer, fill_each, offsets, poll, poll_error, produce,
+    produce_each, produce_many, read, reader_of, run, tp,
 };
 
 const ENDS: ApiKey = ApiKey::OffsetForLeaderEpoch;
@@ -232,6 +232,42 @@ fn a_truncation_below_the_previous_owners_commit_makes_no_store_stale() {
             elect_uncleanly(&broker, 2, 7);
             produce_many(&broker, 0, 2, 1);
         }
+    });
+}
+
+/// The removed records are evicted while their partition is paused, so the position never jumps.
+#[test]
+fn a_seek_long_after_a_truncation_does_not_rewind_the_commit() {
+    run(async {
+        let broker = broker_of(2, 4);
+        produce_many(&broker, 0, 10, 1);
+        let keys = [
+            ("group.id", "g"),
+            ("enable.auto.offset.store", "false"),
+            ("buffer.memory", "1048576"),
+        ];
+        let mut consumer = reader_of(&broker, 4, &keys).await;
+        read(&mut consumer, 10).await;
+        fill_each(&broker, 0..1, 4, 100_000);
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        consumer.pause([&tp(0)]).await.unwrap();
+        elect_uncleanly(&broker, 2, 11);
+        // The error for another partition makes the consumer notice the election.
+        let leader = broker.leader("t", 1).unwrap().0.unwrap();
+        broker.move_leader("t", 1, 3 - leader).unwrap();
+        poll(&mut consumer).await;
+        fill_each(&broker, 1..4, 10, 400_000);
+        read(&mut consumer, 30).await;
+
+        consumer.resume([&tp(0)]).await.unwrap();
+        produce_many(&broker, 0, 39, 1);
+        let delivered = read(&mut consumer, 40).await;
+        assert_eq!(delivered, (10..50).collect::<Vec<_>>());
+        consumer.seek(&tp(0), 45).await.unwrap();
+        read(&mut consumer, 5).await;
+        consumer.store_next_offset(&tp(0), 50).unwrap();
+        consumer.commit().await.unwrap();
+        assert_eq!(broker.committed("g", "t", 0).unwrap().offset, 50);
     });
 }
 
