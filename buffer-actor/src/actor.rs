@@ -24,6 +24,7 @@ use tracing::{debug, warn};
 use self::outbox::Outbox;
 use self::replies::{Countdown, Replies};
 use crate::depletion::Depletion;
+use crate::error::PartitionError;
 use crate::ids::{PartitionId, TakeId, TicketId};
 use crate::machine::{BufferMachine, NotAssigned};
 use crate::memory::{Claims, Memory};
@@ -448,8 +449,12 @@ impl BufferActor {
                 }
                 Item::Error(error) => {
                     if let Some(state) = self.shared.get(error.partition()) {
-                        if let crate::PartitionError::LogTruncated { .. } = &error {
-                            state.note_truncation();
+                        match error {
+                            PartitionError::LogTruncated { .. } => state.note_truncation(),
+                            PartitionError::CorruptMessage { .. }
+                            | PartitionError::RecordTooLarge { .. }
+                            | PartitionError::NoProgress { .. } => state.note_unreadable_batch(),
+                            _ => {}
                         }
                         let epoch = state.offsets().data_epoch;
                         leased.push(LeasedItem::Error(LeasedError {
@@ -543,6 +548,11 @@ impl Handler<Block> for BufferActor {
     type Result = ();
 
     fn handle(&mut self, message: Block, ctx: &mut Context<Self>) {
+        if let Some(state) = self.state(message.partition)
+            && state.is_valid(message.epoch)
+        {
+            state.note_unreadable_batch();
+        }
         Self::handle(self, ctx, |machine, _, effects| {
             machine.block(message.partition, message.epoch, effects);
         });

@@ -12,7 +12,8 @@
 //! - From the planner: `reserve`, `withdraw` and `leaders_changed`.
 //! - From the lanes: `truncated`, `done` and `need_more`.
 //! - From the reader: `take`, `block` and `reader_gone`.
-//! - From the application or the coordinator: `assign`, `pause`, `seek`, `seek_behind`, `seek_to` and `skip_to`.
+//! - From the application or the coordinator: `assign`, `pause`, `seek`, `seek_back`, `seek_behind`,
+//!   `seek_to` and `skip_to`.
 //! - From the metadata actor or the coordinator: `position_found`, `validated`, `committed_found`, `topic_id_changed`,
 //!   `topics_recreated`, `report_error` and `wake_reader`.
 //! - From the memory pool: `charge` and `release`.

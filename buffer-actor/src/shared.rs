@@ -19,6 +19,7 @@ mod lost;
 mod moved_ends;
 mod next_commit;
 mod progress;
+mod removed_offsets;
 mod rewinds;
 mod settled;
 mod topic_id;
@@ -393,24 +394,26 @@ impl SharedState {
     /// Applies a seek to a partition that is being revoked, so that its final commit uses the new position. Returns
     /// false if the partition is not being revoked.
     pub(crate) fn seek_revoked(&self, name: &TopicPartition, to: SeekTo) -> bool {
+        let Some(state) = self.0.revoked.get(name) else {
+            return false;
+        };
+        let mut progress = state.lock();
         let (offset, leader_epoch) = match to {
-            SeekTo::Offset(offset) => (Some(offset), None),
+            SeekTo::Offset(offset) => match progress.seek_back_target(offset) {
+                Some(target) => (Some(target.offset), target.leader_epoch),
+                None => (Some(offset), None),
+            },
             SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),
             SeekTo::End(_) => (None, None),
         };
-        let state = self.0.revoked.get(name);
-        state
-            .inspect(|state| {
-                let mut progress = state.lock();
-                progress.begin_seek(to);
-                progress.jump(NewPosition {
-                    data_epoch: RETIRED,
-                    offset,
-                    leader_epoch,
-                    divergence: None,
-                });
-            })
-            .is_some()
+        progress.begin_seek(to);
+        progress.jump(NewPosition {
+            data_epoch: RETIRED,
+            offset,
+            leader_epoch,
+            divergence: None,
+        });
+        true
     }
 
     /// Makes commits carry only [stored](PartitionState::store) offsets (`enable.auto.offset.store=false`). Records that

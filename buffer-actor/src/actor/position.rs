@@ -97,6 +97,11 @@ impl Handler<Seek> for BufferActor {
         }
         let sought = Self::handle(self, ctx, |machine, now, effects| match message.to {
             SeekTo::Offset(offset) => {
+                if let Some(state) = &state
+                    && let Some(to) = state.seek_back_target(offset)
+                {
+                    return machine.seek_back(now, &name, to, effects);
+                }
                 // A forward seek keeps the buffered records from the target offset on, instead of fetching them again.
                 // It does not do so after the topic id has changed, because those records may belong to the old topic.
                 if let Some(state) = state.filter(|state| !state.has_foreign_epochs())

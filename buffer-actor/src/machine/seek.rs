@@ -4,11 +4,13 @@ use std::time::Instant;
 
 use kafka_types::TopicPartition;
 
-use super::partition::Position;
+use super::partition::{Position, Validity};
 use super::{BackoffKind, BufferMachine, Effects, NotAssigned};
 use crate::error::PartitionError;
 use crate::ids::PartitionId;
-use crate::model::{Effect, Lookup, LookupCommitted, ResetPolicy, ResetTo, Sought};
+use crate::model::{
+    CommittedOffset, Effect, Lookup, LookupCommitted, ResetPolicy, ResetTo, Sought,
+};
 
 impl<D> BufferMachine<D> {
     /// Sets the position of an assigned partition to `offset`. Its buffered records and its request in flight become
@@ -47,6 +49,41 @@ impl<D> BufferMachine<D> {
         self.jump_partition(now, id, Position::At(offset), known, effects);
         self.validate(id, effects);
         self.notice_change(effects);
+        self.settle(effects);
+        Ok(())
+    }
+
+    /// Like [`seek`](Self::seek), for a target that the reader has reached before. The position
+    /// keeps the leader epoch of the delivered records, so the seek cannot hide a truncation.
+    pub(crate) fn seek_back(
+        &mut self,
+        now: Instant,
+        name: &TopicPartition,
+        to: CommittedOffset,
+        effects: &mut Effects<D>,
+    ) -> Result<(), NotAssigned> {
+        let not_assigned = || NotAssigned(name.clone());
+        let id = self.partitions.find(name).ok_or_else(not_assigned)?;
+        let validity = self.partitions.get(id).ok_or_else(not_assigned)?.validity;
+        match validity {
+            // The current leader has the delivered records, so only a later one needs a validation.
+            Validity::Valid => {
+                self.jump_partition(now, id, Position::At(to.offset), to.leader_epoch, effects);
+            }
+            // The new leader has other records from the divergence offset on. A fetch at a later
+            // target would skip them.
+            Validity::Diverged(Some(end)) if self.config.reset != ResetPolicy::None => {
+                let position = Position::At(to.offset.min(end.offset));
+                self.jump_partition(now, id, position, Some(end.leader_epoch), effects);
+            }
+            // The jump makes a validation in flight stale, and discards a queued `LogTruncated`.
+            // A new validation shows whether the log was truncated below the target.
+            Validity::Asked { .. } | Validity::Diverged(_) => {
+                self.jump_partition(now, id, Position::At(to.offset), to.leader_epoch, effects);
+                self.validate(id, effects);
+            }
+        }
+        self.notice_withdrawal(effects);
         self.settle(effects);
         Ok(())
     }

@@ -34,6 +34,7 @@ use super::epochs::Epochs;
 use super::group_offset::GroupOffset;
 use super::lost::Lost;
 use super::next_commit::NextCommit;
+use super::removed_offsets::RemovedOffsets;
 use super::rewinds::Rewinds;
 use super::settled::Entry;
 use super::topic_id::TopicIds;
@@ -55,6 +56,7 @@ pub(super) struct Progress {
     /// The leader has rejected the position's epoch, and the application must seek.
     pub(super) is_truncated: bool,
     lost: Lost,
+    removed_offsets: RemovedOffsets,
     is_revoked: bool,
     /// Delivered records that no acknowledged commit covers.
     uncommitted: Range<i64>,
@@ -117,6 +119,7 @@ impl Progress {
             leader_epochs: Epochs::new(),
             is_truncated: false,
             lost: Lost::new(),
+            removed_offsets: RemovedOffsets::NONE,
             is_revoked: false,
             uncommitted: 0..0,
             store: Store::Automatic,
@@ -156,21 +159,18 @@ impl Progress {
         {
             self.lost
                 .truncate(divergence.offset, from, self.unstored.records());
+            if self.has_delivered_epochs() {
+                self.removed_offsets.add(divergence, from.offset);
+            }
         }
+        self.removed_offsets.jump(offset);
         self.unstored.jump(self.offsets.given, offset);
         self.dates = match self.offsets.given.zip(offset) {
             Some((from, to)) if to <= from => self.dates.rewound(from, to),
             _ => Dates::new(),
         };
-        // Before the first delivery, the epoch is that of a commit, which no leader may have validated.
-        let are_epochs_valid =
-            self.uncommitted.end > 0 && !self.has_foreign_epochs && !self.is_truncated;
+        self.follow_epochs(offset, leader_epoch);
         self.is_truncated = false;
-        match (self.position(), offset, leader_epoch) {
-            // A plain seek stays in the same log, and the application may still store the offsets before its target.
-            (Some(from), Some(to), None) if are_epochs_valid => self.leader_epochs.seek(from, to),
-            _ => self.leader_epochs = Epochs::new(),
-        }
         self.epoch = epoch;
         self.offsets = Offsets {
             data_epoch: epoch,
@@ -191,6 +191,45 @@ impl Progress {
         } else {
             self.rewind();
         }
+    }
+
+    /// Whether the known leader epochs are those of delivered records, and may be in the log.
+    /// Before the first delivery, the epoch is that of a commit, which no leader may have validated.
+    const fn has_delivered_epochs(&self) -> bool {
+        self.uncommitted.end > 0 && !self.has_foreign_epochs && !self.is_truncated
+    }
+
+    /// Keeps the epochs of the delivered records through a jump that stays in their log, because
+    /// the application may still store the offsets before its target.
+    fn follow_epochs(&mut self, to: Option<i64>, leader_epoch: Option<i32>) {
+        if self.has_delivered_epochs()
+            && let Some(from) = self.position()
+            && let Some(to) = to
+        {
+            let is_delivered =
+                to <= from.offset && self.with_epoch(to).leader_epoch == leader_epoch;
+            if is_delivered || leader_epoch.is_none() {
+                self.leader_epochs.seek(from, to);
+                return;
+            }
+        }
+        self.leader_epochs = Epochs::new();
+    }
+
+    /// Where a seek to `offset` resumes if the reader has reached that offset before. Returns
+    /// `None` for any other seek, and if the delivered records have no leader epoch.
+    pub(super) fn seek_back_target(&self, offset: i64) -> Option<CommittedOffset> {
+        if !self.has_foreign_epochs
+            && let Some(divergence) = self.removed_offsets.divergence_before(offset)
+        {
+            return Some(divergence);
+        }
+        let position = self.offsets.given?;
+        if offset > position || !self.has_delivered_epochs() {
+            return None;
+        }
+        let target = self.with_epoch(offset);
+        target.leader_epoch.is_some().then_some(target)
     }
 
     pub(super) fn begin_seek(&mut self, to: SeekTo) {
@@ -314,6 +353,7 @@ impl PartitionState {
             }
             progress.uncommitted.end = end;
             progress.unstored.deliver(end);
+            progress.removed_offsets.deliver(end);
         }
         if leader_epoch != progress.offsets.leader_epoch
             && let Some(position) = progress.position()
@@ -416,8 +456,21 @@ impl PartitionState {
         self.lock().group_offset.last_commit()
     }
 
+    /// Where a seek to `offset` resumes if the reader has reached that offset before.
+    pub(crate) fn seek_back_target(&self, offset: i64) -> Option<CommittedOffset> {
+        self.lock().seek_back_target(offset)
+    }
+
+    /// Notes that the reader receives `LogTruncated`, after which the application chooses the
+    /// position.
     pub(crate) fn note_truncation(&self) {
         self.lock().is_truncated = true;
+    }
+
+    /// Notes that the reader has reached a batch that it cannot deliver. The application skips such
+    /// a batch with a seek, which must not lead back to it.
+    pub(crate) fn note_unreadable_batch(&self) {
+        self.lock().removed_offsets = RemovedOffsets::NONE;
     }
 
     pub(crate) fn await_start_commit(&self) {

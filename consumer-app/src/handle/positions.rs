@@ -108,6 +108,11 @@ impl ConsumerHandle {
     /// # Ok(()) }
     /// ```
     ///
+    /// If an unclean leader election has removed the delivered record before `offset`, polls
+    /// continue from the divergence offset instead, so that none of the new leader's records is
+    /// skipped. A task that polls ahead of the retry must use
+    /// [`seek_with_epoch`](Self::seek_with_epoch) for that.
+    ///
     /// # Errors
     /// [`Error::NegativeOffset`]; [`Error::NoPosition`] if the partition is not assigned.
     pub fn seek(

@@ -53,7 +53,8 @@ impl Read {
         self.claim.first()
     }
 
-    /// A seek discards a pending truncation. With the last record's leader epoch, it finds that truncation again (KIP-320).
+    /// Seeks to the first input. A plain seek may resume at a divergence offset instead, and the
+    /// rewind would then stay pending. With a leader epoch, it reaches its target first (KIP-320).
     fn seek_back(&self) -> impl Future<Output = crate::Result<()>> + use<> {
         let consumer = &self.consumer;
         let name = self.state.name();

@@ -269,7 +269,7 @@ impl Driver {
             None
         };
         if let Some(first) = unstored.or(position) {
-            // A seek discards a pending truncation. With the last record's leader epoch, it finds that truncation again.
+            // With its leader epoch, the position is validated even if no record was delivered yet.
             let to = match now.leader_epoch {
                 Some(epoch) if !partition.has_foreign_epochs() => SeekTo::Behind(first, epoch),
                 _ => SeekTo::Offset(first),

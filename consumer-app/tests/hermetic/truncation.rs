@@ -1,5 +1,7 @@
 //! Log truncation detection (KIP-320): positions are validated against the log of a new leader.
 
+mod seeks;
+
 use std::time::Duration;
 
 use consumer_app::{Consumer, EpochEnd, Error, OffsetAndMetadata, PartitionError};
