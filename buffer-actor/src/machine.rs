@@ -7,7 +7,7 @@
 //!
 //! # Inputs
 //!
-//! Each input is a method of [`BufferMachine`]. All except `charge` and `truncated` append to a list of effects.
+//! Each input is a method of [`BufferMachine`]. Those that can have effects append them to a list.
 //!
 //! - From the planner: `reserve`, `withdraw` and `leaders_changed`.
 //! - From the lanes: `truncated`, `done` and `need_more`.
@@ -16,6 +16,7 @@
 //!   `seek_to` and `skip_to`.
 //! - From the metadata actor or the coordinator: `position_found`, `validated`, `committed_found`, `topic_id_changed`,
 //!   `topics_recreated`, `report_error` and `wake_reader`.
+//! - From a processor: `expect_read_ahead` and `set_read_ahead`.
 //! - From the memory pool: `charge` and `release`.
 //! - From the timer: `timeout`.
 //!
@@ -67,6 +68,7 @@ mod partitions;
 mod passed_over;
 mod quick;
 mod quick_view;
+mod read_ahead;
 mod replica;
 mod report;
 mod reserve;
@@ -174,6 +176,8 @@ pub struct BufferMachine<D> {
     /// Where a partition starts that has never had a position. `config.reset` applies to one that has lost it.
     first_start: ResetPolicy,
     start_mode: start::StartMode,
+    /// What a newly assigned partition knows about its previous owner.
+    first_read_ahead: read_ahead::ReadAhead,
     pub(crate) sizes: FetchSizes,
 
     partitions: Partitions<D>,
@@ -231,6 +235,7 @@ impl<D> BufferMachine<D> {
             budget: Budget::new(config.buffer_memory),
             first_start: config.reset,
             start_mode: start::StartMode::AtOnce,
+            first_read_ahead: read_ahead::ReadAhead::None,
             sizes: FetchSizes::new(&config),
             config,
             partitions: Partitions::new(),

@@ -41,7 +41,8 @@ impl<D> BufferMachine<D> {
                 };
                 self.last_epoch += 1;
                 let size = self.sizes.new_partition(name.topic());
-                Partition::new(name, FetchEpoch(self.last_epoch), position, size)
+                let epoch = FetchEpoch(self.last_epoch);
+                Partition::new(name, epoch, position, size, self.first_read_ahead)
             }));
         let begun = Vec::from_iter(added.iter().map(|(id, _)| *id));
         if gone.is_empty() && added.is_empty() {

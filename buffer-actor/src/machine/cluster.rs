@@ -39,6 +39,12 @@ impl<D> BufferMachine<D> {
             if partition.epoch != epoch || !matches!(partition.position, Position::Wanted(_)) {
                 continue;
             }
+            if let Some(lookup) = partition.log_start_lookup.take()
+                && lookup.rejected_offset >= offset
+            {
+                self.reset_instead_of_log_start(id, effects);
+                continue;
+            }
             partition.position = Position::At(offset);
             partition.eager = true;
             effects.push(Effect::Position {
@@ -114,6 +120,11 @@ impl<D> BufferMachine<D> {
             // A failed offset lookup or validation is not reported if the partition no longer needs its result, for
             // example because a seek has set the position.
             if matches!(error, PartitionError::LookupFailed { .. }) && !self.awaits_lookup(id) {
+                return;
+            }
+            if matches!(error, PartitionError::TopicAuthorizationFailed { .. })
+                && self.is_first_denial_of_log_start(id)
+            {
                 return;
             }
             self.report(id, error);

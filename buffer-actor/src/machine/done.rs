@@ -357,10 +357,11 @@ impl<D> BufferMachine<D> {
                 }
             }
             // The position is not reset while the partition has undelivered records, so that the application still
-            // receives them. Until then, the out-of-range offset is retried with backoff.
+            // receives them, nor before a processor has read the commit. Until then, the out-of-range offset is retried
+            // with backoff.
             ErrorCode::OFFSET_OUT_OF_RANGE
                 if self.config.reset != ResetPolicy::None
-                    && self.partitions.get(id).is_some_and(Partition::has_unread) =>
+                    && self.partitions.get(id).is_some_and(Partition::defers_reset) =>
             {
                 self.back_off(now, id, BackoffKind::Maximum);
                 if let Some(partition) = self.partitions.get_mut(id) {
@@ -373,7 +374,7 @@ impl<D> BufferMachine<D> {
                     error_code,
                     offset,
                 });
-                self.reset(now, id, effects);
+                self.reset(now, id, offset, effects);
                 return;
             }
             ErrorCode::OFFSET_OUT_OF_RANGE => {
@@ -426,12 +427,11 @@ impl<D> BufferMachine<D> {
         self.notice_data(now, id, effects);
     }
 
-    /// Resets the position by `auto.offset.reset` after OFFSET_OUT_OF_RANGE. If the partition's previous fetch also
+    /// Resets the position after OFFSET_OUT_OF_RANGE for `offset`. If the partition's previous fetch also
     /// failed, the next fetch backs off, so that repeated resets do not form a busy loop.
-    fn reset(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
+    fn reset(&mut self, now: Instant, id: PartitionId, offset: i64, effects: &mut Effects<D>) {
         let failures = self.partitions.get(id).map_or(0, |found| found.failures);
-        self.jump_partition(now, id, self.reset_position(), None, effects);
-        self.hold_reset(id);
+        self.leave_rejected_offset(now, id, offset, effects);
         if let Some(partition) = self.partitions.get_mut(id) {
             partition.failures = failures.max(1);
         }

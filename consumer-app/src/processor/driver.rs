@@ -10,7 +10,6 @@ mod given_up;
 pub(crate) mod handle;
 pub(crate) mod handover;
 pub(crate) mod intake;
-pub(crate) mod log_start;
 pub(crate) mod share_group;
 pub(crate) mod shutdown;
 pub(crate) mod start;

@@ -80,7 +80,7 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
             if !partitions.is_empty() {
                 release(shared, partitions);
             }
-            take_over(shared, partitions, interval / 2).await;
+            take_over(shared, partitions).await;
             shared.with(|state| state.scheduler.end_rebalance());
         }
         RebalanceEvent::Revoked(partitions) => {

@@ -4,8 +4,8 @@ use std::convert::Infallible;
 use std::future::Pending;
 use std::sync::Arc;
 
-use buffer_actor::WaitingTopics;
 use buffer_actor::messages::DivideBudget;
+use buffer_actor::{AwaitTakeovers, WaitingTopics};
 use processor_machine::{Source, Stop};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
@@ -159,6 +159,7 @@ impl<S> Processor<S> {
                         _ => handle.ports.buffer.do_send(delayed_topics(&self.settings)),
                     }
                 }
+                handle.ports.buffer.do_send(AwaitTakeovers);
                 let starts = HeldStarts::new(&handle).map(Box::new);
                 topics::subscribe(&handle, &self.settings.routes).await?;
                 Member::Consumer(Box::new(consumer), starts)

@@ -1,20 +1,19 @@
 //! Takes assigned partitions over from their last commit.
 
 use std::collections::BTreeSet;
-use std::pin::pin;
 use std::time::Duration;
 
+use buffer_actor::TakenOver;
 use processor_machine::{Checkpoint, Finished, Position, RouteId, Tracker};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::sleep;
 use tracing::warn;
 
-use super::log_start;
 use crate::processor::commit::{self, Stored};
 use crate::processor::model::{Assignment, EntryPoint, ProcessorError};
 use crate::processor::shared::Shared;
 use crate::{OffsetAndMetadata, TopicPartition};
 
-/// For how long partitions wait for the commits or the log starts of the others that were assigned with them.
+/// For how long partitions wait for the commits of the others that were assigned with them.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 /// A partition whose commit has been read.
@@ -23,10 +22,9 @@ struct Restored {
     route: RouteId,
     committed: Option<OffsetAndMetadata>,
     tracker: Tracker,
-    needs_log_start: bool,
 }
 
-pub(super) async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Duration) {
+pub(super) async fn take_over(shared: &Shared, partitions: &[TopicPartition]) {
     // A former owner's open transaction delays only its own partition, unless the application's listener must be called for all.
     let (mut pending, is_separate) = (partitions.to_vec(), !shared.settings.has_listener);
     while !pending.is_empty() {
@@ -45,7 +43,7 @@ pub(super) async fn take_over(shared: &Shared, partitions: &[TopicPartition], li
             next = next => next,
         };
         match stored {
-            Ok(stored) => adopt(shared, &taken, stored, limit).await,
+            Ok(stored) => adopt(shared, &taken, stored),
             Err(error) => return shared.fail(error),
         }
         let taken = BTreeSet::from_iter(taken);
@@ -71,12 +69,7 @@ async fn some_with_positions(
     }
 }
 
-async fn adopt(
-    shared: &Shared,
-    partitions: &[TopicPartition],
-    mut stored: Stored,
-    limit: Duration,
-) {
+fn adopt(shared: &Shared, partitions: &[TopicPartition], mut stored: Stored) {
     let routes = partitions
         .iter()
         .map(|name| match shared.settings.entry_point {
@@ -97,46 +90,27 @@ async fn adopt(
         };
         Restored {
             name: name.clone(),
-            needs_log_start: log_start::is_needed(shared, &tracker),
             route,
             committed,
             tracker,
         }
     });
-    let deadline = Instant::now() + log_start::LOOKUP_TIMEOUT.min(limit / 2);
-    tokio::select! {
-        biased;
-        _ = shared.stopping.wait() => {}
-        () = assign_at_log_starts(shared, restored.collect(), deadline) => {}
-    }
+    let restored = Vec::from_iter(restored);
+    report_read_ahead(shared, &restored);
+    assign(shared, restored);
 }
 
-/// Assigns the partitions together, unless the leaders of some are slow to report their log starts.
-async fn assign_at_log_starts(shared: &Shared, mut pending: Vec<Restored>, deadline: Instant) {
-    while pending.iter().any(|it| it.needs_log_start) {
-        let unknown = pending.iter().filter(|it| it.needs_log_start);
-        let names = Vec::from_iter(unknown.map(|it| it.name.clone()));
-        let mut lookup = pin!(log_start::look_up(shared, &names, deadline));
-        let starts = match timeout(PATIENCE, &mut lookup).await {
-            Ok(starts) => starts,
-            Err(_) => {
-                if !shared.settings.has_listener && names.len() < pending.len() {
-                    let ready = pending.extract_if(.., |it| !it.needs_log_start);
-                    assign(shared, ready.collect());
-                }
-                lookup.await
-            }
-        };
-        let Some(starts) = starts else { break };
-        for partition in &mut pending {
-            if let Some(&offset) = starts.get(&partition.name) {
-                partition.needs_log_start = false;
-                log_start::skip_deleted(shared, &partition.name, &mut partition.tracker, offset)
-                    .await;
-            }
-        }
-    }
-    assign(shared, pending);
+/// Lets the buffer reset those of the partitions whose committed offsets are out of range.
+fn report_read_ahead(shared: &Shared, partitions: &[Restored]) {
+    let ends = partitions.iter().map(|partition| {
+        let end = partition.tracker.read_ahead().map(|offsets| offsets.end);
+        (partition.name.clone(), end)
+    });
+    shared
+        .consumer
+        .ports
+        .buffer
+        .do_send(TakenOver(ends.collect()));
 }
 
 /// Lets the scheduler take the records of these partitions.

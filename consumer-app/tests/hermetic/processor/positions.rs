@@ -1,8 +1,9 @@
 //! Commits follow the consumer's position through resets and seeks.
 
-use consumer_app::testing::{ApiKey, Fault};
+use consumer_app::testing::{ApiKey, Fault, ResponseError};
 use consumer_app::{
-    ConsumerConfig, OffsetReset, RebalanceContext, RebalanceListener, TopicPartition,
+    ConsumerConfig, OffsetAndMetadata, OffsetReset, RebalanceContext, RebalanceListener,
+    TopicPartition,
 };
 
 use super::*;
@@ -122,7 +123,7 @@ fn p09_a_deleted_unfinished_record_does_not_make_a_restart_skip_others() {
     });
 }
 
-/// Partitions 0 and 1 have an unfinished record, so a new owner looks up their log starts.
+/// Partitions 0 and 1 have the unfinished records 2 and 15, and were read up to offset 20.
 async fn with_unfinished_records() -> TestBroker {
     let broker = keyed(3, 20, 20);
     (0..3).for_each(|partition| broker.set_committed("g", "t", partition, 0).unwrap());
@@ -148,7 +149,90 @@ fn p09_a_partition_without_a_leader_does_not_make_another_skip_records() {
 }
 
 #[test]
-fn partitions_start_while_the_log_start_of_another_is_looked_up() {
+fn a_takeover_during_a_long_election_resumes_at_the_log_start() {
+    run(async {
+        let broker = with_unfinished_records().await;
+        broker.delete_records("t", 0, 10).unwrap();
+        append(&broker, 0, 20..22, 1);
+        let leader = broker.leader("t", 0).unwrap().0.unwrap();
+        broker.remove_leader("t", 0).unwrap();
+        let service = Service::start(from_latest(&broker), succeed);
+        sleep(SECOND * 20).await;
+        broker.move_leader("t", 0, leader).unwrap();
+        until(|| committed(&broker, 0) == 22).await;
+        assert_eq!(service.journal.offsets(0), [15, 20, 21]);
+    });
+}
+
+/// The consumer's own lookup of the committed offset succeeds, and its Fetch fails first.
+#[test]
+fn a_reset_waits_until_the_processor_has_read_the_commit() {
+    for delayed_lookups in 1..=2 {
+        run(async {
+            let broker = with_unfinished_records().await;
+            broker.delete_records("t", 0, 10).unwrap();
+            append(&broker, 0, 20..22, 1);
+            let slow = Fault::delay(SECOND * 3).on(ApiKey::OffsetFetch);
+            broker.inject(slow.times(delayed_lookups));
+            let service = Service::start(from_latest(&broker), succeed);
+            until(|| committed(&broker, 0) == 22).await;
+            assert_eq!(service.journal.offsets(0), [15, 20, 21]);
+        });
+    }
+}
+
+#[test]
+fn a_denied_lookup_of_the_log_start_skips_nothing() {
+    for denials in [1, 2] {
+        run(async {
+            let broker = with_unfinished_records().await;
+            broker.delete_records("t", 0, 10).unwrap();
+            append(&broker, 0, 20..22, 1);
+            let denied = Fault::error(ResponseError::TopicAuthorizationFailed);
+            let denied = denied.on(ApiKey::ListOffsets).partition("t", 0);
+            broker.inject(denied.times(denials));
+            if denials == 2 {
+                let stopped = from_latest(&broker).run(succeed).await;
+                let error = stopped.unwrap_err().to_string();
+                assert!(error.contains("TOPIC_AUTHORIZATION_FAILED"), "{error}");
+            }
+            assert_eq!(handled_by(from_latest(&broker)).await, [15, 20, 21]);
+        });
+    }
+}
+
+#[test]
+fn a_takeover_resumes_at_a_log_start_beyond_all_that_was_read() {
+    run(async {
+        let broker = with_unfinished_records().await;
+        append(&broker, 0, 20..24, 1);
+        broker.delete_records("t", 0, 22).unwrap();
+        assert_eq!(handled_by(from_latest(&broker)).await, [22, 23]);
+    });
+}
+
+/// The commit has no leader epoch, as after its translation for a mirror.
+#[test]
+fn a_commit_beyond_the_log_end_follows_the_reset_policy_although_its_owner_had_read_ahead() {
+    run(async {
+        let broker = with_unfinished_records().await;
+        let metadata = broker.committed("g", "t", 0).unwrap().metadata;
+        let translated = OffsetAndMetadata {
+            metadata: metadata.into(),
+            ..2.into()
+        };
+        let tool = member(&broker).spawn_local().unwrap();
+        let offsets = [(TopicPartition::new("t", 0), translated)];
+        tool.commit_offsets(offsets).await.unwrap();
+        broker.truncate("t", 0, 0).unwrap();
+        append(&broker, 0, 0..1, 1);
+        assert_eq!(handled_by(from_latest(&broker)).await.len(), 0);
+        assert_eq!(committed(&broker, 0), 1);
+    });
+}
+
+#[test]
+fn partitions_start_while_another_has_no_leader() {
     run(async {
         let broker = with_unfinished_records().await;
         append(&broker, 2, [0], 1);
