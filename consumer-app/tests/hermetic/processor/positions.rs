@@ -192,7 +192,7 @@ fn a_denied_lookup_of_the_log_start_skips_nothing() {
             let denied = denied.on(ApiKey::ListOffsets).partition("t", 0);
             broker.inject(denied.times(denials));
             if denials == 2 {
-                let stopped = from_latest(&broker).run(succeed).await;
+                let stopped = from_latest(&broker).local().run(succeed).await;
                 let error = stopped.unwrap_err().to_string();
                 assert!(error.contains("TOPIC_AUTHORIZATION_FAILED"), "{error}");
             }
