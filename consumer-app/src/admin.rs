@@ -36,7 +36,7 @@ pub use self::configs::{ConfigEntry, ConfigSource};
 pub use self::groups::{GroupDescription, GroupListing, GroupMember, GroupProtocol, GroupState};
 pub use self::records::DeleteBefore;
 use self::records::OffsetsByTopic;
-pub use crate::error::Operation;
+pub use crate::error::operation::Operation;
 use crate::topic_name::check_subscribed_name;
 use crate::{Error, Result, TopicInfo, TopicPartition};
 

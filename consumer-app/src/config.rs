@@ -5,9 +5,12 @@
 pub use consumer_config::{
     Assignor, BootstrapServers, ConfigError, ConfigErrors, ConfigKey, ConfigWarning,
     ConsumerConfig, EndpointIdentification, GroupProtocol, HostPort, IgnoredServer, IsolationLevel,
-    KeyStatus, MAX_FILE_BYTES, MetadataRecoveryStrategy, OffsetReset, SaslMechanism, Secret,
-    SecurityProtocol, ShareAcknowledgementMode, ShareAcquireMode, StoreType, TlsVersion, read_text,
+    KeyStatus, MetadataRecoveryStrategy, OffsetReset, SaslMechanism, Secret, SecurityProtocol,
+    ShareAcknowledgementMode, ShareAcquireMode, StoreType, TlsVersion,
 };
+// These serve the command line, but their paths are released.
+#[doc(hidden)]
+pub use consumer_config::{MAX_FILE_BYTES, read_text};
 
 /// Ends a match on an enum of `consumer-config`, which has our exact version. A test starts a consumer with every value.
 pub(crate) fn unmapped(value: impl std::fmt::Debug) -> ! {

@@ -1,22 +1,29 @@
-//! The errors of the consumer's calls.
+//! The [`Error`] of a client's calls, and the causes within it.
+//!
+//! [`GroupError`] is the cause of a group's failures. The modules [`processor`](crate::processor),
+//! [`producer`](crate::producer), [`share`](crate::share) and [`config`](crate::config) have their
+//! own errors.
 
 mod debug;
-mod operation;
-mod unconfirmed;
+mod decode_failed;
+pub(crate) mod operation;
+pub(crate) mod unconfirmed;
 
 use std::sync::Arc;
 
-use buffer_actor::messages::NoPosition;
-use buffer_actor::{PartitionEof, PartitionError};
+use buffer_actor::PartitionEof;
+pub use buffer_actor::messages::NoPosition;
+pub use buffer_actor::{EpochEnd, PartitionError};
 use coordinator_actor::GroupError;
 use coordinator_actor::assign::AssignError;
 use kafka_types::{ErrorCode, Recovery, TopicPartition};
-use kafka_wire::WireError;
-use record_batch::BatchError;
+pub use kafka_wire::WireError;
+pub use record_batch::BatchError;
 use share_actor::ShareError;
 
-pub use self::operation::Operation;
-pub use self::unconfirmed::Unconfirmed;
+pub use self::decode_failed::DecodeFailed;
+use self::operation::Operation;
+use self::unconfirmed::Unconfirmed;
 use crate::config::{ConfigError, ConfigErrors};
 
 /// An error returned by the consumer.

@@ -83,7 +83,7 @@
 //! - [`Consumer::poll`] returns [`Records`], which [`PartitionRecords`] splits by partition. A [`Record`] and its
 //!   [`Headers`] borrow from them, and an [`OwnedRecord`] is a copy.
 //! - [`Consumer::recv`] returns one owned [`Message`] at a time. Like a record, it is [`Committable`]. Tests construct
-//!   one with a `MessageBuilder`.
+//!   one with a `testing::MessageBuilder`.
 //! - [`Record::decode`] decodes a [`Field`], the key or the value, or fails with [`NotDecodable`]. The module `schema`
 //!   decodes through a schema registry.
 //! - [`Consumer::poll_batches`] returns [`Batches`], whose [`PartitionBatches`] are decompressed on other threads.
@@ -115,16 +115,15 @@
 //!
 //! - [`Error::is_retriable`] identifies failures that a retry may resolve, and [`Error::needs_operator`] those that last
 //!   until a credential, an ACL or a setting is corrected.
-//! - [`PartitionError`], [`GroupError`], [`NoPosition`], [`BatchError`] and [`WireError`] are the causes within an
-//!   [`Error`]. [`ErrorCode`] is a broker's error code.
+//! - [`GroupError`] and the types of the module [`error`] are the causes within an [`Error`].
+//!   [`ErrorCode`] is a broker's error code.
 //!
 //! # Monitor and test
 //!
 //! - [`health`] reports liveness, readiness and why a partition is not advancing. The module `inspector` serves that over
 //!   HTTP.
-//! - [`ConsumerHandle::metrics`] returns [`Metrics`], and [`metric_definitions`] describes them. [`PartitionMetrics`],
-//!   [`PollMetrics`], [`ListenerMetrics`], [`NetworkMetrics`], [`GroupCounts`], [`ConsumedCounts`] and [`FetchSamples`] are its
-//!   parts. In those, [`Sampled`] holds recent values, [`Timing`] request counts and latencies, and [`Portion`] records and bytes.
+//! - [`ConsumerHandle::metrics`] returns [`Metrics`]. The module [`metrics`] has its parts, and the
+//!   definition of each metric.
 //! - [`ShutdownSignal`] completes on SIGTERM or Ctrl-C.
 //! - The module `testing` has an in-memory broker and a paused clock.
 //!
@@ -163,7 +162,7 @@ mod streams;
 
 // Monitoring.
 pub mod health;
-mod metrics;
+pub mod metrics;
 mod telemetry;
 
 // Runtime.
@@ -174,14 +173,16 @@ mod signal;
 pub mod auth;
 mod backlog;
 pub mod config;
+pub mod connect;
 mod counters;
 mod decode;
-mod error;
+pub mod error;
 mod message;
 mod output;
 mod producer_keys;
 mod records;
 mod reports;
+pub mod sasl;
 mod status;
 mod stream_signals;
 mod topic_name;
@@ -192,43 +193,51 @@ mod wall_clock;
 manual_macro::guide!();
 
 pub use actix_rt::ArbiterHandle;
-pub use buffer_actor::messages::NoPosition;
-pub use buffer_actor::{ConsumedCounts, EpochEnd, PartitionEof, PartitionError, Portion, Sampled};
+pub use buffer_actor::PartitionEof;
 pub use builder::ConsumerBuilder;
 pub use config::{ConsumerConfig, OffsetReset};
 pub use consumer::Consumer;
 pub use coordinator_actor::{
-    GroupCounts, GroupError, GroupMetadata, LeaveOption, OffsetAndMetadata, Offsets, Subscription,
-    Timing, assign,
+    GroupError, GroupMetadata, LeaveOption, OffsetAndMetadata, Offsets, Subscription, assign,
 };
-pub use counters::application::{ListenerMetrics, PollMetrics};
-pub use counters::network::NetworkMetrics;
 pub use decode::{Field, NotDecodable};
+#[doc(inline)]
 pub use error::{Error, Result};
 pub use group::{RebalanceContext, RebalanceListener, Rebalanced};
 pub use handle::ConsumerHandle;
-pub use kafka_wire::{Address, ApiVersionsMap, ErrorCode, Peer, WireError, connect, sasl};
-#[cfg(feature = "test-util")]
-pub use message::MessageBuilder;
+pub use kafka_wire::ErrorCode;
 pub use message::{Committable, Message};
 pub use metadata_actor::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
-#[cfg(feature = "metrics")]
-pub use metrics::MetricsExporter;
-pub use metrics::{
-    MetricDefinition, MetricKind, MetricScope, MetricValue, Metrics, PartitionMetrics,
-    definitions as metric_definitions, node_definitions as node_metric_definitions,
-};
+#[doc(inline)]
+pub use metrics::Metrics;
 pub use producer::Producer;
-pub use reader::{Batches, DecodeFailed, PartitionBatches};
-pub use record_batch::{
-    BatchError, Headers, OwnedRecord, RecordHeader, TimestampType, TopicPartition,
-};
+pub use reader::{Batches, PartitionBatches};
+pub use record_batch::{Headers, OwnedRecord, RecordHeader, TimestampType, TopicPartition};
 pub use records::{PartitionRecords, Record, Records, RecordsIter};
-pub use session_actor::FetchSamples;
 pub use share::ShareConsumer;
 pub use signal::ShutdownSignal;
 pub use streams::PartitionStream;
 
+// Released paths of items that rustdoc shows in a module. They are not deprecated, because the
+// warning would fail a build that denies warnings.
+#[doc(hidden)]
+pub use connect::{Address, ApiVersionsMap, Peer};
+#[doc(hidden)]
+pub use error::{BatchError, DecodeFailed, EpochEnd, NoPosition, PartitionError, WireError};
+#[cfg(feature = "test-util")]
+#[doc(hidden)]
+pub use message::MessageBuilder;
+#[cfg(feature = "metrics")]
+#[doc(hidden)]
+pub use metrics::MetricsExporter;
+#[doc(hidden)]
+pub use metrics::{
+    ConsumedCounts, FetchSamples, GroupCounts, ListenerMetrics, MetricDefinition, MetricKind,
+    MetricScope, MetricValue, NetworkMetrics, PartitionMetrics, PollMetrics, Portion, Sampled,
+    Timing, definitions as metric_definitions, node_definitions as node_metric_definitions,
+};
+
+// Only this project's own crates use these.
 #[doc(hidden)]
 pub use buffer_actor::Policy;
 #[doc(hidden)]

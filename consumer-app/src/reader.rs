@@ -36,7 +36,7 @@ use record_batch::Decoder;
 use tokio::sync::oneshot;
 
 use self::batches::Failures;
-pub use self::batches::{Batches, DecodeFailed, PartitionBatches};
+pub use self::batches::{Batches, PartitionBatches};
 use self::busy::Busy;
 use self::deferred::DeferredLeases;
 use self::early_commit::EarlyCommitWarning;

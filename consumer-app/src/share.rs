@@ -36,4 +36,4 @@ pub use share_actor::{AcknowledgeError, Acknowledged, ShareError, ShareMetrics};
 pub use self::consumer::ShareConsumer;
 pub use self::records::{Receipt, ShareRecord, ShareRecords, ShareRecordsIter};
 pub use self::results::CommitResults;
-pub use crate::error::Unconfirmed;
+pub use crate::error::unconfirmed::Unconfirmed;

@@ -20,6 +20,7 @@ pub use {
 
 pub use self::harness::{Harness, snapshot};
 use crate::connect::{Connect, ConnectFuture, Stream};
+pub use crate::message::MessageBuilder;
 use crate::{Consumer, ConsumerBuilder, OffsetReset};
 
 /// The messages of all actors, and the most common types in them.

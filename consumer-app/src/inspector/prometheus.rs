@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
 
 use crate::health::{Health, PartitionSnapshot, PartitionStatus};
+use crate::metrics::{MetricDefinition, MetricKind, Metrics};
 use crate::metrics::{definitions, processor};
 use crate::processor::ProcessorMetrics;
 use crate::producer::ProducerMetrics;
-use crate::{MetricDefinition, MetricKind, Metrics};
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 

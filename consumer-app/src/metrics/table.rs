@@ -36,7 +36,7 @@ pub enum MetricKind {
 /// A metric's scope, which determines its tags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetricScope {
-    /// `client-id`. The [metrics of nodes](crate::node_metric_definitions) also have `node-id`.
+    /// `client-id`. The [metrics of nodes](node_definitions) also have `node-id`.
     Client,
     /// `client-id`, `topic`.
     Topic,

@@ -10,7 +10,7 @@ use record_batch::{DecodeOptions, Decoder};
 
 use super::Polled;
 use super::part::{Allowance, Part, Undecoded};
-use crate::error::Error;
+use crate::error::DecodeFailed;
 use crate::records::{HeldToken, PartitionRecords, Records};
 
 /// The result of [`poll_batches`](crate::Consumer::poll_batches): whole batches as stored by the broker, not decompressed.
@@ -157,16 +157,6 @@ impl fmt::Debug for PartitionBatches {
             .field("bytes", &self.bytes())
             .finish_non_exhaustive()
     }
-}
-
-/// A corrupt batch, with the records before it.
-#[derive(Debug, thiserror::Error)]
-#[error("{source}")]
-pub struct DecodeFailed {
-    /// The valid records before it.
-    pub decoded: PartitionRecords,
-    /// The batch, the cause and the offset to seek to.
-    pub source: Box<Error>,
 }
 
 /// A queue that returns parts with a corrupt batch from the decoding threads to the reader.

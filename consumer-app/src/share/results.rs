@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use super::{AcknowledgeError, Acknowledged};
 use crate::TopicPartition;
-use crate::error::Unconfirmed;
+use crate::error::unconfirmed::Unconfirmed;
 
 /// For each partition with acknowledgements since the previous commit, `Ok` or the first failure. It dereferences to that map.
 #[derive(Debug, Clone, Default)]

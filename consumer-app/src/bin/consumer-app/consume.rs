@@ -19,7 +19,8 @@ use std::time::Duration;
 
 use actor_kit::now;
 use anyhow::bail;
-use consumer_app::{Consumer, ConsumerHandle, Error, PartitionError, TopicPartition};
+use consumer_app::error::PartitionError;
+use consumer_app::{Consumer, ConsumerHandle, Error, TopicPartition};
 use tracing::warn;
 
 pub(super) use self::arguments::Arguments;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use ::metrics::{Gauge, Label, counter, describe_counter, describe_gauge, gauge};
 
-use crate::MetricKind;
+use crate::metrics::MetricKind;
 use crate::metrics::processor::{self, GROUP, HANDLER_TIME, HANDLER_TIME_MEANING};
 use crate::processor::driver::handle::ProcessorHandle;
 use crate::reports::ProcessorMetrics;
