@@ -28,6 +28,26 @@ use crate::facade::{Membership, Plan};
 use crate::group::{Callbacks, RebalanceListener};
 
 /// Configures and starts a [`Consumer`]. The method that starts it reports all configuration errors together.
+///
+/// Begin with the [general settings](#general-settings), and secure the connections with
+/// [TLS](#tls) and [SASL](#sasl).
+///
+/// # Which method starts which client
+///
+/// The same settings can start any client. Begin with the first column, which needs no actix in
+/// your service.
+///
+/// | client | on its own thread | in an actix arbiter | in the current `LocalSet` |
+/// |---|---|---|---|
+/// | [`Consumer`] | [`build`](Self::build), or [`build_blocking`](Self::build_blocking) outside async code | [`spawn_in`](Self::spawn_in) | [`spawn_local`](Self::spawn_local) |
+/// | [`ShareConsumer`](crate::ShareConsumer) | [`build_share`](Self::build_share) | [`spawn_share_in`](Self::spawn_share_in) | [`spawn_share_local`](Self::spawn_share_local) |
+/// | [`Producer`](crate::Producer) | [`build_producer`](Self::build_producer), or [`ProducerBuilder::build_blocking`](crate::producer::ProducerBuilder::build_blocking) outside async code | [`spawn_producer_in`](Self::spawn_producer_in) | [`spawn_producer_local`](Self::spawn_producer_local) |
+/// | [`Admin`](crate::admin::Admin) | [`build_admin`](Self::build_admin), which is not `async` | no method | [`spawn_admin_local`](Self::spawn_admin_local) |
+///
+/// A test on a paused clock needs the last column. For a processor, continue with
+/// [`processor`](Self::processor), [`processor_matching`](Self::processor_matching) or
+/// [`router`](Self::router). It starts its consumer when you
+/// [run it](crate::processor#run-a-processor).
 #[derive(Default)]
 pub struct ConsumerBuilder {
     config: ConsumerConfig,
@@ -49,6 +69,7 @@ impl Consumer {
     }
 }
 
+/// # General settings
 impl ConsumerBuilder {
     /// `bootstrap.servers`: a comma-separated list of `host:port`.
     ///
@@ -228,7 +249,10 @@ impl ConsumerBuilder {
         self.config = self.config.overridden_by(config);
         self
     }
+}
 
+/// # Custom transports, tokens, listeners and assignors
+impl ConsumerBuilder {
     /// Replaces TCP with another transport, such as an in-memory pipe or a simulated network. `security.protocol` still applies.
     #[must_use]
     pub fn connector(mut self, connector: Arc<dyn Connect>) -> Self {
@@ -315,7 +339,10 @@ impl ConsumerBuilder {
         self.policy = policy;
         self
     }
+}
 
+/// # Start a consumer
+impl ConsumerBuilder {
     /// Validates the configuration and starts the actors on a dedicated thread. Does not connect: `poll` reports unreachable
     /// brokers.
     ///

@@ -16,6 +16,7 @@ use crate::config::ConfigWarning;
 use crate::facade::Plan;
 use crate::{ConsumerBuilder, Error, Result};
 
+/// # Start an admin client
 impl ConsumerBuilder {
     /// Starts an [`Admin`] on a thread of its own. It connects at its first call, so this needs no runtime.
     ///

@@ -5,6 +5,8 @@ use consumer_config::internal::ConfigExt;
 use super::ConsumerBuilder;
 use crate::config::SaslMechanism;
 
+/// # SASL
+///
 /// Each of these methods replaces the mechanism and credentials set before it, including `sasl.jaas.config`. It sets
 /// `security.protocol` to `SASL_SSL` unless that is `SASL_PLAINTEXT`. Secrets are used verbatim and need no escaping.
 impl ConsumerBuilder {

@@ -9,6 +9,7 @@ use tracing::warn;
 use super::ConsumerBuilder;
 use crate::{Result, ShareConsumer};
 
+/// # Start a share consumer
 impl ConsumerBuilder {
     /// Like [`build`](Self::build), for a member of the [share group](crate::share) `group.id`.
     ///

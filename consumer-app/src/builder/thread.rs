@@ -29,6 +29,7 @@ impl ActorThread {
     }
 }
 
+/// # Start a consumer outside async code
 impl ConsumerBuilder {
     /// Like [`build`](Self::build), for a function that is not `async`. It waits only for the new thread to start, never
     /// for the network. You can call it inside any runtime, or on a thread without one.

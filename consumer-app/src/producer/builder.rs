@@ -149,6 +149,7 @@ impl Launch {
     }
 }
 
+/// # Start a producer
 impl ConsumerBuilder {
     /// Starts a [`Producer`] on a thread of its own. It needs no group, and connects at its first record.
     ///
