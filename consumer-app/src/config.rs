@@ -2,10 +2,18 @@
 //!
 //! [`ConsumerConfig`] holds the settings, and [`crate::guide::configuration`] lists every key.
 
+/// The name of a built-in assignor. A custom one implements
+/// [`assign::Assignor`](crate::assign::Assignor).
+///
+pub use consumer_config::Assignor;
+/// The protocol that this consumer uses. An admin client reports a group's protocol as an
+/// [`admin::GroupProtocol`](crate::admin::GroupProtocol).
+///
+pub use consumer_config::GroupProtocol;
 pub use consumer_config::{
-    Assignor, BootstrapServers, ConfigError, ConfigErrors, ConfigKey, ConfigWarning,
-    ConsumerConfig, EndpointIdentification, GroupProtocol, HostPort, IgnoredServer, IsolationLevel,
-    KeyStatus, MetadataRecoveryStrategy, OffsetReset, SaslMechanism, Secret, SecurityProtocol,
+    BootstrapServers, ConfigError, ConfigErrors, ConfigKey, ConfigWarning, ConsumerConfig,
+    EndpointIdentification, HostPort, IgnoredServer, IsolationLevel, KeyStatus,
+    MetadataRecoveryStrategy, OffsetReset, SaslMechanism, Secret, SecurityProtocol,
     ShareAcknowledgementMode, ShareAcquireMode, StoreType, TlsVersion,
 };
 // These serve the command line, but their paths are released.

@@ -31,6 +31,8 @@ impl fmt::Display for Field {
 /// the application seeks.)
 ///
 /// A processor treats this error as [`Permanent`](crate::processor::Permanent), unless the handler or the decoder marks it otherwise.
+///
+/// [Decoding errors](crate::error#decoding-errors) compares it with the others.
 #[derive(Debug)]
 #[doc(alias("RecordDeserializationException", "DeserializationError"))]
 pub struct NotDecodable {

@@ -3,6 +3,18 @@
 //! [`GroupError`] is the cause of a group's failures. The modules [`processor`](crate::processor),
 //! [`producer`](crate::producer), [`share`](crate::share) and [`config`](crate::config) have their
 //! own errors.
+//!
+//! # Decoding errors
+//!
+//! An error in one key or value leaves the partition readable. A corrupt batch stops its partition
+//! until you seek.
+//!
+//! | error | concerns | comes from | what to do |
+//! |---|---|---|---|
+//! | [`NotDecodable`](crate::NotDecodable) | one key or value | a record's [`decode`](crate::Record::decode), [`value_str`](crate::Record::value_str) and similar methods | Skip the record, or keep its bytes. A processor does not retry it |
+//! | `schema::DecodeError` | one key or value | a `SchemaRegistry`, with the feature `schema-registry` | Retry the record if `is_retriable()`. A processor's handler can return the error with `?` |
+//! | [`BatchError`] | a batch | a poll or `recv`, within [`Error::CorruptBatch`] | To skip the batch, seek to [`step_over`](BatchError::step_over) |
+//! | [`DecodeFailed`] | a batch | [`PartitionBatches::decode`](crate::PartitionBatches::decode) | Process the valid records that it holds. Polls then report the batch until you seek |
 
 mod debug;
 mod decode_failed;
@@ -18,6 +30,8 @@ use coordinator_actor::GroupError;
 use coordinator_actor::assign::AssignError;
 use kafka_types::{ErrorCode, Recovery, TopicPartition};
 pub use kafka_wire::WireError;
+/// A corrupt batch; one of the [decoding errors](crate::error#decoding-errors).
+///
 pub use record_batch::BatchError;
 use share_actor::ShareError;
 

@@ -70,8 +70,8 @@
 //!
 //! - [`ConsumerBuilder`] takes the [configuration keys](config) of the Java client and librdkafka. [`ConsumerConfig`] reads
 //!   them from a file, the environment or serde.
-//! - The consumer's actors run on a [dedicated thread](ConsumerBuilder::build), in an
-//!   [actix arbiter](ConsumerBuilder::spawn_in) or in a [`LocalSet`](ConsumerBuilder::spawn_local).
+//! - A client's actors run on a dedicated thread, in an actix arbiter or in a `LocalSet`. The
+//!   builder has [a method for each](ConsumerBuilder#which-method-starts-which-client).
 //! - The builder's `tls_*` and `sasl_*` methods secure the connections. [`sasl`] and [`auth`] supply custom tokens, and
 //!   [`connect`] replaces the transport.
 //! - [`check`] diagnoses DNS, TLS, SASL and ACLs step by step.
@@ -81,12 +81,27 @@
 //! - [`Consumer`] polls on any async runtime. It dereferences to [`ConsumerHandle`], which does everything else from any
 //!   task.
 //! - [`Consumer::poll`] returns [`Records`], which [`PartitionRecords`] splits by partition. A [`Record`] and its
-//!   [`Headers`] borrow from them, and an [`OwnedRecord`] is a copy.
-//! - [`Consumer::recv`] returns one owned [`Message`] at a time. Like a record, it is [`Committable`]. Tests construct
-//!   one with a `testing::MessageBuilder`.
+//!   [`Headers`] borrow from them.
+//! - [`Consumer::recv`] returns one owned [`Message`] at a time. Tests construct one with a
+//!   `testing::MessageBuilder`.
 //! - [`Record::decode`] decodes a [`Field`], the key or the value, or fails with [`NotDecodable`]. The module `schema`
 //!   decodes through a schema registry.
 //! - [`Consumer::poll_batches`] returns [`Batches`], whose [`PartitionBatches`] are decompressed on other threads.
+//!
+//! ## Record types
+//!
+//! | type | comes from | its data | to mark it as processed |
+//! |---|---|---|---|
+//! | [`Record`] | the [`Records`] of [`Consumer::poll`] or of a [`PartitionStream`] | is borrowed from its batch | store or commit it; it is [`Committable`] |
+//! | [`Message`] | [`Consumer::recv`] | is a copy, and a clone copies it again | store or commit it; it is [`Committable`] |
+//! | [`OwnedRecord`] | [`Record::to_owned`] | is a copy, which clones share | it has no topic or partition, so keep those for [`store_next_offset`](ConsumerHandle::store_next_offset) |
+//! | [`Delivery`](processor::Delivery) | a [`processor`], which passes it to your handler | is a copy, which clones share | return `Ok`; the processor commits |
+//! | [`PendingDelivery`](processor::PendingDelivery) | [`Processor::stream`](processor::Processor::stream) | is a `Delivery`, to which it dereferences | call [`ack`](processor::PendingDelivery::ack); the processor commits |
+//! | [`ShareRecord`](share::ShareRecord) | the records of [`ShareConsumer::poll`] | is a `Record`, to which it dereferences | [`acknowledge`](ShareConsumer::acknowledge) it; a share group has no offsets to commit |
+//!
+//! By default, a [`Consumer`] marks the records that it has delivered as processed, and a
+//! [`ShareConsumer`] accepts them. To decide yourself, set `enable.auto.offset.store=false` or
+//! `share.acknowledgement.mode=explicit`.
 //!
 //! # Process records concurrently
 //!
@@ -103,6 +118,17 @@
 //! - [`RebalanceListener`] reacts to assignment changes through a [`RebalanceContext`], and an actor receives them as
 //!   [`Rebalanced`]. The module [`assign`] has the assignors, and [`LeaveOption`] decides whether closing leaves the group.
 //!
+//! ## Topic patterns
+//!
+//! A pattern is a regular expression that must match a topic's whole name.
+//!
+//! | for | use |
+//! |---|---|
+//! | a [`Consumer`] | [`subscribe_pattern`](ConsumerHandle::subscribe_pattern) |
+//! | a processor with one handler | [`processor_matching`](ConsumerBuilder::processor_matching) |
+//! | a route whose handler takes one record and returns no outputs | [`Route::pattern`](processor::Route::pattern) |
+//! | a route with any kind of handler | [`Route::matching`](processor::Route::matching) |
+//!
 //! # Seek and look up offsets
 //!
 //! - [`seek`](ConsumerHandle::seek), [`pause`](ConsumerHandle::pause) and [`position`](ConsumerHandle::position) control
@@ -117,6 +143,7 @@
 //!   until a credential, an ACL or a setting is corrected.
 //! - [`GroupError`] and the types of the module [`error`] are the causes within an [`Error`].
 //!   [`ErrorCode`] is a broker's error code.
+//! - A [decoding error](error#decoding-errors) concerns either one key or value, or a whole batch.
 //!
 //! # Monitor and test
 //!
@@ -197,8 +224,12 @@ pub use buffer_actor::PartitionEof;
 pub use builder::ConsumerBuilder;
 pub use config::{ConsumerConfig, OffsetReset};
 pub use consumer::Consumer;
+/// The result of [`ConsumerHandle::subscription`]. An assignor receives an
+/// [`assign::Subscription`] instead.
+///
+pub use coordinator_actor::Subscription;
 pub use coordinator_actor::{
-    GroupError, GroupMetadata, LeaveOption, OffsetAndMetadata, Offsets, Subscription, assign,
+    GroupError, GroupMetadata, LeaveOption, OffsetAndMetadata, Offsets, assign,
 };
 pub use decode::{Field, NotDecodable};
 #[doc(inline)]
@@ -212,7 +243,10 @@ pub use metadata_actor::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
 pub use metrics::Metrics;
 pub use producer::Producer;
 pub use reader::{Batches, PartitionBatches};
-pub use record_batch::{Headers, OwnedRecord, RecordHeader, TimestampType, TopicPartition};
+/// The result of [`Record::to_owned`]; one of the [record types](crate#record-types).
+///
+pub use record_batch::OwnedRecord;
+pub use record_batch::{Headers, RecordHeader, TimestampType, TopicPartition};
 pub use records::{PartitionRecords, Record, Records, RecordsIter};
 pub use share::ShareConsumer;
 pub use signal::ShutdownSignal;

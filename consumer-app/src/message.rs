@@ -25,6 +25,8 @@ use crate::records::{HeldToken, Record};
 /// messages yourself. Cloning it copies the data.
 ///
 /// With the feature `test-util`, `Message::builder` constructs one for a test.
+///
+/// [Record types](crate#record-types) compares it with the others.
 #[doc(alias("OwnedMessage", "BorrowedMessage"))]
 #[derive(Clone)]
 pub struct Message {

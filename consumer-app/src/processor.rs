@@ -23,6 +23,56 @@
 //!
 //! A commit never passes an unfinished record. Records can be delivered again after a crash, so handlers must be idempotent. The
 //! guide is [`crate::guide::processor`].
+//!
+//! # Run a processor
+//!
+//! Begin with `run`. Each of these methods of [`Processor`] starts it:
+//!
+//! | to | use |
+//! |---|---|
+//! | handle one record per call | [`run`](Processor::run) |
+//! | handle several records of one partition per call, without waiting for more | [`run_batches`](Processor::run_batches) |
+//! | collect the records of all partitions for large writes | [`run_sink`](Processor::run_sink) |
+//! | write the handler's results to Kafka, at least once or exactly once | [`run_transform`](Processor::run_transform) |
+//! | give each topic its own handler and limits, in a [`router`](ConsumerBuilder::router) | [`run_routes`](Processor::run_routes) |
+//! | call a `tower::Service`, with the feature `tower` | [`run_service`](Processor#method.run_service) |
+//! | receive the records in your own loop, and acknowledge each | [`stream`](Processor::stream) |
+//! | send the records to an actix actor | [`start_actor`](Processor::start_actor) |
+//! | send them to an actor, and await the processor as a future | [`run_actor`](Processor::run_actor) |
+//!
+//! Prefer `start_actor` to `run_actor`. If `System::stop()` drops the future of `run_actor`, the
+//! process can exit before the last commit.
+//!
+//! # Report a failure
+//!
+//! Begin with [`retry_for`](Processor::retry_for) and [`Permanent`]. Add the others only for the
+//! cases that they name. The guide is [`crate::guide::failures`].
+//!
+//! | when | use | effect |
+//! |---|---|---|
+//! | a retry may succeed | any error, and set [`retry_for`](Processor::retry_for) | The record is retried with backoff until that time has passed |
+//! | the record is at fault | [`Permanent`] | This attempt is the record's last |
+//! | the dependency is down, and no record may be given up for that | [`Outage`] | The record is retried without using an attempt, also after `retry_for` |
+//! | the same, but the handler cannot tell an outage from a bad record | [`circuit_breaker`](Processor::circuit_breaker) | Once several records have failed without a later success, errors count as an `Outage` |
+//! | the dependency says when to retry this record | [`RetryAfter`] | Its delay replaces the backoff. The failure uses an attempt |
+//! | the dependency says when your client may call again | [`Outage::retry_after`] | No call of this handler starts during the delay |
+//! | the dependency rejects calls because of their number | [`Overloaded`] | The limit of [`adaptive_concurrency`](Processor::adaptive_concurrency) falls. Without that setting, it is an `Outage` |
+//! | the dependency has rejected some records of a batch | [`BadRecords`] | The processor need not halve the batch to find them |
+//!
+//! # When failed records fill a partition
+//!
+//! A commit's metadata has room for a limited number of unfinished records. Failed records take
+//! that room, and so do the later records of their keys. The
+//! [guide](crate::guide::failures#when-failed-records-fill-a-partition) has an example.
+//!
+//! | setting | once the room is gone | a graceful restart |
+//! |---|---|---|
+//! | none | good records continue until the memory is full too, and then wait | repeats the finished records that the metadata cannot list |
+//! | [`on_full_commit_metadata`](Processor::on_full_commit_metadata) with [`FullMetadata::Wait`] | good records wait | repeats no finished record |
+//! | [`give_up_when_full`](Processor::give_up_when_full) | good records continue, and the oldest failed ones are given up early | repeats no finished record |
+//!
+//! [`max_commit_metadata`](Processor::max_commit_metadata) makes more room for any of these, if the
+//! brokers allow longer metadata.
 
 // A folder uses only those that are listed after it.
 mod entry;
@@ -66,6 +116,7 @@ pub use crate::reports::{
     HandlerTime, ProcessorMetrics, RouteMetrics, TransactionMetrics, UnfinishedRecord,
 };
 
+/// # Continue with a processor
 impl ConsumerBuilder {
     /// Continues with a [`Processor`] for these topics, which requires `group.id`. The processor makes all commits, whatever
     /// `enable.auto.commit` and `enable.auto.offset.store` say. Unless `auto.offset.reset` is set, `auto.offset.reset.safe` defaults
@@ -280,6 +331,9 @@ impl<S> Processor<S> {
     /// Chooses between repeating and waiting when a partition has too many unfinished records for a commit's metadata, as in a long
     /// partial outage. The default is [`FullMetadata::Continue`]. Under [`exactly_once`](Self::exactly_once), outputs always wait.
     ///
+    /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
+    /// full partition.
+    ///
     /// ```
     /// use consumer_app::processor::FullMetadata;
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -293,6 +347,9 @@ impl<S> Processor<S> {
 
     /// The brokers' `offset.metadata.max.bytes`, up to 32,767. The default is 4,096, and release 0.1.3 cannot read longer metadata.
     /// If a broker rejects this length, the processor warns and shortens the metadata.
+    ///
+    /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
+    /// full partition.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {

@@ -59,6 +59,7 @@ pub struct Producer {
 }
 
 /// The future of an admitted record's result. Dropping it withdraws nothing; a [flush](Producer::flush) then reports a failure.
+/// A share consumer acknowledges with a [`share::Receipt`](crate::share::Receipt) instead.
 #[non_exhaustive]
 pub struct Receipt(intake::Receipt);
 

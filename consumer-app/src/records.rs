@@ -17,6 +17,8 @@ use smallvec::SmallVec;
 pub(crate) use self::held::HeldToken;
 
 /// A record that borrows from its batch. It is `Copy` and does not allocate.
+///
+/// [Record types](crate#record-types) compares it with the others.
 #[derive(Clone, Copy)]
 pub struct Record<'a> {
     pub(crate) state: &'a PartitionState,

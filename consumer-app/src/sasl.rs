@@ -8,7 +8,18 @@
 // Only the client runs an authentication, but this path is released.
 #[doc(hidden)]
 pub use kafka_wire::sasl::Authenticator;
+/// A provider of a whole SASL mechanism. To fetch OAUTHBEARER tokens, implement
+/// [`auth::Provider`](crate::auth::Provider) instead.
+///
+pub use kafka_wire::sasl::Provider;
+/// A source of tokens for the brokers.
+#[cfg_attr(
+    feature = "schema-registry",
+    doc = "A schema registry takes a [`schema::TokenSource`](crate::schema::TokenSource) instead."
+)]
+///
+pub use kafka_wire::sasl::TokenSource;
 pub use kafka_wire::sasl::{
-    AuthenticationError, Conversation, Credentials, Login, Mechanism, Provider, StepFuture, Token,
-    TokenFuture, TokenSource,
+    AuthenticationError, Conversation, Credentials, Login, Mechanism, StepFuture, Token,
+    TokenFuture,
 };

@@ -45,6 +45,14 @@ mod error;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use consumer_config::internal;
+/// A subject of the schema registry. A diagnosis names the object of a finding with a
+/// [`check::Subject`](crate::check::Subject) instead.
+///
+pub use schema_registry::Subject;
+/// A source of tokens for the schema registry. The brokers take a
+/// [`sasl::TokenSource`](crate::sasl::TokenSource) instead.
+///
+pub use schema_registry::TokenSource;
 /// Requires the feature `avro`.
 #[cfg(feature = "avro")]
 pub use schema_registry::avro;
@@ -52,8 +60,7 @@ pub use schema_registry::avro;
 #[cfg(feature = "protobuf")]
 pub use schema_registry::prost;
 pub use schema_registry::{
-    Client, ClientBuilder, Error, ErrorKind, Format, Payload, SchemaId, Subject, TokenFuture,
-    TokenSource,
+    Client, ClientBuilder, Error, ErrorKind, Format, Payload, SchemaId, TokenFuture,
 };
 use schema_registry::{KEY_HEADER, VALUE_HEADER};
 use serde::de::DeserializeOwned;

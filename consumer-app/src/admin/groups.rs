@@ -64,7 +64,8 @@ pub struct GroupMember {
     pub partitions: Vec<TopicPartition>,
 }
 
-/// The protocol of a group; Java's `GroupType`.
+/// The protocol of a group; Java's `GroupType`. A consumer chooses its own with
+/// [`config::GroupProtocol`](crate::config::GroupProtocol).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum GroupProtocol {

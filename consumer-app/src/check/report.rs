@@ -57,6 +57,10 @@ impl Display for Finding {
 }
 
 /// The object of a finding. `Display` escapes control characters.
+#[cfg_attr(
+    feature = "schema-registry",
+    doc = "A subject of the schema registry is a [`schema::Subject`](crate::schema::Subject)."
+)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Subject {

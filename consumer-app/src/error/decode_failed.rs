@@ -4,6 +4,8 @@ use super::Error;
 use crate::records::PartitionRecords;
 
 /// A corrupt batch, with the records before it.
+///
+/// [Decoding errors](crate::error#decoding-errors) compares it with the others.
 #[derive(Debug, thiserror::Error)]
 #[error("{source}")]
 pub struct DecodeFailed {

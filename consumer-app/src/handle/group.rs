@@ -82,6 +82,7 @@ impl ConsumerHandle {
     ///
     /// # Errors
     /// As [`subscribe`](Self::subscribe); [`Error::Group`] for an invalid pattern (from `poll`, if the broker evaluates it).
+    #[doc(alias = "regex")]
     pub fn subscribe_pattern(
         &self,
         pattern: &str,

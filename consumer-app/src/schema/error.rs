@@ -9,6 +9,8 @@ use crate::{Field, TopicPartition};
 ///
 /// Its source is an [`Outage`] for [`ErrorKind::Unavailable`] and a [`Permanent`] for [`ErrorKind::Malformed`], so a processor's
 /// handler can return it with `?`. Other kinds use the record's normal attempts.
+///
+/// [Decoding errors](crate::error#decoding-errors) compares it with the others.
 #[derive(Debug, thiserror::Error)]
 #[error("{partition} at offset {offset}: cannot decode the {field}: {source}")]
 #[non_exhaustive]

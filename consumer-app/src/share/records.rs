@@ -98,6 +98,8 @@ impl<'a> Iterator for ShareRecordsIter<'a> {
 }
 
 /// One delivery of a record. It dereferences to the borrowed [`Record`].
+///
+/// [Record types](crate#record-types) compares it with the others.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct ShareRecord<'a> {
@@ -133,7 +135,8 @@ impl<'a> Deref for ShareRecord<'a> {
     }
 }
 
-/// Identifies one delivery of a record, without retaining its data. `Send + 'static`.
+/// Identifies one delivery of a record, without retaining its data. `Send + 'static`. A producer
+/// returns a [`producer::Receipt`](crate::producer::Receipt) instead.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Receipt {

@@ -24,6 +24,8 @@ use crate::producer_keys::{self, Writes};
 use crate::{Error, ShareConsumer};
 
 /// Configures and runs concurrent handlers; see the [module](crate::processor). `S` is the shutdown signal.
+///
+/// The module's page compares the [ways to run it](crate::processor#run-a-processor).
 #[must_use = "a processor does nothing until it is run"]
 pub struct Processor<S = Pending<()>> {
     pub(crate) builder: ConsumerBuilder,

@@ -107,6 +107,9 @@ impl<S> Processor<S> {
     /// Gives failed records up before their deadline when they have nearly filled a partition, so that its other records continue.
     /// By default, the partition waits instead. This suits a service that can replay dead letters more easily than it can stop.
     ///
+    /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
+    /// full partition.
+    ///
     /// Once failed records and those behind their keys take most of the partition's commit metadata or share of the memory, the oldest
     /// gets a last attempt. If that fails, the record is skipped or becomes a dead letter. **So do the good records of a dependency
     /// that is partly down,** unless the handler returns [`Outage`](crate::processor::Outage) for them.
@@ -160,6 +163,8 @@ impl<S> Processor<S> {
     /// allows fewer than three calls at once, or if a share group delivers records one at a time. Three poison records
     /// with no later success keep it open, so a job does not end. If they block all keys, all partitions or all of a
     /// share group's calls, an operator must give one up.
+    ///
+    /// [Report a failure](crate::processor#report-a-failure) compares it with the others.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {

@@ -108,14 +108,15 @@ impl<S: Future> Processor<S> {
         self.run_workers(Some(worker)).await
     }
 
-    /// Like [`run`](Self::run), with an actor whose reply is the acknowledgement. The processor cannot stop a call that the actor has
-    /// begun, so an asynchronous handler should watch [`Delivery::cancelled`] and apply its own timeout.
+    /// Like [`run`](Self::run), with an actor whose reply is the acknowledgement. Prefer
+    /// [`start_actor`](Self::start_actor): if `System::stop()` drops this future, the process can
+    /// exit before the last commit.
+    ///
+    /// The processor cannot stop a call that the actor has begun, so an asynchronous handler should
+    /// watch [`Delivery::cancelled`] and apply its own timeout.
     ///
     /// If a supervised restart or a panic drops a reply while the mailbox stays open, the attempt fails with
     /// [`Failure::Dropped`](crate::processor::Failure::Dropped), and the record is retried.
-    ///
-    /// If `System::stop()` drops this future, the process can exit before the last commit. [`start_actor`](Self::start_actor)
-    /// prevents that.
     ///
     /// ```
     /// use actix::{Actor, Context, Handler};

@@ -12,6 +12,7 @@ use crate::processor::model::{
     ProcessorError, RouteSettings, Topics, rate,
 };
 
+/// # Continue with a processor for a pattern or for routes
 impl ConsumerBuilder {
     /// Like [`processor`](Self::processor), for all topics whose whole name matches `pattern`, including those created later; see
     /// [`subscribe_pattern`](crate::ConsumerHandle::subscribe_pattern). The pattern must not match the dead-letter topic.
@@ -21,6 +22,7 @@ impl ConsumerBuilder {
     /// let processor = builder.processor_matching(r"orders\.[a-z]{2}").dead_letter_topic("orders.dlq");
     /// # }
     /// ```
+    #[doc(alias = "regex")]
     pub fn processor_matching(self, pattern: &str) -> Processor {
         Processor::new(self, Some(Topics::pattern(pattern)))
     }
@@ -70,6 +72,7 @@ impl Route {
 
     /// Calls `handler` for each topic whose whole name matches `pattern`, unless a route names that topic or an earlier pattern
     /// matches it.
+    #[doc(alias = "regex")]
     pub fn pattern<H, F, E>(pattern: &str, handler: H) -> Self
     where
         H: Fn(Delivery) -> F + Send + Sync + 'static,
@@ -119,6 +122,7 @@ impl Route {
     /// # async fn insert(_: Vec<Delivery>) -> Result<(), BoxError> { Ok(()) }
     /// let clicks = Route::batches("clicks-.*", 100, insert).matching();
     /// ```
+    #[doc(alias = "regex")]
     pub fn matching(mut self) -> Self {
         if let Topics::Names(names) = &self.settings.topics {
             self.settings.topics = Topics::pattern(&names[0]);

@@ -88,6 +88,8 @@ impl<S: Future> Processor<S> {
 /// `Order::Unordered`. If a record is given up without a retry, they are not written again, and are committed after its
 /// dead letter.
 ///
+/// [Report a failure](crate::processor#report-a-failure) compares it with the others.
+///
 /// ```
 /// use consumer_app::processor::{BadRecords, BoxError, Delivery, Permanent};
 /// # async fn bulk_index(_: &[Delivery]) -> Result<Vec<Result<(), String>>, BoxError> { Ok(Vec::new()) }

@@ -94,6 +94,8 @@ impl<S: Future + Send + 'static> Processor<S> {
 
 /// A [`Delivery`] that awaits its acknowledgement. Dropping it counts as a failed attempt, except during shutdown. A dropped
 /// record is never skipped: after its last attempt it becomes a dead letter or stops the processor.
+///
+/// [Record types](crate#record-types) compares it with the others.
 #[must_use = "a delivery that is dropped without `ack` counts as failed"]
 pub struct PendingDelivery {
     record: Delivery,

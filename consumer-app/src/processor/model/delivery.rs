@@ -63,6 +63,8 @@ impl Keyed for Received {
 /// An owned record with the accessors of [`Record`](crate::Record). Cloning it copies no data.
 ///
 /// In a [redrive](crate::processor::Processor::redrive), the topic, partition, offset and timestamp are those of the original record.
+///
+/// [Record types](crate#record-types) compares it with the others.
 #[derive(Clone)]
 pub struct Delivery {
     pub(crate) received: Arc<Received>,

@@ -198,6 +198,8 @@ impl fmt::Display for Failure {
 /// Marks an error that a retry cannot resolve, which makes this attempt the record's last. It is also recognised as the source of
 /// another error, and inside `anyhow::Error`. A [`NotDecodable`] is permanent without it.
 ///
+/// [Report a failure](crate::processor#report-a-failure) compares it with the others.
+///
 /// ```
 /// use consumer_app::processor::{BoxError, Delivery, Permanent};
 ///
@@ -221,6 +223,8 @@ impl Permanent {
 
 /// Marks an error that is not the record's fault, such as an unavailable database. The record is retried with backoff without using
 /// up its attempts, so an outage neither stops the processor nor fills the dead-letter topic. It is recognised like [`Permanent`].
+///
+/// [Report a failure](crate::processor#report-a-failure) compares it with the others.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Outage(#[source] Marked);
@@ -253,6 +257,8 @@ impl Outage {
 /// attempt. After 2 s of nothing but rejections, and without that setting, it counts as an [`Outage`].
 /// It is recognised like [`Permanent`].
 ///
+/// [Report a failure](crate::processor#report-a-failure) compares it with the others.
+///
 /// ```
 /// use consumer_app::processor::{BoxError, Overloaded};
 ///
@@ -282,6 +288,8 @@ impl Overloaded {
 /// An ordinary failure whose retry follows after `delay` instead of the backoff. Other keys continue; to hold them too, use
 /// [`Outage::retry_after`]. If the delay ends after the deadline of [`retry_for`](crate::processor::Processor::retry_for), this attempt is the last.
 /// It is recognised like [`Permanent`].
+///
+/// [Report a failure](crate::processor#report-a-failure) compares it with the others.
 ///
 /// ```
 /// # use std::time::Duration;
