@@ -394,11 +394,12 @@ impl CoordinatorActor {
         let sending = call(link, turnstile, request, limit, config);
         let handle = ctx.spawn(wrap_future::<_, Self>(sending).map(
             move |result: Result<(Response, IdSupport), WireError>, actor, ctx| {
-                if let (Ok((_, support)), false) = (&result, finds) {
+                if !finds && let Ok((_, support)) = &result {
                     actor.holdings.note_support(*support);
                 }
                 let response = result.map(|(response, _)| response);
-                if let Some((_, link)) = actor.in_flight.remove(&id).zip(kept) {
+                let was_in_flight = actor.in_flight.remove(&id).is_some();
+                if was_in_flight && let Some(link) = kept {
                     actor.pool_of(connection).keep(now(), link);
                 }
                 match &response {
@@ -461,7 +462,8 @@ impl Actor for CoordinatorActor {
     fn started(&mut self, _: &mut Context<Self>) {
         let (sender, last_request) = oneshot::channel();
         self.last_request = Some(sender);
-        let (options, config) = (self.link_options.clone(), Arc::clone(&self.config));
+        let options = self.link_options.clone();
+        let config = Arc::clone(&self.config);
         actix::spawn(async move {
             let Ok((peer, request)) = last_request.await else {
                 return;
@@ -485,7 +487,9 @@ impl Actor for CoordinatorActor {
 impl Drop for CoordinatorActor {
     fn drop(&mut self) {
         self.vital.dropped(&self.machine);
-        if let Some((sender, leave)) = self.last_request.take().zip(self.machine.last_request()) {
+        if let Some(sender) = self.last_request.take()
+            && let Some(leave) = self.machine.last_request()
+        {
             // An error on this channel is ignored. The receiving task, which sends the request to leave the group, can
             // be gone only if the whole runtime is shutting down.
             let _ = sender.send(leave);

@@ -129,9 +129,13 @@ pub trait Assignor: Any + fmt::Debug + Send + Sync + 'static {
 /// # Errors
 /// [`AssignError::NoCommonProtocol`] if the assignors have no protocol in common, or the list is empty.
 pub fn common_protocol(assignors: &[Arc<dyn Assignor>]) -> Result<RebalanceProtocol, AssignError> {
+    if assignors.is_empty() {
+        return Err(AssignError::NoCommonProtocol {
+            assignors: Vec::new(),
+        });
+    }
     [RebalanceProtocol::Cooperative, RebalanceProtocol::Eager]
         .into_iter()
-        .filter(|_| !assignors.is_empty())
         .find(|protocol| {
             assignors
                 .iter()

@@ -44,7 +44,11 @@ impl Changes {
     pub(crate) fn processed(shared: &SharedState, now: Instant) -> Self {
         // The buffer removes revoked partitions asynchronously, so they can still appear among the assigned ones.
         Self::read(shared, now, |state| {
-            state.auto_commit_offset().filter(|_| !state.is_revoked())
+            let offset = state.auto_commit_offset()?;
+            if state.is_revoked() {
+                return None;
+            }
+            Some(offset)
         })
     }
 

@@ -152,8 +152,8 @@ fn joined(
     });
     // Before KIP-814, a restarted static leader gets its former member id as the leader's, so that it computes no assignment. It
     // must still watch the topics. The coordinator builds such an id from the instance id, a hyphen and a UUID.
-    let suffix = (config.instance_id.as_deref())
-        .and_then(|id| response.leader.strip_prefix(id)?.strip_prefix('-'));
+    let instance_id = config.instance_id.as_deref();
+    let suffix = instance_id.and_then(|id| response.leader.strip_prefix(id)?.strip_prefix('-'));
     let was_leader = response.leader != response.member_id
         && suffix.is_some_and(|id| uuid::Uuid::try_parse(id).is_ok());
     Ok(Joined {

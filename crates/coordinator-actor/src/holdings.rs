@@ -150,7 +150,9 @@ impl Holdings {
         self.note_committer(Committer::Consumer);
         for (name, offset) in offsets {
             // A commit by name that a recreation has overtaken is stored for the new topic.
-            let is_stale = (offset.topic_id).is_some_and(|id| is_replaced(name.topic(), id));
+            let is_stale = offset
+                .topic_id
+                .is_some_and(|id| is_replaced(name.topic(), id));
             if is_stale {
                 self.shared.mark_stale_commit(name, offset.next.offset);
             }
@@ -207,7 +209,11 @@ impl Holdings {
         result: Result<(), GroupError>,
         is_awaited: bool,
     ) -> (Result<(), GroupError>, Vec<TopicPartition>) {
-        let states = match (self.accounts.remove(&call).filter(|_| is_awaited), &result) {
+        let released_before = self.accounts.remove(&call);
+        if !is_awaited {
+            return (result, Vec::new());
+        }
+        let states = match (released_before, &result) {
             (Some(states), Ok(())) => states,
             (
                 Some(_),
@@ -220,8 +226,13 @@ impl Holdings {
                 .collect(),
             _ => return (result, Vec::new()),
         };
-        let uncovered = states.iter().filter(|state| state.abandon_uncommitted());
-        let uncovered: BTreeSet<_> = uncovered.map(|state| state.name().clone()).collect();
+        let mut uncovered = BTreeSet::new();
+        for state in &states {
+            let had_uncommitted = state.abandon_uncommitted();
+            if had_uncommitted {
+                uncovered.insert(state.name().clone());
+            }
+        }
         let uncovered = Vec::from_iter(uncovered);
         self.released.retain(|_, state| state.has_uncommitted());
         // A commit that failed with `CommitFailed` keeps that error even if revoked partitions have uncommitted
@@ -268,7 +279,8 @@ impl Holdings {
     /// Notes that the application may commit through a transactional producer from now on.
     pub(crate) fn share_identity(&mut self) {
         self.note_committer(Committer::Application);
-        if !std::mem::replace(&mut self.renewals.is_identity_shared, true) {
+        if !self.renewals.is_identity_shared {
+            self.renewals.is_identity_shared = true;
             self.unsettle_all();
         }
     }
@@ -276,21 +288,33 @@ impl Holdings {
     /// How the consumer owns a partition; `None` if it does not, or if the partition needs no [renewals].
     fn tenure(&self, name: &TopicPartition) -> Option<Tenure> {
         if self.assigned.contains(name) || self.leaving.contains_key(name) {
-            return (!self.is_classic).then_some(Tenure::Member);
+            return if self.is_classic {
+                None
+            } else {
+                Some(Tenure::Member)
+            };
         }
-        let is_assigned = || (self.shared.get(name)).is_some_and(|state| !state.is_revoked());
-        let tenure = if self.is_like_librdkafka && !self.resets_safely {
-            Tenure::Reader
+        let needs_renewals = self.omits_quiet() || self.resets_safely;
+        if !needs_renewals {
+            return None;
+        }
+        let state = self.shared.get(name)?;
+        if state.is_revoked() {
+            return None;
+        }
+        if self.is_like_librdkafka && !self.resets_safely {
+            Some(Tenure::Reader)
         } else {
-            Tenure::Manual
-        };
-        ((self.omits_quiet() || self.resets_safely) && is_assigned()).then_some(tenure)
+            Some(Tenure::Manual)
+        }
     }
 
     /// Notes the group's offsets in an OffsetFetch response.
     pub(crate) fn found(&mut self, fetched: &Fetched, now: Instant) {
         for (name, result) in fetched {
-            if let (Some(_), Ok(next)) = (self.tenure(name), result) {
+            if self.tenure(name).is_some()
+                && let Ok(next) = result
+            {
                 let state = self.shared.owned(name);
                 // A partition that had no offset to renew may have one now.
                 if let Some(state) = &state
@@ -300,7 +324,8 @@ impl Holdings {
                 }
                 let topic_id = state.and_then(|state| state.topic_id());
                 let next = next.clone();
-                (self.renewals).found(name, GroupOffset { topic_id, next }, now);
+                self.renewals
+                    .found(name, GroupOffset { topic_id, next }, now);
             }
         }
     }
@@ -327,7 +352,8 @@ impl Holdings {
         }
         if self.assigned.is_empty() && !states.is_empty() {
             // The application changes a manual assignment without notifying this actor.
-            (self.renewals).retain(|name| self.shared.owned(name).is_some());
+            self.renewals
+                .retain(|name| self.shared.owned(name).is_some());
         }
         lookups
     }
@@ -338,12 +364,17 @@ impl Holdings {
         found: Vec<(TopicPartition, GroupOffset)>,
         now: Instant,
     ) -> BoundOffsets {
-        let offsets = found.into_iter().filter_map(|(name, found)| {
-            let (tenure, state) = self.tenure(&name).zip(self.shared.owned(&name))?;
-            let offset = self.renewals.looked_up(&state, tenure, found, now)?;
-            (!self.shared.is_stale_commit(&name, offset.next.offset)).then_some((name, offset))
-        });
-        offsets.collect()
+        let mut offsets = BoundOffsets::new();
+        for (name, found) in found {
+            if let Some(tenure) = self.tenure(&name)
+                && let Some(state) = self.shared.owned(&name)
+                && let Some(offset) = self.renewals.looked_up(&state, tenure, found, now)
+                && !self.shared.is_stale_commit(&name, offset.next.offset)
+            {
+                offsets.insert(name, offset);
+            }
+        }
+        offsets
     }
 
     fn check(
@@ -352,7 +383,8 @@ impl Holdings {
         is_own: impl Fn(&TopicPartition) -> bool,
     ) -> Result<BoundOffsets, GroupError> {
         for (partition, BoundOffset { next: offset, .. }) in &chosen {
-            let (group, partition) = (Arc::clone(&self.group), partition.clone());
+            let group = Arc::clone(&self.group);
+            let partition = partition.clone();
             if !is_own(&partition) || self.is_stale(&partition, offset.offset) {
                 return Err(GroupError::NotAssigned { group, partition });
             }
@@ -369,7 +401,9 @@ impl Holdings {
             if let Some(state) = self.shared.owned(name)
                 && (topic_id.is_none() || *topic_id == state.topic_id())
             {
-                next.leader_epoch.take_if(|_| state.has_foreign_epochs());
+                if next.leader_epoch.is_some() && state.has_foreign_epochs() {
+                    next.leader_epoch = None;
+                }
                 state.begin_explicit_commit(CommittedOffset {
                     offset: next.offset,
                     leader_epoch: next.leader_epoch,
@@ -392,7 +426,8 @@ impl Holdings {
     /// revoked and assigned to this member again. Committing it could overwrite what another member committed in
     /// between.
     fn is_stale(&self, name: &TopicPartition, offset: i64) -> bool {
-        let (released, current) = (self.released.get(name), self.shared.owned(name));
+        let released = self.released.get(name);
+        let current = self.shared.owned(name);
         released.is_some_and(|state| Some(offset) <= state.offsets().given)
             && current.is_none_or(|state| {
                 !state.has_delivered()

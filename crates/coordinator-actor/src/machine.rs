@@ -293,10 +293,8 @@ impl CoordinatorMachine {
             }
         }
         let (member_id, generation_id) = self.member.id_and_generation();
-        if (
-            &self.current_identity.member_id,
-            self.current_identity.generation_id,
-        ) != (&member_id, generation_id)
+        if self.current_identity.member_id != member_id
+            || self.current_identity.generation_id != generation_id
         {
             self.current_identity.member_id = member_id;
             self.current_identity.generation_id = generation_id;
@@ -445,13 +443,19 @@ impl CoordinatorMachine {
         let report = self.health.due(&context);
         let closing = self.closing.filter(|closing| !closing.is_over);
         let closing = closing.map(|closing| closing.until);
-        let auto_commit = self.auto_commit.as_ref().map(AutoCommit::due);
-        let auto_commit = auto_commit.filter(|_| self.closing.is_none());
+        let auto_commit = match &self.auto_commit {
+            Some(auto_commit) if self.closing.is_none() => Some(auto_commit.due()),
+            _ => None,
+        };
         let wants_coordinator = (self.member.wants_coordinator() && !self.has_failed)
             || self.commits.wants_coordinator()
             || self.committed.wants_coordinator()
             || !self.write_back.is_idle();
-        let finder = self.finder.due(now).filter(|_| wants_coordinator);
+        let finder = if wants_coordinator {
+            self.finder.due(now)
+        } else {
+            None
+        };
         let commits = self.commits.due(now);
         let committed = self.committed.due(now);
         [

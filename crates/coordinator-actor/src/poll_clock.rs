@@ -7,6 +7,9 @@ use std::time::{Duration, Instant};
 
 use crate::model::LastPoll;
 
+/// The bit of the stored poll time that is set during a poll.
+const POLLING_BIT: u64 = 1;
+
 /// The time of the last poll, for enforcing `max.poll.interval.ms`. The reader and the coordinator actor share it.
 /// Cheap to clone.
 #[derive(Debug, Clone)]
@@ -57,7 +60,7 @@ impl PollClock {
     pub(crate) fn last(&self) -> LastPoll {
         let word = self.0.word.load(Ordering::Acquire);
         let at = self.0.start + Duration::from_nanos(word >> 1);
-        if word & 1 == 1 {
+        if word & POLLING_BIT != 0 {
             LastPoll::Until(at)
         } else {
             LastPoll::At(at)
@@ -81,7 +84,10 @@ impl PollClock {
     }
 
     fn set(&self, at: Instant, is_polling: bool) {
-        let word = (self.nanos(at) << 1) | u64::from(is_polling);
+        let mut word = self.nanos(at) << 1;
+        if is_polling {
+            word |= POLLING_BIT;
+        }
         self.0.word.store(word, Ordering::Release);
     }
 

@@ -125,7 +125,8 @@ impl RenewalSchedule {
             return Vec::new();
         }
         let interval = kind.interval().max(omission_period(owned.len()));
-        (self.takeovers, self.due) = (takeovers, Some(now + interval));
+        self.takeovers = takeovers;
+        self.due = Some(now + interval);
         let old = owned.filter(|partition| !self.is_recent(partition, now));
         old.cloned().collect()
     }

@@ -118,7 +118,8 @@ impl CoordinatorActor {
             self.automatic = prepared.settlement;
         }
         self.machine.renew(now, None, prepared.lookups);
-        (self.machine).collected(now, partitions, prepared.offsets, effects);
+        self.machine
+            .collected(now, partitions, prepared.offsets, effects);
     }
 
     /// Renews the offsets that the last `commit()` has omitted, because their retention would otherwise count from an earlier one. It
@@ -129,7 +130,8 @@ impl CoordinatorActor {
         }
         let offsets = self.holdings.postponed(actor_kit::now());
         if !offsets.is_empty() {
-            let (call, timeout) = (self.next_call(), RENEWAL_TIMEOUT.min(timeout / 2));
+            let call = self.next_call();
+            let timeout = RENEWAL_TIMEOUT.min(timeout / 2);
             self.run(ctx, |machine, now, effects| {
                 machine.commit(now, call, offsets, Some(timeout), effects);
             });

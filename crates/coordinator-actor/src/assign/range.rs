@@ -130,7 +130,8 @@ impl<'a> TopicSplit<'a> {
         member_racks: &[Option<Rack>],
         racks: &mut Racks<'a>,
     ) -> Self {
-        let (partitions, subscribers) = (topic.partitions.len(), topic.subscribers.len());
+        let partitions = topic.partitions.len();
+        let subscribers = topic.subscribers.len();
         let subscriber_racks: Vec<_> = topic
             .subscribers
             .iter()
@@ -155,7 +156,11 @@ impl<'a> TopicSplit<'a> {
 
     /// How many more partitions of this topic the subscriber may get before it has its full share.
     fn room(&self, subscriber: usize) -> usize {
-        let most = self.length + usize::from(self.longer > 0);
+        let most = if self.longer > 0 {
+            self.length + 1
+        } else {
+            self.length
+        };
         most.saturating_sub(self.counts[subscriber])
     }
 

@@ -53,11 +53,12 @@ impl Lookup<'_> {
             return self.by_name(None).await.map(Response::OffsetFetch);
         };
         let has_ids = self.client.can_fetch_offsets_by_topic_id();
-        let (mut identified, mut named) = (Topics::new(), Topics::new());
+        let mut identified = Topics::new();
+        let mut named = Topics::new();
         for name in partitions {
-            let indexes = match ids.get(name.topic()).filter(|_| has_ids) {
-                Some(id) => identified.entry(*id).or_default(),
-                None => named.entry(name.shared_topic()).or_default(),
+            let indexes = match ids.get(name.topic()) {
+                Some(id) if has_ids => identified.entry(*id).or_default(),
+                _ => named.entry(name.shared_topic()).or_default(),
             };
             indexes.push(name.partition());
         }
@@ -67,10 +68,15 @@ impl Lookup<'_> {
             self.by_id(identified, ids).await?
         } else {
             // Both are sent at once, so that no JoinGroup request can block the second.
-            let (first, second) =
+            let (by_id, by_name) =
                 tokio::join!(self.by_id(identified, ids), self.by_name(Some(named)));
-            let (first, second) = (first?, second?);
-            first.and_then(|first| Ok(first.into_iter().chain(second?).collect()))
+            match (by_id?, by_name?) {
+                (Ok(mut fetched), Ok(others)) => {
+                    fetched.extend(others);
+                    Ok(fetched)
+                }
+                (Err(code), _) | (_, Err(code)) => Err(code),
+            }
         };
         Ok(Response::OffsetFetch(fetched))
     }
@@ -82,7 +88,10 @@ impl Lookup<'_> {
                 .with_partition_indexes(indexes)
         });
         let request = self.of_one_group(Some(topics.collect()), self.identity);
-        let response = (self.client.fetch_offsets_by_topic_id(&request, self.limit)).await?;
+        let response = self
+            .client
+            .fetch_offsets_by_topic_id(&request, self.limit)
+            .await?;
         let names: BTreeMap<_, _> = ids.iter().map(|(name, id)| (id, name)).collect();
         Ok(of_first_group(response, |topic| {
             names.get(&topic.topic_id).copied().cloned()
@@ -92,7 +101,9 @@ impl Lookup<'_> {
     async fn by_name(&self, topics: Option<Topics<Arc<str>>>) -> Outcome {
         let version = self.client.version::<OffsetFetchRequest>()?;
         let topics = topics.map(|topics| {
-            (topics.into_iter()).map(|(name, indexes)| (TopicName(text(&name)), indexes))
+            topics
+                .into_iter()
+                .map(|(name, indexes)| (TopicName(text(&name)), indexes))
         });
         if version < SEVERAL_GROUPS {
             let topic = |(name, indexes)| {
@@ -104,7 +115,10 @@ impl Lookup<'_> {
                 .with_group_id(group(self.config))
                 .with_topics(topics.map(|topics| topics.map(topic).collect()))
                 .with_require_stable(version >= STABLE_OFFSETS);
-            let response = (self.client.call_version(version, &request, self.limit)).await?;
+            let response = self
+                .client
+                .call_version(version, &request, self.limit)
+                .await?;
             return Ok(of_only_group(response));
         }
         let topic = |(name, indexes)| {
@@ -112,11 +126,17 @@ impl Lookup<'_> {
                 .with_name(name)
                 .with_partition_indexes(indexes)
         };
-        let request = self.of_one_group(
-            topics.map(|topics| topics.map(topic).collect()),
-            self.identity.filter(|_| version >= MEMBER_EPOCHS),
-        );
-        let response = (self.client.call_version(version, &request, self.limit)).await?;
+        let topics = topics.map(|topics| topics.map(topic).collect());
+        let identity = if version >= MEMBER_EPOCHS {
+            self.identity
+        } else {
+            None
+        };
+        let request = self.of_one_group(topics, identity);
+        let response = self
+            .client
+            .call_version(version, &request, self.limit)
+            .await?;
         Ok(of_first_group(response, |topic| {
             Some(topic.name.as_str().into())
         }))
@@ -144,7 +164,8 @@ fn of_only_group(response: OffsetFetchResponse) -> Result<Fetched, ErrorCode> {
     for topic in response.topics {
         let name: Arc<str> = topic.name.as_str().into();
         fetched.extend(topic.partitions.into_iter().map(|found| {
-            let (offset, epoch) = (found.committed_offset, found.committed_leader_epoch);
+            let offset = found.committed_offset;
+            let epoch = found.committed_leader_epoch;
             (
                 TopicPartition::new(Arc::clone(&name), found.partition_index),
                 checked(found.error_code).map(|()| committed(offset, epoch, found.metadata)),
@@ -167,7 +188,8 @@ fn of_first_group(
             continue;
         };
         fetched.extend(topic.partitions.into_iter().map(|found| {
-            let (offset, epoch) = (found.committed_offset, found.committed_leader_epoch);
+            let offset = found.committed_offset;
+            let epoch = found.committed_leader_epoch;
             (
                 TopicPartition::new(Arc::clone(&name), found.partition_index),
                 checked(found.error_code).map(|()| committed(offset, epoch, found.metadata)),

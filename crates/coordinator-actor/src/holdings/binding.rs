@@ -72,7 +72,8 @@ impl Holdings {
     }
 
     fn rebind(&mut self, binding: Binding) {
-        if std::mem::replace(&mut self.binding, binding) != binding {
+        if self.binding != binding {
+            self.binding = binding;
             self.shared.set_commit_binding(binding.get());
         }
     }

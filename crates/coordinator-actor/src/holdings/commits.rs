@@ -84,7 +84,9 @@ impl Holdings {
         let mut changes = Changes::processed(&self.shared, now);
         // The machine drops the offsets of these partitions, so only the call's result may settle them.
         for reading in [&mut changes.unsettled, &mut changes.probe] {
-            (reading.stamps).retain(|stamp| !has_manual_commit(stamp.state().name()));
+            reading
+                .stamps
+                .retain(|stamp| !has_manual_commit(stamp.state().name()));
         }
         let stores_manually = self.stores_manually;
         // The processed offset may be below the position, which a call would send.
@@ -126,7 +128,8 @@ impl Holdings {
                 {
                     // The partitions are released before a lookup could end, so an offset that needs one keeps its last renewal.
                     let lookups = &mut Lookups::new();
-                    (self.renewals).add(&state, tenure, &mut offsets, lookups, now);
+                    self.renewals
+                        .add(&state, tenure, &mut offsets, lookups, now);
                 }
             }
         }
@@ -183,10 +186,12 @@ impl Holdings {
         let states = stamps.iter().map(Stamp::state);
         let states = states.filter(|state| self.omits_quiet() && !state.is_revoked());
         let states: Vec<_> = states.cloned().collect();
-        (prepared.lookups).extend(self.renew(&mut prepared.offsets, &states, now));
+        let lookups = self.renew(&mut prepared.offsets, &states, now);
+        prepared.lookups.extend(lookups);
         let renewal = now + omission_period(self.assigned.len());
         for stamp in stamps {
-            let (state, name) = (stamp.state(), stamp.state().name());
+            let state = stamp.state();
+            let name = state.name();
             let until = match prepared.offsets.get(name) {
                 _ if !self.is_sole_committer(name) => continue,
                 Some(offset) if is_complete(state, offset) => {
@@ -221,7 +226,10 @@ impl Holdings {
     fn retain_owned(&self, offsets: &mut BoundOffsets, is_subscribed: bool) {
         let is_released = |name: &TopicPartition| {
             !self.leaving.contains_key(name)
-                && (self.shared.get(name)).is_some_and(|state| state.is_revoked())
+                && self
+                    .shared
+                    .get(name)
+                    .is_some_and(|state| state.is_revoked())
         };
         offsets.retain(|name, _| self.is_own(name, is_subscribed) && !is_released(name));
     }

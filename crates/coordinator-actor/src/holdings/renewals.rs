@@ -79,7 +79,8 @@ impl Renewals {
             .get(name)
             .is_some_and(|last| last.offset.next.is_some());
         if !(has_offset && self.schedule.has_committed(name)) {
-            (self.last).insert(name.clone(), Last::new(offset, Source::Inherited, now));
+            self.last
+                .insert(name.clone(), Last::new(offset, Source::Inherited, now));
         }
     }
 
@@ -89,7 +90,8 @@ impl Renewals {
             topic_id: offset.topic_id,
             next: Some(offset.next.clone()),
         };
-        (self.last).insert(name.clone(), Last::new(offset, Source::Committed, now));
+        self.last
+            .insert(name.clone(), Last::new(offset, Source::Committed, now));
         self.schedule.committed(name, now);
     }
 
@@ -126,7 +128,8 @@ impl Renewals {
         lookups: &mut Lookups,
         now: Instant,
     ) {
-        let (name, topic_id) = (state.name(), state.topic_id());
+        let name = state.name();
+        let topic_id = state.topic_id();
         if self.schedule.is_recent(name, now) || !state.has_position() {
             return;
         }
@@ -140,7 +143,8 @@ impl Renewals {
                 (None, _) => return,
                 (Some(next), Tenure::Member) if last.is_current(state) => {
                     repeated = Some(BoundOffset::new(last.offset.topic_id, next.clone()));
-                    (last.is_repeated, last.known_at) = (true, now);
+                    last.is_repeated = true;
+                    last.known_at = now;
                 }
                 (Some(_), _) => {}
             }

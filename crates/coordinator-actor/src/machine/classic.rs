@@ -536,7 +536,8 @@ impl Membership for Classic {
                     ..
                 } = error
                 {
-                    let (group, source) = (context.group(), error);
+                    let group = context.group();
+                    let source = error;
                     context.fail(match context.config.instance_id {
                         Some(_) => GroupError::StaticMembershipUnsupported { group, source },
                         None => GroupError::Unsupported { group, source },

@@ -453,7 +453,7 @@ impl Commits {
             .filter_map(|batch| batch.waiters.next_deadline());
         let deadline = deadlines.min()?;
         let waits = self.in_flight.is_none() && !self.queued.waiters.is_empty();
-        let retry = waits.then(|| self.retry.at(now)).flatten();
+        let retry = if waits { self.retry.at(now) } else { None };
         Some(retry.map_or(deadline, |at| at.min(deadline)))
     }
 

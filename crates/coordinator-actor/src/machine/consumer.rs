@@ -405,7 +405,10 @@ impl Membership for Consumer {
     }
 
     fn leave_request(&self, _: &'static str, config: &GroupConfig) -> Option<Request> {
-        let epoch = leave_epoch(LeaveOption::Default, config).filter(|_| self.epoch > JOIN)?;
+        if self.epoch <= JOIN {
+            return None;
+        }
+        let epoch = leave_epoch(LeaveOption::Default, config)?;
         Some(Request::ConsumerHeartbeat(SentFields::empty_heartbeat(
             &self.member_id,
             epoch,
@@ -440,8 +443,7 @@ impl Membership for Consumer {
         let heartbeat = self
             .next_heartbeat
             .filter(|at| !self.needs_heartbeat && *at > context.now);
-        let heartbeat = heartbeat.max(retry);
-        let heartbeat = heartbeat.filter(|_| waits);
+        let heartbeat = if waits { heartbeat.max(retry) } else { None };
         let poll = self.poll_due(context);
         let leave = match self.leaving {
             Some(Leaving::Wanted { until, .. }) if context.coordinator.is_none() => Some(until),

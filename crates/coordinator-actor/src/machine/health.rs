@@ -170,8 +170,9 @@ impl Health {
     pub(super) fn escalate(&mut self, activity: Activity, now: Instant) {
         if let Some(failing) = self.failing.get_mut(&activity)
             && needs_operator(failing.streak.cause())
-            && !std::mem::replace(&mut failing.is_escalated, true)
+            && !failing.is_escalated
         {
+            failing.is_escalated = true;
             failing.streak.report_at(now);
         }
     }

@@ -85,7 +85,8 @@ impl CoordinatorMachine {
 
     /// Queues the renewals that need a lookup. The `commit` of this `call`, or else `collected`, must follow.
     pub(crate) fn renew(&mut self, now: Instant, call: Option<CallId>, lookups: Lookups) {
-        (self.write_back).insert(lookups, call, now, self.config.api_timeout);
+        self.write_back
+            .insert(lookups, call, now, self.config.api_timeout);
     }
 
     /// Receives the result of an [`Effect::LookedUp`].

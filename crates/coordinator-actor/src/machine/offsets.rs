@@ -203,11 +203,15 @@ impl CommittedOffsets {
             .filter(|wanted| wanted.needs_siblings);
         let siblings =
             safe_reset::siblings(uncommitted.map(|wanted| &wanted.name), context.cluster);
-        let deferred: BTreeSet<_> = (positions.clone())
+        let deferred: BTreeSet<_> = positions
+            .clone()
             .filter(|name| self.start.defers(name, context.cluster))
             .map(TopicPartition::shared_topic)
             .collect();
-        let partitions: BTreeSet<_> = (positions.chain(calls).cloned().chain(siblings))
+        let partitions: BTreeSet<_> = positions
+            .chain(calls)
+            .cloned()
+            .chain(siblings)
             .filter(|name| !deferred.contains(name.topic()))
             .collect();
         let any_wants_all = ready_calls.any(|call| call.wants_all);
@@ -216,9 +220,10 @@ impl CommittedOffsets {
         }
         let all = partitions.is_empty() || (any_wants_all && !self.was_for_all);
         // The metadata of a topic that is no longer assigned may never be refreshed. Only a position needs the id.
-        let topic_ids = match self.had_unknown_id && self.positions.is_empty() {
-            true => TopicIds::default(),
-            false => topic_ids(&partitions, context.cluster),
+        let topic_ids = if self.had_unknown_id && self.positions.is_empty() {
+            TopicIds::default()
+        } else {
+            topic_ids(&partitions, context.cluster)
         };
         let request = Request::OffsetFetch {
             identity: identity.clone(),
@@ -257,7 +262,7 @@ impl CommittedOffsets {
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         let deadline = self.calls.iter().map(|call| call.deadline).min();
         let waits = self.wants_coordinator() && self.in_flight.is_none();
-        let retry = waits.then(|| self.retry.at(now)).flatten();
+        let retry = if waits { self.retry.at(now) } else { None };
         deadline.into_iter().chain(retry).min()
     }
 
@@ -352,7 +357,8 @@ impl CommittedOffsets {
                         let is_added = safe_reset.observe(&wanted.name, context.cluster);
                         if is_added || committed_topics.contains(wanted.name.topic()) {
                             committed.get_or_insert(CommittedOffset::MISSING);
-                        } else if !std::mem::replace(&mut wanted.needs_siblings, true) {
+                        } else if !wanted.needs_siblings {
+                            wanted.needs_siblings = true;
                             return true;
                         }
                     }
@@ -422,7 +428,9 @@ impl CommittedOffsets {
                     }
                 }
             }
-            again |= !call.missing.is_empty();
+            if !call.missing.is_empty() {
+                again = true;
+            }
             true
         });
         again

@@ -174,7 +174,9 @@ impl Ownership {
     }
 
     pub(super) fn is_losing_deleted(&self) -> bool {
-        (self.handovers.front()).is_some_and(|handover| handover.kind == Kind::Deleted)
+        self.handovers
+            .front()
+            .is_some_and(|handover| handover.kind == Kind::Deleted)
     }
 
     fn give_up(&mut self, kind: Kind, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {

@@ -188,8 +188,11 @@ impl Parts<'_> {
     }
 
     pub(super) fn write_back(&mut self, offsets: BoundOffsets, context: &mut Context<'_>) {
-        let identity = self.member.identity(context).ok();
-        let identity = identity.filter(|_| !self.member.is_identity_pending());
+        let identity = if self.member.is_identity_pending() {
+            None
+        } else {
+            self.member.identity(context).ok()
+        };
         self.write_back.write(offsets, identity, context);
     }
 
@@ -285,9 +288,11 @@ impl Parts<'_> {
                         self.health.clear(Activity::Commit, context);
                     }
                     let is_retriable = ended.outcome.error().is_some_and(GroupError::is_retriable);
-                    let retry = is_retriable
-                        .then(|| self.commits.retry_at(context.now))
-                        .flatten();
+                    let retry = if is_retriable {
+                        self.commits.retry_at(context.now)
+                    } else {
+                        None
+                    };
                     if auto_commit.ended(retry) && context.closes_at.is_none() {
                         context.push(Effect::Collect(None));
                     }

@@ -23,8 +23,11 @@ impl CoordinatorMachine {
 
     /// When the session ends, unless the coordinator renews it. A manual assignment needs no session.
     pub(crate) fn session_end(&self) -> Option<Instant> {
-        let renewed = self.health.session_renewed.filter(|_| self.is_subscribed());
-        renewed?.checked_add(self.member.session_timeout())
+        if !self.is_subscribed() {
+            return None;
+        }
+        let renewed = self.health.session_renewed?;
+        renewed.checked_add(self.member.session_timeout())
     }
 
     fn rebalance_wait(&self) -> Option<RebalanceWait> {

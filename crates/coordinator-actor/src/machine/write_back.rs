@@ -118,7 +118,9 @@ impl WriteBack {
                 let request = Request::OffsetFetch {
                     identity,
                     partitions: Some(self.queued.keys().cloned().collect()),
-                    topic_ids: (self.queued.iter())
+                    topic_ids: self
+                        .queued
+                        .iter()
                         .filter_map(|(name, id)| Some((name.shared_topic(), (*id)?)))
                         .collect(),
                 };
@@ -154,13 +156,17 @@ impl WriteBack {
         response: Result<Response, WireError>,
         context: &mut Context<'_>,
     ) -> ErrorCode {
-        let error = (response.as_ref()).map_or(Some(ErrorCode::NETWORK_EXCEPTION), Response::error);
+        let error = match &response {
+            Ok(response) => response.error(),
+            Err(_) => Some(ErrorCode::NETWORK_EXCEPTION),
+        };
         match (error, &self.stage) {
             // An open transaction is about to commit an offset itself.
             (Some(ErrorCode::UNSTABLE_OFFSET_COMMIT), _) | (None, Stage::Reading(_)) => {}
             (None, _) => self.is_failing = false,
             (Some(error), _) => {
-                if !std::mem::replace(&mut self.is_failing, true) {
+                if !self.is_failing {
+                    self.is_failing = true;
                     context.log(Note::RenewalFailed(error));
                 }
             }
@@ -168,7 +174,8 @@ impl WriteBack {
         match (&mut self.stage, response) {
             (Stage::Reading(_), Ok(Response::OffsetFetch(Ok(fetched)))) => {
                 let found = fetched.into_iter().filter_map(|(name, next)| {
-                    let (topic_id, next) = (*self.requested.get(&name)?, next.ok()?);
+                    let topic_id = *self.requested.get(&name)?;
+                    let next = next.ok()?;
                     Some((name, GroupOffset { topic_id, next }))
                 });
                 context.push(Effect::LookedUp(found.collect()));
@@ -190,11 +197,14 @@ impl WriteBack {
         context: &mut Context<'_>,
     ) {
         let requested = std::mem::take(&mut self.requested);
-        let mut offsets = (offsets.into_iter())
+        let mut offsets = offsets
+            .into_iter()
             .filter(|(name, _)| requested.contains_key(name))
             .peekable();
         let mut sent = BTreeSet::new();
-        while let (Some(identity), Some(_)) = (&identity, offsets.peek()) {
+        while let Some(identity) = &identity
+            && offsets.peek().is_some()
+        {
             sent.extend(context.send(Request::OffsetCommit {
                 identity: identity.clone(),
                 offsets: offsets.by_ref().take(OFFSETS_PER_REQUEST).collect(),

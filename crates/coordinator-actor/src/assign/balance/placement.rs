@@ -198,7 +198,8 @@ impl<'a> Placement<'a> {
     fn deal(&self, junction: &Junction, arrived: &mut [Vec<Partition>]) {
         let mut partitions = std::mem::take(&mut arrived[junction.node]);
         partitions.sort_unstable();
-        let (total, exits) = (partitions.len() as u128, junction.exits.len() as u128);
+        let total = partitions.len() as u128;
+        let exits = junction.exits.len() as u128;
         let mut turns = Vec::with_capacity(partitions.len());
         for (place, &(edge, to)) in (0..).zip(&junction.exits) {
             let count = self.network.flow(edge) as u128;

@@ -130,9 +130,9 @@ impl Heartbeat {
     /// The time of the next timer: the session's expiry or the next heartbeat, whichever is earlier. The next heartbeat
     /// counts only if a coordinator is known and no heartbeat is in flight.
     pub(super) fn due(&self, has_coordinator: bool) -> Option<Instant> {
-        let next = self
-            .next
-            .filter(|_| has_coordinator && self.in_flight.is_none());
-        next.into_iter().chain(self.session_end).min()
+        if !has_coordinator || self.in_flight.is_some() {
+            return self.session_end;
+        }
+        self.next.into_iter().chain(self.session_end).min()
     }
 }

@@ -203,7 +203,9 @@ impl Classic {
             // Partitions that are added while the job runs thus cause another rebalance.
             self.leader.remember(context.cluster);
         }
-        let job = (self.assignors.iter())
+        let job = self
+            .assignors
+            .iter()
             .find(|used| joined.computes() && *used.name() == *joined.protocol)
             .map(|assignor| self.leader.job(assignor, self.rebalances, context.cluster));
         self.leader.computation = match job {
@@ -316,7 +318,10 @@ impl Classic {
     /// the pattern would begin on those, only to drain them for a second rebalance.
     pub(super) fn listing_due(&self, context: &Context<'_>) -> Option<Instant> {
         let is_first = self.assigned.generation.is_none();
-        let began = self.lists_since.filter(|_| is_first)?;
+        if !is_first {
+            return None;
+        }
+        let began = self.lists_since?;
         let topics = self.topics.as_ref()?;
         let mut known = context.cluster.topics.keys();
         // The metadata of the topics that are named beside the pattern arrives before the list.

@@ -53,14 +53,11 @@ impl Leader {
             .members
             .iter()
             .map(|member| &member.subscription.topics);
+        let own = if joined.members.is_empty() { own } else { None };
         // Most members subscribe to the same topics, so the names are deduplicated before they are sorted.
         let distinct: HashSet<_> = subscribed
             .flatten()
-            .chain(
-                own.filter(|_| joined.members.is_empty())
-                    .into_iter()
-                    .flatten(),
-            )
+            .chain(own.into_iter().flatten())
             .collect();
         self.topics = distinct.into_iter().cloned().collect();
     }

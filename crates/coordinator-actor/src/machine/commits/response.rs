@@ -47,7 +47,9 @@ impl Commits {
         response: &Result<Response, WireError>,
     ) -> bool {
         let is_decided = |code: &ErrorCode| code.is_ok() || is_about_the_partition(*code);
-        (self.in_flight.as_ref()).is_some_and(|sent| sent.connection == Connection::Spare)
+        self.in_flight
+            .as_ref()
+            .is_some_and(|sent| sent.connection == Connection::Spare)
             && !matches!(response, Ok(Response::OffsetCommit(codes)) if codes.values().all(is_decided))
     }
 
@@ -77,8 +79,11 @@ impl Commits {
             Err(_) => ErrorCode::NETWORK_EXCEPTION,
         };
         let epoch_moved = identity != sent.identity.as_ref();
-        let (mut worst, mut backs_off, mut stale) = (ErrorCode::NONE, false, None);
-        let (mut acknowledged, mut fates) = (sent.batch.offsets, BTreeMap::new());
+        let mut worst = ErrorCode::NONE;
+        let mut backs_off = false;
+        let mut stale = None;
+        let mut acknowledged = sent.batch.offsets;
+        let mut fates = BTreeMap::new();
         let unstored = acknowledged.extract_if(.., |name, _| {
             sent.split.deferred.contains(name) || !code_of(name).is_ok()
         });
@@ -144,7 +149,11 @@ impl Commits {
                     };
                     // The retry backoff delays the commits of all partitions, so a non-retriable error that concerns
                     // only one partition does not start the backoff.
-                    backs_off |= !(is_about_the_partition(code) && matches!(fate, Fate::Failed(_)));
+                    let is_isolated =
+                        is_about_the_partition(code) && matches!(fate, Fate::Failed(_));
+                    if !is_isolated {
+                        backs_off = true;
+                    }
                     fate
                 }
             };

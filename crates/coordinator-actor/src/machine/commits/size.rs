@@ -51,7 +51,9 @@ impl SizeLimit {
         let is_early = |name: &TopicPartition| first.as_ref().is_some_and(|first| name < first);
         let later = offsets.iter().skip_while(|(name, _)| is_early(name));
         let earlier = offsets.iter().take_while(|(name, _)| is_early(name));
-        let (mut bytes, mut count, mut deferred) = (0, 0, BTreeSet::new());
+        let mut bytes = 0;
+        let mut count = 0;
+        let mut deferred = BTreeSet::new();
         for (name, offset) in later.chain(earlier) {
             let size =
                 RECORD_OVERHEAD + group.len() + name.topic().len() + offset.next.metadata.len();

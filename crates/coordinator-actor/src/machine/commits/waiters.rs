@@ -75,7 +75,9 @@ impl Waiters {
             index => index.extend(entries),
         }
         self.deadlines.insert((waiter.deadline, key));
-        self.periodic += usize::from(waiter.requester == Requester::Interval);
+        if waiter.requester == Requester::Interval {
+            self.periodic += 1;
+        }
         self.all.insert(key, waiter);
     }
 
@@ -86,7 +88,9 @@ impl Waiters {
             self.index_of(waiter.requester).remove(&(name.clone(), key));
         }
         self.deadlines.remove(&(waiter.deadline, key));
-        self.periodic -= usize::from(waiter.requester == Requester::Interval);
+        if waiter.requester == Requester::Interval {
+            self.periodic -= 1;
+        }
         Some(waiter)
     }
 
@@ -114,12 +118,15 @@ impl Waiters {
         let mut calls = Vec::new();
         for &(_, key) in self.deadlines.iter().rev() {
             count_visit();
+            let Some(waiter) = self.all.get(&key) else {
+                continue;
+            };
+            let Requester::Call(call) = waiter.requester else {
+                continue;
+            };
             let next_lookup = boundaries.range(key + 1..).next();
-            if let Some(waiter) = self.all.get(&key)
-                && let Requester::Call(call) = waiter.requester
-                && !retried.insert((next_lookup, &waiter.partitions))
-                && is_abandoned(call)
-            {
+            let is_superseded = !retried.insert((next_lookup, &waiter.partitions));
+            if is_superseded && is_abandoned(call) {
                 keys.push(key);
                 calls.push(call);
             }

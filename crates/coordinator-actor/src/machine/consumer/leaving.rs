@@ -23,9 +23,11 @@ impl Consumer {
             return;
         }
         let is_forgotten = context.coordinator.is_none() && until <= context.now;
-        let epoch = leave_epoch(option, context.config);
-        let epoch = epoch.filter(|_| self.may_be_known && !is_forgotten);
-        let Some(epoch) = epoch else {
+        if !self.may_be_known || is_forgotten {
+            self.finish_leaving(context);
+            return;
+        }
+        let Some(epoch) = leave_epoch(option, context.config) else {
             self.finish_leaving(context);
             return;
         };

@@ -15,7 +15,8 @@ impl Consumer {
         };
         // The client removes internal topics from the assignment itself, because the coordinator evaluates subscription
         // patterns without regard to `exclude.internal.topics`.
-        let (config, cluster) = (context.config, context.cluster);
+        let config = context.config;
+        let cluster = context.cluster;
         let is_excluded = |name: &str| {
             config.exclude_internal_topics
                 && cluster.topics.get(name).is_some_and(|topic| topic.internal)

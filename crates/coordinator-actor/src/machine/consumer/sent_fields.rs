@@ -61,7 +61,11 @@ impl SentFields {
             owned: if epoch == JOIN { Vec::new() } else { owned },
         };
         let repeats_owned = std::mem::take(&mut self.repeats_owned);
-        let before = self.fields.as_ref().filter(|_| epoch != JOIN);
+        let before = if epoch == JOIN {
+            None
+        } else {
+            self.fields.as_ref()
+        };
         let is_full = before.is_none();
         // The topics and the pattern are sent together, as in librdkafka, whose mock cluster requires it. The empty one
         // removes what the coordinator may still have from an earlier subscription.
