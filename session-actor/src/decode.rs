@@ -49,9 +49,10 @@ pub(crate) fn decode(
                     leader_epoch: end.epoch,
                     offset: end.end_offset,
                 }),
-                fetched: partition
-                    .zip(requested_offset)
-                    .and_then(|(id, offset)| fetched(&part, id, offset, truncated)),
+                fetched: match (partition, requested_offset) {
+                    (Some(id), Some(offset)) => fetched(&part, id, offset, truncated),
+                    _ => None,
+                },
             });
         }
     }
@@ -75,9 +76,10 @@ fn new_leader(
         ErrorCode::NOT_LEADER_OR_FOLLOWER,
         ErrorCode::FENCED_LEADER_EPOCH,
     ];
-    let leader = part
-        .current_leader
-        .filter(|_| leader_errors.contains(&part.error_code))?;
+    let leader = part.current_leader?;
+    if !leader_errors.contains(&part.error_code) {
+        return None;
+    }
     let mut endpoints = response.node_endpoints();
     let endpoint = endpoints.find(|endpoint| endpoint.node_id == leader.leader_id);
     let address = endpoint.and_then(|endpoint| {

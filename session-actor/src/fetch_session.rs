@@ -203,7 +203,10 @@ impl FetchSession {
     /// the broker has not refused, or if the request that was just built is that next attempt.
     #[doc(alias = "next_session_attempt")]
     pub fn asks_again_at(&self) -> Option<Instant> {
-        self.retry_session_at.filter(|_| !self.creates_session)
+        if self.creates_session {
+            return None;
+        }
+        self.retry_session_at
     }
 
     /// Builds a request that only keeps the fetch session alive: it sets every partition to its high watermark, with a
@@ -257,7 +260,10 @@ impl FetchSession {
         };
         self.next = Next::Full { closes: 0 };
         self.clear();
-        (id != 0).then_some(Plan {
+        if id == 0 {
+            return None;
+        }
+        Some(Plan {
             session_id: id,
             session_epoch: FINAL_EPOCH,
             topic_ids: self.topic_ids,
@@ -305,7 +311,8 @@ impl FetchSession {
     /// Records the watermarks that a response returned for a partition.
     pub fn observe(&mut self, partition: PartitionId, watermarks: Watermarks) {
         if let Some(entry) = self.entry_mut(partition) {
-            let is_new = std::mem::replace(&mut entry.watermarks, watermarks) != watermarks;
+            let is_new = entry.watermarks != watermarks;
+            entry.watermarks = watermarks;
             let is_withheld = is_new && entry.parked;
             if entry.parked && entry.parking() != entry.sent.offset {
                 self.misparked.push(partition);
@@ -388,7 +395,8 @@ impl FetchSession {
         }
         self.responses += 1;
         let response = self.responses;
-        let (mut mentioned, mut unexpected) = (0, 0);
+        let mut mentioned = 0;
+        let mut unexpected = 0;
         for partition in partitions {
             match partition.and_then(|partition| self.entry_mut(partition)) {
                 Some(entry) if entry.response != response => {
@@ -406,10 +414,12 @@ impl FetchSession {
                     self.next = Next::Full { closes: 0 };
                     return reject("throttled");
                 }
-                let may_be_partial = is_partial
-                    && has_records()
-                    && std::mem::replace(&mut self.broker_omits_partitions, true);
-                if unexpected > 0 || is_partial && !may_be_partial {
+                let mut may_be_partial = false;
+                if is_partial && has_records() {
+                    may_be_partial = self.broker_omits_partitions;
+                    self.broker_omits_partitions = true;
+                }
+                if unexpected > 0 || (is_partial && !may_be_partial) {
                     self.next = Next::Full { closes: 0 };
                     return reject(
                         "the full Fetch response does not match the requested partitions",
@@ -523,7 +533,9 @@ impl FetchSession {
             self.entries.resize(slot + 1, None);
         }
         let former = self.entries[slot].replace(entry);
-        self.len += usize::from(former.is_none());
+        if former.is_none() {
+            self.len += 1;
+        }
         named
     }
 
@@ -556,7 +568,8 @@ impl FetchSession {
         let Some(entry) = self.entry(partition) else {
             return;
         };
-        let (key, index) = (self.key(&entry.located.topic), entry.located.index);
+        let key = self.key(&entry.located.topic);
+        let index = entry.located.index;
         if let Some(indices) = self.names.get_mut(&key) {
             if indices.get(&index) == Some(&partition) {
                 indices.remove(&index);

@@ -476,10 +476,13 @@ impl SessionMachine {
             effects.push(Effect::Done(grant.ticket, Outcome::Failed, 0));
         }
         let plan = self.session.close();
+        let was_connected = self.connection.take().is_some();
         // The request that closes the fetch session can be sent while a Fetch request awaits its response. It is
         // omitted if a response is partly read or a re-authentication is in progress, because those would have to
         // finish first.
-        self.connection.take().filter(|_| !mid_exchange)?;
+        if !was_connected || mid_exchange {
+            return None;
+        }
         plan
     }
 

@@ -92,12 +92,14 @@ impl Stalls {
 
     /// Records that a response has begun to arrive. Time spent waiting for memory or reading a large body is no failure.
     pub(crate) const fn reading(&mut self) {
-        (self.attempt, self.is_reading) = (None, true);
+        self.attempt = None;
+        self.is_reading = true;
     }
 
     /// Records that the lane is idle.
     pub(crate) const fn stop_waiting(&mut self) {
-        (self.attempt, self.is_reading) = (None, false);
+        self.attempt = None;
+        self.is_reading = false;
     }
 
     /// Records that the connection or the whole request failed.
@@ -204,20 +206,20 @@ impl Stalls {
     /// is due, so that the report need not wait for `request.timeout.ms`. Otherwise it is when earlier failures are
     /// forgotten because no retry has followed.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let Some(Attempt { began, late_at }) = self.attempt.filter(|_| self.lane == Lane::Session)
-        else {
-            return self
-                .broker
-                .as_ref()
-                .filter(|_| !self.is_reading)?
-                .last_failure()
-                .checked_add(self.max_gap);
-        };
-        let due = match &self.broker {
-            Some(streak) => streak.next_report(),
-            None => began.checked_add(self.interval)?,
-        };
-        Some(due.max(late_at))
+        if self.lane == Lane::Session
+            && let Some(Attempt { began, late_at }) = self.attempt
+        {
+            let due = match &self.broker {
+                Some(streak) => streak.next_report(),
+                None => began.checked_add(self.interval)?,
+            };
+            return Some(due.max(late_at));
+        }
+        if self.is_reading {
+            return None;
+        }
+        let streak = self.broker.as_ref()?;
+        streak.last_failure().checked_add(self.max_gap)
     }
 
     pub(crate) fn timeout(&mut self, now: Instant) -> Option<FetchStalled> {
@@ -233,7 +235,8 @@ impl Stalls {
             limit: "default.api.timeout.ms",
         };
         let is_first = self.broker.is_none();
-        let streak = (self.broker)
+        let streak = self
+            .broker
             .get_or_insert_with(|| Streak::new(no_response.clone(), attempt.began, self.interval));
         // An ambiguous error is final once it is reported, and a missing response does not show that it has lasted.
         if is_first || streak.cause().is_ambiguous() {

@@ -41,13 +41,16 @@ impl Handler<CloseLane> for SessionActor {
         let mut plan = None;
         self.run(ctx, |machine, _, effects| plan = machine.close(effects));
         let awaits = self.link.as_ref().is_some_and(|link| link.awaits_response);
-        let responses = 1 + usize::from(awaits);
+        let responses = if awaits { 2 } else { 1 };
         let plan = plan.filter(|plan| self.encode(plan, Duration::ZERO, 1).is_ok());
         self.closing = Some(Closing {
             responses,
             _done: message.done,
         });
-        let Some(plan) = plan.filter(|_| self.link.is_some()) else {
+        if self.link.is_none() {
+            return self.finish(ctx);
+        }
+        let Some(plan) = plan else {
             return self.finish(ctx);
         };
         // The lane waits for the response to the request that closes the fetch session, so that the broker has ended

@@ -59,7 +59,8 @@ impl SessionActor {
         let options = self.options.clone();
         let peer = self.peer.clone();
         async move {
-            let (connector, limit) = (options.connector.as_ref(), options.setup_timeout);
+            let connector = options.connector.as_ref();
+            let limit = options.setup_timeout;
             // The connection needs no limit on the frame size, because the lane checks the length of every response
             // before it allocates memory for the body.
             let longest = i32::MAX as usize;
@@ -68,9 +69,10 @@ impl SessionActor {
     }
 
     pub(super) fn connect(&mut self, ctx: &mut Context<Self>) {
-        if std::mem::replace(&mut self.is_connecting, true) {
+        if self.is_connecting {
             return;
         }
+        self.is_connecting = true;
         ctx.spawn(
             wrap_future::<_, Self>(self.open()).map(|opened, actor, ctx| {
                 actor.is_connecting = false;
@@ -242,7 +244,8 @@ impl SessionActor {
         let expected = link.next_correlation_id;
         link.next_correlation_id = expected.wrapping_add(1);
         link.awaits_response = false;
-        let (version, sent_at) = (link.version, link.sent_at);
+        let version = link.version;
+        let sent_at = link.sent_at;
         let got = take_correlation_id(&mut body);
         if got != Some(expected) {
             self.options.memory.charge(received);
@@ -254,7 +257,8 @@ impl SessionActor {
             self.failed(error, "response with an unexpected correlation id", ctx);
             return;
         }
-        let (session, mut truncated) = (self.machine.session(), Vec::new());
+        let session = self.machine.session();
+        let mut truncated = Vec::new();
         let decoded = decode(
             &mut self.decoder,
             version,
@@ -295,7 +299,8 @@ impl SessionActor {
                 }
                 let code = ErrorCode(response.error_code);
                 if !code.is_ok() {
-                    let (peer, api) = (self.peer.clone(), ApiKey::Fetch);
+                    let peer = self.peer.clone();
+                    let api = ApiKey::Fetch;
                     let cause = WireError::Rejected { peer, api, code };
                     self.detect_stall(|stalls, now| stalls.failed(now, cause));
                 }

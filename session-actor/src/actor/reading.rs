@@ -74,7 +74,9 @@ impl ActorFuture<SessionActor> for Reading {
                 }
                 return Poll::Pending;
             };
-            if let Some(((since, _), ticket)) = link.arriving.take().zip(actor.ticket.as_mut()) {
+            if let Some((since, _)) = link.arriving.take()
+                && let Some(ticket) = &mut actor.ticket
+            {
                 ticket.attachment().arrival.read_time = actor_kit::now() - since;
             }
             let length = link.length;
@@ -115,10 +117,14 @@ impl SessionActor {
     /// Abandons a response that is too large for the link. Call it at each alarm, which rings every 5 s while a body is late.
     pub(super) fn check_transfer(&mut self, ctx: &mut Context<Self>) {
         let arriving = self.link.as_ref().and_then(|link| link.arriving);
-        let Some(((since, body), ticket)) = arriving.zip(self.ticket.as_mut()) else {
+        let Some((since, body)) = arriving else {
             return;
         };
-        let (transfer, elapsed) = (&mut ticket.attachment().transfer, actor_kit::now() - since);
+        let Some(ticket) = &mut self.ticket else {
+            return;
+        };
+        let transfer = &mut ticket.attachment().transfer;
+        let elapsed = actor_kit::now() - since;
         if transfer.abandons(body.received as u64, body.size as u64, elapsed) {
             let error = body.slow(&self.peer, ApiKey::Fetch, elapsed);
             self.failed(error, "a smaller response would arrive sooner", ctx);

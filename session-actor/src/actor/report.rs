@@ -50,14 +50,17 @@ impl Handler<Inspect<Option<LaneReport>>> for SessionActor {
         let stalls = self.stalls.as_ref().map(|(stalls, _)| stalls);
         let slow = self.link.as_ref().and_then(|link| {
             let (since, body) = link.arriving?;
-            Some((
-                body.overdue(&self.peer, ApiKey::Fetch, now - since)?,
-                now - since,
-            ))
+            let elapsed = now - since;
+            let error = body.overdue(&self.peer, ApiKey::Fetch, elapsed)?;
+            Some((error, elapsed))
         });
         let failure = slow.or_else(|| stalls?.failure(now));
         let is_throttled = failure.is_none() && stalls.is_some_and(|stalls| stalls.is_throttled);
-        let throttled_until = self.machine.resting_until().filter(|_| is_throttled);
+        let throttled_until = if is_throttled {
+            self.machine.resting_until()
+        } else {
+            None
+        };
         MessageResult(self.closing.is_none().then(|| LaneReport {
             node: self.node,
             lane: self.lane,

@@ -44,26 +44,25 @@ impl Silence {
 impl SessionActor {
     /// When the request was sent, if no part of its response has arrived.
     fn silent_since(&self) -> Option<Instant> {
-        Some(
-            self.link
-                .as_ref()
-                .filter(|_| self.machine.is_waiting())?
-                .sent_at,
-        )
+        if !self.machine.is_waiting() {
+            return None;
+        }
+        self.link.as_ref().map(|link| link.sent_at)
     }
 
     /// Call it at each alarm, which rings every second while a response is late.
     pub(super) fn check_silence(&mut self, ctx: &mut Context<Self>) {
-        let since = self.silent_since();
-        let Some(since) = since.filter(|at| self.silence.begins_probe(*at, actor_kit::now()))
-        else {
+        let Some(since) = self.silent_since() else {
             return;
         };
-        let (opening, client_id) = (self.open(), Arc::clone(&self.options.client_id));
+        if !self.silence.begins_probe(since, actor_kit::now()) {
+            return;
+        }
+        let opening = self.open();
+        let client_id = Arc::clone(&self.options.client_id);
         let probing = async move {
-            timeout(PROMPT, probe(opening.await.ok()?, &client_id))
-                .await
-                .ok()?
+            let connection = opening.await.ok()?;
+            timeout(PROMPT, probe(connection, &client_id)).await.ok()?
         };
         ctx.spawn(
             wrap_future::<_, Self>(probing).map(move |response, actor, ctx| {
