@@ -377,7 +377,8 @@ impl PlannerMachine {
     /// Starts the Fetch request that the buffer granted. The grant is returned to the buffer unused if the planner has
     /// meanwhile withdrawn its offer of the lane, or if the broker's list of partitions has changed.
     pub fn granted(&mut self, now: Instant, grant: Grant, effects: &mut Vec<Effect>) {
-        let (id, lane) = (grant.node, grant.lane);
+        let id = grant.node;
+        let lane = grant.lane;
         let Some(node) = self.nodes.get_mut(&id) else {
             effects.push(Effect::Abandon(grant.ticket));
             return;
