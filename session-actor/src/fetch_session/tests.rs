@@ -14,6 +14,8 @@ use kafka_types::NodeId;
 use super::*;
 
 const T: [u8; 16] = [7; 16];
+/// The id of the session that [`World::live`] creates.
+const SESSION_ID: i32 = 123;
 
 struct World {
     session: FetchSession,
@@ -67,12 +69,15 @@ impl World {
         world
     }
 
-    /// Creates a live session with id 123, which has the first `partitions` partitions at offset 0.
+    /// Creates a live session with [`SESSION_ID`], which has the first `partitions` partitions at offset 0.
     fn live(partitions: i32) -> Self {
         let mut world = Self::new(FetchSession::incremental());
         let asks: Vec<Ask> = (0..partitions).map(|partition| ask(partition, 0)).collect();
         world.build(&asks);
-        assert_eq!(world.respond_in_full(123, partitions), Verdict::Accepted);
+        assert_eq!(
+            world.respond_in_full(SESSION_ID, partitions),
+            Verdict::Accepted
+        );
         world
     }
 
