@@ -81,7 +81,7 @@ pub struct CoordinatorActor {
     in_flight: BTreeMap<RequestId, (SpawnHandle, Peer)>,
     holdings: Holdings,
     calls: u64,
-    commits: HashMap<CallId, commits::Call>,
+    commits: HashMap<CallId, commits::CommitCall>,
     /// What the periodic automatic commit in progress settles.
     automatic: Settlement,
     fetches: HashMap<CallId, oneshot::Sender<Result<Committed, GroupError>>>,

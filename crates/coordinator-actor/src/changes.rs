@@ -8,12 +8,12 @@ use crate::commit::{BoundOffset, BoundOffsets};
 
 /// The partitions that a commit has read, and the offsets of those that have one.
 #[derive(Debug)]
-pub(crate) struct Reading {
+pub(crate) struct OffsetReading {
     pub(crate) stamps: Vec<Stamp>,
     pub(crate) offsets: BoundOffsets,
 }
 
-impl Reading {
+impl OffsetReading {
     fn new(stamps: Vec<Stamp>, offset: fn(&PartitionState) -> Option<CommittedOffset>) -> Self {
         let offsets = BoundOffset::read(stamps.iter().map(Stamp::state), offset);
         Self { stamps, offsets }
@@ -24,9 +24,9 @@ impl Reading {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Changes {
-    pub(crate) unsettled: Reading,
+    pub(crate) unsettled: OffsetReading,
     /// One or two unchanged partitions, for a commit that has no other. Only a request shows whether the member is still in the group.
-    pub(crate) probe: Reading,
+    pub(crate) probe: OffsetReading,
 }
 
 impl Changes {
@@ -59,8 +59,8 @@ impl Changes {
     ) -> Self {
         let (unsettled, probe) = shared.unsettled(now);
         Self {
-            unsettled: Reading::new(unsettled, offset),
-            probe: Reading::new(probe, offset),
+            unsettled: OffsetReading::new(unsettled, offset),
+            probe: OffsetReading::new(probe, offset),
         }
     }
 }

@@ -88,7 +88,7 @@ pub(crate) async fn send(
             partitions,
             topic_ids,
         } => {
-            let lookup = offset_fetch::Lookup {
+            let lookup = offset_fetch::OffsetFetchSender {
                 client,
                 identity: identity.as_ref(),
                 config,

@@ -71,7 +71,7 @@ use self::auto_commit::AutoCommit;
 use self::classic::Classic;
 use self::commits::Commits;
 use self::consumer::Consumer;
-use self::context::{Context, Verdict};
+use self::context::{Context, PendingFailures};
 use self::finder::Finder;
 use self::health::Health;
 use self::known_identity::KnownIdentity;
@@ -220,7 +220,7 @@ impl CoordinatorMachine {
     }
 
     pub(crate) const fn await_metadata(&mut self) {
-        self.committed.start = offsets::Start::AfterMetadata;
+        self.committed.start = offsets::LookupStart::AfterMetadata;
     }
 
     /// The request that takes the member out of the group if the actor panics, and where to send it.
@@ -240,7 +240,7 @@ impl CoordinatorMachine {
         if self.member.is_rejoining() && self.commits.has_manual() {
             self.note_alive(now);
         }
-        let mut verdict = Verdict::default();
+        let mut failures = PendingFailures::default();
         let mut ended = Vec::new();
         let mut context = Context {
             config: &self.config,
@@ -250,7 +250,7 @@ impl CoordinatorMachine {
             coordinator: self.finder.known().cloned(),
             may_leave: self.commits.is_idle(),
             closes_at: self.closing.map(|closing| closing.until),
-            verdict: &mut verdict,
+            failures: &mut failures,
             jitter: &mut self.jitter,
             requests: &mut self.requests,
             stats: &mut self.stats,
@@ -420,7 +420,7 @@ impl CoordinatorMachine {
 
     /// The time at which the caller must next call [`timeout`](Self::timeout), if any.
     pub(crate) fn poll_timeout(&mut self, now: Instant) -> Option<Instant> {
-        let mut verdict = Verdict::default();
+        let mut failures = PendingFailures::default();
         let context = Context {
             config: &self.config,
             now,
@@ -429,7 +429,7 @@ impl CoordinatorMachine {
             coordinator: self.finder.known().cloned(),
             may_leave: true,
             closes_at: self.closing.map(|closing| closing.until),
-            verdict: &mut verdict,
+            failures: &mut failures,
             jitter: &mut self.jitter,
             requests: &mut self.requests,
             stats: &mut self.stats,

@@ -55,6 +55,7 @@ pub enum RebalanceWait {
 /// it is not delayed by listener calls that are still running.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
+#[doc(alias = "SessionStatus")]
 pub struct Standing {
     /// The member was removed from the group, and has received no assignment since.
     pub is_removed: bool,

@@ -66,7 +66,7 @@ impl Timed {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum Kind {
+enum TimedApi {
     Heartbeat,
     Join,
     Sync,
@@ -76,7 +76,7 @@ enum Kind {
 /// Collects the group metrics. No protocol decision depends on them.
 #[derive(Debug, Default)]
 pub(crate) struct GroupStats {
-    sent: BTreeMap<RequestId, (Kind, Instant)>,
+    sent: BTreeMap<RequestId, (TimedApi, Instant)>,
     heartbeats: Timed,
     joins: Timed,
     syncs: Timed,
@@ -95,10 +95,10 @@ impl GroupStats {
     /// Records that a request was sent.
     pub(crate) fn sent(&mut self, now: Instant, id: RequestId, request: &Request) {
         let kind = match request {
-            Request::Heartbeat(_) | Request::ConsumerHeartbeat(_) => Kind::Heartbeat,
-            Request::JoinGroup(_) => Kind::Join,
-            Request::SyncGroup(_) => Kind::Sync,
-            Request::OffsetCommit { .. } => Kind::Commit,
+            Request::Heartbeat(_) | Request::ConsumerHeartbeat(_) => TimedApi::Heartbeat,
+            Request::JoinGroup(_) => TimedApi::Join,
+            Request::SyncGroup(_) => TimedApi::Sync,
+            Request::OffsetCommit { .. } => TimedApi::Commit,
             Request::FindCoordinator
             | Request::DescribeGroups
             | Request::TopicIds(_)
@@ -108,9 +108,9 @@ impl GroupStats {
             }
         };
         match kind {
-            Kind::Heartbeat => self.last_heartbeat = Some(now),
-            Kind::Join => self.rebalance_begins(now),
-            Kind::Sync | Kind::Commit => {}
+            TimedApi::Heartbeat => self.last_heartbeat = Some(now),
+            TimedApi::Join => self.rebalance_begins(now),
+            TimedApi::Sync | TimedApi::Commit => {}
         }
         self.sent.insert(id, (kind, now));
     }
@@ -127,17 +127,17 @@ impl GroupStats {
         };
         let time = now.saturating_duration_since(sent);
         match (kind, response) {
-            (Kind::Heartbeat, Ok(_)) => self.heartbeats.record(now, time),
-            (Kind::Commit, Ok(_)) => self.commits.record(now, time),
-            (Kind::Join, Ok(Response::JoinGroup(Ok(_)))) => self.joins.record(now, time),
-            (Kind::Sync, Ok(Response::SyncGroup(Ok(_)))) => {
+            (TimedApi::Heartbeat, Ok(_)) => self.heartbeats.record(now, time),
+            (TimedApi::Commit, Ok(_)) => self.commits.record(now, time),
+            (TimedApi::Join, Ok(Response::JoinGroup(Ok(_)))) => self.joins.record(now, time),
+            (TimedApi::Sync, Ok(Response::SyncGroup(Ok(_)))) => {
                 self.syncs.record(now, time);
                 self.rebalance_ends(now);
             }
             // MEMBER_ID_REQUIRED is a normal step of joining, not a failure (KIP-394).
-            (Kind::Join, Ok(Response::JoinGroup(Err((ErrorCode::MEMBER_ID_REQUIRED, _))))) => {}
-            (Kind::Join | Kind::Sync, _) => self.rebalance_fails(now),
-            (Kind::Heartbeat | Kind::Commit, Err(_)) => {}
+            (TimedApi::Join, Ok(Response::JoinGroup(Err((ErrorCode::MEMBER_ID_REQUIRED, _))))) => {}
+            (TimedApi::Join | TimedApi::Sync, _) => self.rebalance_fails(now),
+            (TimedApi::Heartbeat | TimedApi::Commit, Err(_)) => {}
         }
     }
 

@@ -18,7 +18,7 @@ use crate::model::{CallId, Effect};
 use crate::renewal::RENEWAL_TIMEOUT;
 
 /// A commit call of the application that has not finished yet, with the channel for its result.
-pub(super) struct Call {
+pub(super) struct CommitCall {
     reply: Reply,
     /// Whether the application passed explicit offsets, rather than committing all delivered records. An explicit
     /// offset of a topic that was deleted and recreated fails the commit. Otherwise such an offset is skipped with a
@@ -86,7 +86,7 @@ impl CoordinatorActor {
         let call = self.next_call();
         self.commits.insert(
             call,
-            Call {
+            CommitCall {
                 reply,
                 is_chosen,
                 settlement,
@@ -153,7 +153,7 @@ impl CoordinatorActor {
 
     pub(super) fn end_commit(&mut self, call: CallId, mut outcome: CommitOutcome) {
         let group = &*self.config.group_id;
-        let Some(Call {
+        let Some(CommitCall {
             reply,
             is_chosen,
             settlement,

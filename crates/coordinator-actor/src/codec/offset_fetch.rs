@@ -33,16 +33,16 @@ const MEMBER_EPOCHS: i16 = 9;
 type Topics<K> = BTreeMap<K, Vec<i32>>;
 
 /// What one response contains, or why there is none.
-type Outcome = Result<Result<Fetched, ErrorCode>, WireError>;
+type OffsetFetchResult = Result<Result<Fetched, ErrorCode>, WireError>;
 
-pub(super) struct Lookup<'a> {
+pub(super) struct OffsetFetchSender<'a> {
     pub(super) client: &'a ControlClient,
     pub(super) identity: Option<&'a Identity>,
     pub(super) config: &'a GroupConfig,
     pub(super) limit: Duration,
 }
 
-impl Lookup<'_> {
+impl OffsetFetchSender<'_> {
     /// Requests the offsets of `partitions`, or of all. A request carries either ids or names, so this may take two.
     pub(super) async fn send(
         &self,
@@ -81,7 +81,7 @@ impl Lookup<'_> {
         Ok(Response::OffsetFetch(fetched))
     }
 
-    async fn by_id(&self, topics: Topics<Uuid>, ids: &TopicIds) -> Outcome {
+    async fn by_id(&self, topics: Topics<Uuid>, ids: &TopicIds) -> OffsetFetchResult {
         let topics = topics.into_iter().map(|(id, indexes)| {
             OffsetFetchRequestTopics::default()
                 .with_topic_id(id)
@@ -98,7 +98,7 @@ impl Lookup<'_> {
         }))
     }
 
-    async fn by_name(&self, topics: Option<Topics<Arc<str>>>) -> Outcome {
+    async fn by_name(&self, topics: Option<Topics<Arc<str>>>) -> OffsetFetchResult {
         let version = self.client.version::<OffsetFetchRequest>()?;
         let topics = topics.map(|topics| {
             topics

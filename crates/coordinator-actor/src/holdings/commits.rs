@@ -11,7 +11,7 @@ use buffer_actor::{PartitionState, Stamp};
 use kafka_types::TopicPartition;
 
 use super::Holdings;
-use crate::changes::{Changes, Reading};
+use crate::changes::{Changes, OffsetReading};
 use crate::commit::{BoundOffset, BoundOffsets, CommitOutcome, Lookups};
 use crate::error::GroupError;
 use crate::messages::Selection;
@@ -178,7 +178,7 @@ impl Holdings {
     fn add(
         &mut self,
         prepared: &mut Prepared,
-        Reading { stamps, offsets }: Reading,
+        OffsetReading { stamps, offsets }: OffsetReading,
         is_complete: &impl Fn(&PartitionState, &BoundOffset) -> bool,
         now: Instant,
     ) {

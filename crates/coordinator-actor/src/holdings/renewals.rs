@@ -21,7 +21,7 @@ use crate::renewal::RenewalSchedule;
 const GIVE_WAY: Duration = Duration::from_secs(30);
 
 /// What a renewal needs to know of an owned partition.
-pub(super) trait Owned {
+pub(super) trait OwnedPartition {
     fn name(&self) -> &TopicPartition;
     fn topic_id(&self) -> Option<Uuid>;
     fn has_position(&self) -> bool;
@@ -44,7 +44,7 @@ pub(super) enum Tenure {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum OffsetSource {
     /// An OffsetFetch response.
     Inherited,
     Committed,
@@ -53,9 +53,9 @@ enum Source {
 }
 
 #[derive(Debug)]
-struct Last {
+struct LastOffset {
     offset: GroupOffset,
-    source: Source,
+    source: OffsetSource,
     /// When the group was last known to have the offset.
     known_at: Instant,
     /// A commit has repeated the offset.
@@ -65,7 +65,7 @@ struct Last {
 #[derive(Debug, Default)]
 pub(super) struct Renewals {
     /// The latest offset of each owned partition, with its metadata.
-    last: BTreeMap<TopicPartition, Last>,
+    last: BTreeMap<TopicPartition, LastOffset>,
     schedule: RenewalSchedule,
     /// The application has taken the group metadata, with which a transactional producer commits for this consumer.
     pub(super) is_identity_shared: bool,
@@ -79,8 +79,10 @@ impl Renewals {
             .get(name)
             .is_some_and(|last| last.offset.next.is_some());
         if !(has_offset && self.schedule.has_committed(name)) {
-            self.last
-                .insert(name.clone(), Last::new(offset, Source::Inherited, now));
+            self.last.insert(
+                name.clone(),
+                LastOffset::new(offset, OffsetSource::Inherited, now),
+            );
         }
     }
 
@@ -90,8 +92,10 @@ impl Renewals {
             topic_id: offset.topic_id,
             next: Some(offset.next.clone()),
         };
-        self.last
-            .insert(name.clone(), Last::new(offset, Source::Committed, now));
+        self.last.insert(
+            name.clone(),
+            LastOffset::new(offset, OffsetSource::Committed, now),
+        );
         self.schedule.committed(name, now);
     }
 
@@ -122,7 +126,7 @@ impl Renewals {
     /// Renews a partition that the commit `offsets` lacks, if it is due: in that commit, or else after one of the `lookups`.
     pub(super) fn add(
         &mut self,
-        state: &impl Owned,
+        state: &impl OwnedPartition,
         tenure: Tenure,
         offsets: &mut BoundOffsets,
         lookups: &mut Lookups,
@@ -138,7 +142,7 @@ impl Renewals {
             // The OffsetFetch response can precede the topic's first metadata.
             last.offset.topic_id = last.offset.topic_id.or(topic_id);
             match (&last.offset.next, tenure) {
-                (_, Tenure::Reader) if last.source != Source::Committed => return,
+                (_, Tenure::Reader) if last.source != OffsetSource::Committed => return,
                 _ if self.is_identity_shared => {}
                 (None, _) => return,
                 (Some(next), Tenure::Member) if last.is_current(state) => {
@@ -160,7 +164,7 @@ impl Renewals {
     /// Notes the result of a renewal's lookup, and returns the offset to write back, if that is safe.
     pub(super) fn looked_up(
         &mut self,
-        state: &impl Owned,
+        state: &impl OwnedPartition,
         tenure: Tenure,
         found: GroupOffset,
         now: Instant,
@@ -175,14 +179,15 @@ impl Renewals {
         let has_expired = found.next.is_none() && topic_id.is_some() && last.is_confirmed(state);
         // An unchanged offset keeps its leader epoch, which brokers do not always return.
         if !has_expired && !last.has(found.next.as_ref()) {
-            *last = Last::new(found, Source::Foreign(last.known_at), now);
+            *last = LastOffset::new(found, OffsetSource::Foreign(last.known_at), now);
         }
         last.known_at = now;
         let next = last.offset.next.as_ref()?;
         // The coordinator may still have the offset of a deleted topic of the same name.
         let is_of_predecessor = last.offset.topic_id.is_some_and(|id| Some(id) != topic_id);
-        let is_contested = matches!(last.source, Source::Foreign(after) if now < after + GIVE_WAY);
-        let is_of_another = last.source != Source::Committed
+        let is_contested =
+            matches!(last.source, OffsetSource::Foreign(after) if now < after + GIVE_WAY);
+        let is_of_another = last.source != OffsetSource::Committed
             && match tenure {
                 // A transaction of the application may commit the delivered records at any time.
                 Tenure::Member | Tenure::Manual => {
@@ -195,8 +200,8 @@ impl Renewals {
     }
 }
 
-impl Last {
-    const fn new(offset: GroupOffset, source: Source, known_at: Instant) -> Self {
+impl LastOffset {
+    const fn new(offset: GroupOffset, source: OffsetSource, known_at: Instant) -> Self {
         Self {
             offset,
             source,
@@ -212,24 +217,24 @@ impl Last {
     }
 
     /// Whether a member can take the group to have this offset without a lookup.
-    fn is_current(&self, state: &impl Owned) -> bool {
+    fn is_current(&self, state: &impl OwnedPartition) -> bool {
         let may_be_outdated = match self.source {
             // An application that receives records and commits none may commit them elsewhere.
-            Source::Inherited => state.has_delivered(),
-            Source::Committed => false,
-            Source::Foreign(_) => true,
+            OffsetSource::Inherited => state.has_delivered(),
+            OffsetSource::Committed => false,
+            OffsetSource::Foreign(_) => true,
         };
         !may_be_outdated && self.is_confirmed(state)
     }
 
     /// Whether the partition's current assignment has started from this offset, or has committed it successfully.
-    fn is_confirmed(&self, state: &impl Owned) -> bool {
+    fn is_confirmed(&self, state: &impl OwnedPartition) -> bool {
         self.offset.topic_id == state.topic_id()
             && state.group_offset() == self.offset.next.as_ref().map(|next| next.offset)
     }
 }
 
-impl Owned for Arc<PartitionState> {
+impl OwnedPartition for Arc<PartitionState> {
     fn name(&self) -> &TopicPartition {
         PartitionState::name(self)
     }

@@ -61,7 +61,7 @@ pub(super) struct Classic {
     state: State,
     member_id: Arc<str>,
     generation: i32,
-    assigned: Assigned,
+    assigned: LastAssignment,
     ownership: Ownership,
     /// The reason to send in the next JoinGroup request (KIP-800); `None` if the member does not need to rejoin.
     rejoin: Option<Arc<str>>,
@@ -94,7 +94,7 @@ enum State {
 
 /// The member's last assignment, even if it has been revoked since.
 #[derive(Debug, Default)]
-struct Assigned {
+struct LastAssignment {
     /// The generation of the member's last assignment; `None` before its first assignment.
     generation: Option<i32>,
     /// The name of the assignor that computed the member's last assignment.
@@ -130,7 +130,7 @@ impl Classic {
             state: State::Unjoined,
             member_id: "".into(),
             generation: -1,
-            assigned: Assigned::default(),
+            assigned: LastAssignment::default(),
             ownership: Ownership::default(),
             rejoin: None,
             unfinished_join: None,

@@ -6,8 +6,9 @@
 //! not fit within the request size limit go into the following requests.
 //!
 //! The inputs are `insert`, `handle_response`, `cancel_partitions` and `drop_deleted`. The effects are OffsetCommit
-//! requests, acknowledged offsets, metadata refreshes, and one [`Ended`] per commit that `prune` has not removed. The
-//! caller must call `expire` and `act` after each input and at the time that `due` returns.
+//! requests, acknowledged offsets, metadata refreshes, and one [`EndedCommit`] per commit that
+//! `prune` has not removed. The caller must call `expire` and `act` after each input and at the
+//! time that `due` returns.
 
 mod codes;
 mod earlier;
@@ -27,7 +28,7 @@ pub(super) use self::response::is_between_generations;
 use self::size::{SizeLimit, Split};
 use self::topics::MissingPartitions;
 pub(super) use self::topics::is_replaced;
-use self::waiters::{Key, Waiters};
+use self::waiters::{CommitKey, Waiters};
 use super::context::{Context, Retry};
 #[cfg(test)]
 use super::tests::commit_cost::count_visit;
@@ -37,9 +38,9 @@ use crate::model::{CallId, Connection, Effect, Identity, Note, Request, RequestI
 
 #[derive(Debug, Default)]
 pub(super) struct Commits {
-    in_flight: Option<InFlight>,
-    queued: Batch,
-    next_key: Key,
+    in_flight: Option<SentOffsetCommit>,
+    queued: MergedCommits,
+    next_key: CommitKey,
     retry: Retry,
     size: SizeLimit,
     missing: MissingPartitions,
@@ -48,11 +49,11 @@ pub(super) struct Commits {
 }
 
 #[derive(Debug)]
-struct InFlight {
+struct SentOffsetCommit {
     id: RequestId,
     /// The commits whose result depends on the OffsetCommit request in flight, with all their offsets. This includes
     /// offsets that the request size limit kept out of the request.
-    batch: Batch,
+    batch: MergedCommits,
     split: Split,
     identity: Option<Identity>,
     connection: Connection,
@@ -63,14 +64,14 @@ struct InFlight {
 }
 
 #[derive(Debug, Default)]
-struct Batch {
+struct MergedCommits {
     offsets: BoundOffsets,
     waiters: Waiters,
     /// The partitions whose offsets have not been compared with the current metadata yet. `None` stands for all.
     unchecked: Option<Vec<TopicPartition>>,
 }
 
-impl Batch {
+impl MergedCommits {
     /// Removes the offsets of those `partitions` that belong to no pending commit, for example because their commit has
     /// timed out, so that they are not sent.
     fn drop_unawaited<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
@@ -95,8 +96,8 @@ struct Waiter {
 }
 
 impl Waiter {
-    fn end(self) -> Ended {
-        Ended {
+    fn end(self) -> EndedCommit {
+        EndedCommit {
             requester: self.requester,
             outcome: self.outcome,
         }
@@ -104,7 +105,7 @@ impl Waiter {
 
     /// Ends the commit at its deadline. If it waits only for unknown partitions, the coordinator is not the cause, so
     /// those partitions fail with their own errors instead of `timeout`.
-    fn expire(mut self, timeout: GroupError) -> Ended {
+    fn expire(mut self, timeout: GroupError) -> EndedCommit {
         if self.unknown.is_empty()
             || self
                 .partitions
@@ -117,8 +118,8 @@ impl Waiter {
         self.end()
     }
 
-    fn abort(self, error: GroupError) -> Ended {
-        Ended {
+    fn abort(self, error: GroupError) -> EndedCommit {
+        EndedCommit {
             requester: self.requester,
             outcome: self.outcome.abort(self.partitions, error),
         }
@@ -146,7 +147,7 @@ impl Requester {
 
 /// A finished commit and its outcome.
 #[derive(Debug)]
-pub(super) struct Ended {
+pub(super) struct EndedCommit {
     pub(super) requester: Requester,
     pub(super) outcome: CommitOutcome,
 }
@@ -161,7 +162,7 @@ impl Commits {
     }
 
     /// The commits in flight, and the queued ones.
-    fn batches(&self) -> impl Iterator<Item = &Batch> {
+    fn batches(&self) -> impl Iterator<Item = &MergedCommits> {
         let in_flight = self.in_flight.iter().map(|sent| &sent.batch);
         in_flight.chain([&self.queued])
     }
@@ -241,7 +242,7 @@ impl Commits {
         &mut self,
         identity: Option<Result<Option<Identity>, GroupError>>,
         connection: Connection,
-        ended: &mut Vec<Ended>,
+        ended: &mut Vec<EndedCommit>,
         context: &mut Context<'_>,
     ) {
         if self.in_flight.is_some() || self.queued.waiters.is_empty() {
@@ -279,7 +280,7 @@ impl Commits {
             offsets,
         };
         if let Some(id) = context.send_on(connection, request) {
-            self.in_flight = Some(InFlight {
+            self.in_flight = Some(SentOffsetCommit {
                 id,
                 batch: std::mem::take(&mut self.queued),
                 split,
@@ -291,7 +292,7 @@ impl Commits {
     }
 
     /// Fails all queued commits.
-    pub(super) fn fail_all(&mut self, error: &GroupError, ended: &mut Vec<Ended>) {
+    pub(super) fn fail_all(&mut self, error: &GroupError, ended: &mut Vec<EndedCommit>) {
         let waiters = std::mem::take(&mut self.queued).waiters.drain();
         ended.extend(waiters.map(|(_, waiter)| waiter.abort(error.clone())));
     }
@@ -302,7 +303,7 @@ impl Commits {
         &mut self,
         partitions: &[TopicPartition],
         cause: Option<&WireError>,
-        ended: &mut Vec<Ended>,
+        ended: &mut Vec<EndedCommit>,
         context: &Context<'_>,
     ) {
         if partitions.is_empty() {
@@ -335,7 +336,7 @@ impl Commits {
     pub(super) fn drop_deleted(
         &mut self,
         before: &ClusterSnapshot,
-        ended: &mut Vec<Ended>,
+        ended: &mut Vec<EndedCommit>,
         context: &Context<'_>,
     ) {
         let error = |name: &TopicPartition, offset: &BoundOffset| match offset.topic_id {
@@ -352,7 +353,7 @@ impl Commits {
     pub(super) fn drop_lost_with_topic(
         &mut self,
         partitions: &BTreeSet<&TopicPartition>,
-        ended: &mut Vec<Ended>,
+        ended: &mut Vec<EndedCommit>,
         context: &Context<'_>,
     ) {
         let error = |name: &TopicPartition, _: &BoundOffset| {
@@ -385,9 +386,9 @@ impl Commits {
         &mut self,
         among: Option<Vec<TopicPartition>>,
         error: impl Fn(&TopicPartition, &BoundOffset) -> Option<GroupError>,
-        ended: &mut Vec<Ended>,
+        ended: &mut Vec<EndedCommit>,
     ) {
-        let Batch {
+        let MergedCommits {
             offsets, waiters, ..
         } = &mut self.queued;
         let failure = |(name, offset): (&TopicPartition, &BoundOffset)| {
@@ -429,7 +430,7 @@ impl Commits {
     pub(super) fn expire(
         &mut self,
         last: Option<&WireError>,
-        ended: &mut Vec<Ended>,
+        ended: &mut Vec<EndedCommit>,
         context: &Context<'_>,
     ) {
         let error = || GroupError::TimedOut {
@@ -469,7 +470,10 @@ impl Commits {
 
 /// Returns a finished manual commit's outcome to the application. For an automatic commit, which has no caller, it only
 /// logs a failure.
-pub(super) fn report_outcome(Ended { requester, outcome }: Ended, context: &mut Context<'_>) {
+pub(super) fn report_outcome(
+    EndedCommit { requester, outcome }: EndedCommit,
+    context: &mut Context<'_>,
+) {
     if let Requester::Call(call) = requester {
         context.push(Effect::Committed(call, outcome));
     } else if let Err(error) = outcome.result() {

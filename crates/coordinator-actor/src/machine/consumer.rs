@@ -26,7 +26,7 @@ use self::leaving::leave_epoch;
 use self::names::TopicNames;
 use self::recreation::IdCheck;
 use self::sent_fields::SentFields;
-use self::session::Session;
+use self::session::SessionTimeout;
 use super::context::{Context, Retry};
 use super::finder::rejection_error;
 use super::leave::Leave;
@@ -84,7 +84,7 @@ pub(super) struct Consumer {
     heartbeat: Option<RequestId>,
     next_heartbeat: Option<Instant>,
     interval: Duration,
-    session: Session,
+    session: SessionTimeout,
     retry: Retry,
     leaving: Option<Leaving>,
     /// The application exceeded `max.poll.interval.ms` and has not polled since.
@@ -134,7 +134,7 @@ impl Consumer {
             heartbeat: None,
             next_heartbeat: None,
             interval: Duration::ZERO,
-            session: Session::Estimated,
+            session: SessionTimeout::Estimated,
             retry: Retry::default(),
             leaving: None,
             is_late: false,
@@ -381,7 +381,7 @@ impl Membership for Consumer {
     }
 
     fn assume_session_timeout(&mut self, timeout: Duration) {
-        self.session = Session::Stated(timeout);
+        self.session = SessionTimeout::Stated(timeout);
     }
 
     fn id_and_generation(&self) -> (Arc<str>, i32) {

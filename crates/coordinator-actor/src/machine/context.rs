@@ -35,7 +35,7 @@ pub(super) struct Context<'a> {
     pub(super) may_leave: bool,
     /// The deadline of the close in progress, if any.
     pub(super) closes_at: Option<Instant>,
-    pub(super) verdict: &'a mut Verdict,
+    pub(super) failures: &'a mut PendingFailures,
     pub(super) jitter: &'a mut Jitter,
     pub(super) requests: &'a mut Requests,
     pub(super) stats: &'a mut GroupStats,
@@ -97,18 +97,18 @@ impl Context<'_> {
     /// Marks the coordinator as unknown, because it is unreachable or has moved.
     pub(super) fn lose_coordinator(&mut self, why: &'static str, error: Option<WireError>) {
         self.coordinator = None;
-        self.verdict.lost = Some((why, error));
+        self.failures.lost = Some((why, error));
     }
 
     /// Reports a fatal error, which stops the membership until the application subscribes again.
     pub(super) fn fail(&mut self, error: GroupError) {
-        self.verdict.fatal = Some(error);
+        self.failures.fatal = Some(error);
     }
 
     /// Reports to the application that the broker rejected the member with a non-retriable error, such as a missing
     /// ACL. The membership continues, and the request is retried after a backoff.
     pub(super) fn reject(&mut self, error: GroupError) {
-        self.verdict.rejected = Some(error);
+        self.failures.rejected = Some(error);
     }
 
     /// Reports an error that fails one poll and does not affect the membership.
@@ -128,7 +128,7 @@ impl Context<'_> {
 /// Events that one component of the state machine records for the whole machine to act on: the loss of the coordinator,
 /// a fatal error, or the broker's rejection of the member.
 #[derive(Debug, Default)]
-pub(super) struct Verdict {
+pub(super) struct PendingFailures {
     pub(super) lost: Option<(&'static str, Option<WireError>)>,
     pub(super) fatal: Option<GroupError>,
     pub(super) rejected: Option<GroupError>,

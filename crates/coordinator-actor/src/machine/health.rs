@@ -35,7 +35,7 @@ impl Activity {
 
 #[derive(Debug, Default)]
 pub(super) struct Health {
-    failing: BTreeMap<Activity, Failing>,
+    failing: BTreeMap<Activity, FailingActivity>,
     /// The kind of work (membership, offset lookup or commit) whose failure was most recently reported to the
     /// application.
     reported: Option<Activity>,
@@ -44,7 +44,7 @@ pub(super) struct Health {
 }
 
 #[derive(Debug)]
-struct Failing {
+struct FailingActivity {
     streak: Streak<WireError>,
     /// Whether the join itself is what fails: JoinGroup timed out, or the member keeps being removed from the group.
     /// Such a failure is reported to the application even while a JoinGroup request is in flight, whereas other
@@ -58,7 +58,7 @@ struct Failing {
     is_escalated: bool,
 }
 
-impl Failing {
+impl FailingActivity {
     /// An ambiguous error is final once it is reported, so a response must show that it has lasted. Elapsed time does
     /// not show that, because a frozen process sends no retries.
     fn is_reportable(&self) -> bool {
@@ -155,7 +155,7 @@ impl Health {
         let mut streak = Streak::new(cause.clone(), began, period(context));
         streak.record(cause, context.now);
         streak.report_at(report_at);
-        let failing = Failing {
+        let failing = FailingActivity {
             streak,
             includes_join: join_timed_out || removed_before.is_some(),
             is_dormant: false,

@@ -25,9 +25,9 @@ use crate::model::{
 
 #[derive(Debug, Default)]
 pub(super) struct CommittedOffsets {
-    in_flight: Option<InFlight>,
-    positions: BTreeMap<PartitionId, Wanted>,
-    calls: Vec<Call>,
+    in_flight: Option<SentOffsetFetch>,
+    positions: BTreeMap<PartitionId, PositionLookup>,
+    calls: Vec<LookupCall>,
     retry: Retry,
     /// Whether the last OffsetFetch request was for all of the group's partitions. Such requests alternate with
     /// requests for listed partitions, so that a partition that keeps failing cannot starve a call for all offsets.
@@ -35,12 +35,12 @@ pub(super) struct CommittedOffsets {
     /// The coordinator did not know a topic id of the last request.
     had_unknown_id: bool,
     pub(super) safe_reset: Option<SafeReset>,
-    pub(super) start: Start,
+    pub(super) start: LookupStart,
 }
 
 /// When the lookup of a position begins.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Start {
+pub(super) enum LookupStart {
     /// The actor may never receive metadata.
     #[default]
     AtOnce,
@@ -48,7 +48,7 @@ pub(super) enum Start {
     AfterMetadata,
 }
 
-impl Start {
+impl LookupStart {
     fn defers(self, name: &TopicPartition, cluster: &ClusterSnapshot) -> bool {
         self == Self::AfterMetadata
             && !cluster.topics.contains_key(name.topic())
@@ -57,13 +57,13 @@ impl Start {
 }
 
 #[derive(Debug)]
-struct InFlight {
+struct SentOffsetFetch {
     id: RequestId,
     identity: Option<Identity>,
 }
 
 #[derive(Debug)]
-struct Wanted {
+struct PositionLookup {
     epoch: FetchEpoch,
     name: TopicPartition,
     earlier: EarlierCommits,
@@ -86,7 +86,7 @@ pub(super) enum Unstable {
 }
 
 #[derive(Debug)]
-struct Call {
+struct LookupCall {
     id: CallId,
     missing: BTreeSet<TopicPartition>,
     /// Whether the application requested all of the group's committed offsets, which needs a separate OffsetFetch
@@ -125,7 +125,7 @@ impl CommittedOffsets {
         commits: &Commits,
     ) {
         let earlier = commits.before_lookup(Some(std::slice::from_ref(&name)));
-        let wanted = Wanted {
+        let wanted = PositionLookup {
             epoch,
             name,
             earlier,
@@ -150,7 +150,7 @@ impl CommittedOffsets {
         deadline: Instant,
         commits: &Commits,
     ) {
-        self.calls.push(Call {
+        self.calls.push(LookupCall {
             id,
             wants_all: partitions.is_none(),
             unstable,
@@ -231,7 +231,7 @@ impl CommittedOffsets {
             partitions: (!all).then(|| partitions.into_iter().collect()),
         };
         if let Some(id) = context.send(request) {
-            self.in_flight = Some(InFlight { id, identity });
+            self.in_flight = Some(SentOffsetFetch { id, identity });
             self.was_for_all = all;
             for wanted in self.positions.values_mut() {
                 let topic = wanted.name.topic();

@@ -47,20 +47,20 @@ pub(super) struct Ownership {
 
 #[derive(Debug)]
 struct Handover {
-    kind: Kind,
+    kind: HandoverKind,
     partitions: Vec<TopicPartition>,
     deadline: Instant,
     /// Whether the automatic commit of the revoked partitions waits for the next poll, which shows that the application
     /// has finished processing the delivered records. It is false after an unsubscribe, because the application may
     /// never poll again.
     waits_for_poll: bool,
-    stage: Stage,
+    stage: HandoverStage,
     /// After an unsubscribe, the time at which the member stops waiting for a poll that calls the rebalance listener.
     absent_until: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum HandoverKind {
     Revoked,
     /// The partitions are lost: the member was removed from the group, so other members may already own them.
     Lost,
@@ -72,7 +72,7 @@ enum Kind {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum HandoverStage {
     Begin,
     /// The revocation waits for the next poll, which shows that the application has processed the delivered records, so
     /// that the automatic commit can include them. The id is that of the `Checkpoint` event that the poll must handle.
@@ -97,12 +97,15 @@ enum Stage {
 
 impl Handover {
     const fn is_held(&self) -> bool {
-        matches!(self.stage, Stage::Inspect | Stage::Uncommitted(_))
+        matches!(
+            self.stage,
+            HandoverStage::Inspect | HandoverStage::Uncommitted(_)
+        )
     }
 
     fn drain(&mut self, context: &mut Context<'_>) {
-        if self.stage != Stage::Drain {
-            self.stage = Stage::Drain;
+        if self.stage != HandoverStage::Drain {
+            self.stage = HandoverStage::Drain;
             context.push(Effect::Release(self.partitions.clone()));
         }
     }
@@ -125,7 +128,7 @@ impl Ownership {
         let going = self
             .handovers
             .iter()
-            .filter(|handover| handover.kind == Kind::Revoked);
+            .filter(|handover| handover.kind == HandoverKind::Revoked);
         let going = going.flat_map(|handover| &handover.partitions);
         self.owned.iter().chain(going).cloned().collect()
     }
@@ -153,7 +156,11 @@ impl Ownership {
         lost: bool,
         context: &mut Context<'_>,
     ) {
-        let kind = if lost { Kind::Lost } else { Kind::Revoked };
+        let kind = if lost {
+            HandoverKind::Lost
+        } else {
+            HandoverKind::Revoked
+        };
         self.give_up(kind, partitions, context);
     }
 
@@ -163,23 +170,28 @@ impl Ownership {
         partitions: Vec<TopicPartition>,
         context: &mut Context<'_>,
     ) {
-        self.give_up(Kind::Deleted, partitions, context);
+        self.give_up(HandoverKind::Deleted, partitions, context);
     }
 
     /// The partitions that were lost with their topic, and whose handover has not ended.
     pub(super) fn deleted(&self) -> impl Iterator<Item = &TopicPartition> {
         let handovers = self.handovers.iter();
-        let deleted = handovers.filter(|handover| handover.kind == Kind::Deleted);
+        let deleted = handovers.filter(|handover| handover.kind == HandoverKind::Deleted);
         deleted.flat_map(|handover| &handover.partitions)
     }
 
     pub(super) fn is_losing_deleted(&self) -> bool {
         self.handovers
             .front()
-            .is_some_and(|handover| handover.kind == Kind::Deleted)
+            .is_some_and(|handover| handover.kind == HandoverKind::Deleted)
     }
 
-    fn give_up(&mut self, kind: Kind, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {
+    fn give_up(
+        &mut self,
+        kind: HandoverKind,
+        partitions: Vec<TopicPartition>,
+        context: &mut Context<'_>,
+    ) {
         if partitions.is_empty() {
             return;
         }
@@ -187,16 +199,16 @@ impl Ownership {
         for partition in &partitions {
             self.owned.remove(partition);
         }
-        if kind == Kind::Lost {
+        if kind == HandoverKind::Lost {
             self.relinquished.extend(partitions.iter().cloned());
         }
-        let event = if kind == Kind::Revoked {
+        let event = if kind == HandoverKind::Revoked {
             RebalanceEvent::Revoked
         } else {
             RebalanceEvent::Lost
         };
         self.history.record(context.now, event, &partitions);
-        let abandoned = (kind == Kind::Deleted).then(|| partitions.clone());
+        let abandoned = (kind == HandoverKind::Deleted).then(|| partitions.clone());
         self.queue(kind, partitions, context);
         context.push(Effect::Assign(self.owned.iter().cloned().collect()));
         if let Some(partitions) = abandoned {
@@ -205,13 +217,18 @@ impl Ownership {
         self.advance(context);
     }
 
-    fn queue(&mut self, kind: Kind, partitions: Vec<TopicPartition>, context: &Context<'_>) {
+    fn queue(
+        &mut self,
+        kind: HandoverKind,
+        partitions: Vec<TopicPartition>,
+        context: &Context<'_>,
+    ) {
         self.handovers.push_back(Handover {
             kind,
             partitions,
             deadline: context.now + context.config.max_poll_interval,
             waits_for_poll: true,
-            stage: Stage::Begin,
+            stage: HandoverStage::Begin,
             absent_until: None,
         });
     }
@@ -221,7 +238,7 @@ impl Ownership {
         // Newly assigned partitions may still be queued until an earlier revocation ends. They are discarded, and the
         // rebalance listener is never called for them.
         self.handovers
-            .retain(|handover| handover.kind != Kind::Assigned);
+            .retain(|handover| handover.kind != HandoverKind::Assigned);
         if lost {
             self.is_removed = true;
             // A member that was removed from the group cannot commit, so pending revocations stop waiting for manual
@@ -239,17 +256,19 @@ impl Ownership {
         for handover in &mut self.handovers {
             handover.waits_for_poll = false;
             match handover.stage {
-                Stage::Checkpoint(_) => {
-                    handover.stage = Stage::Commit;
+                HandoverStage::Checkpoint(_) => {
+                    handover.stage = HandoverStage::Commit;
                     context.push(Effect::Collect(Some(handover.partitions.clone())));
                 }
-                Stage::Callback(_) => handover.absent_until = Some(context.now + LISTENER_GRACE),
-                Stage::Begin
-                | Stage::Commit
-                | Stage::Recommit
-                | Stage::Inspect
-                | Stage::Uncommitted(_)
-                | Stage::Drain => {}
+                HandoverStage::Callback(_) => {
+                    handover.absent_until = Some(context.now + LISTENER_GRACE)
+                }
+                HandoverStage::Begin
+                | HandoverStage::Commit
+                | HandoverStage::Recommit
+                | HandoverStage::Inspect
+                | HandoverStage::Uncommitted(_)
+                | HandoverStage::Drain => {}
             }
         }
     }
@@ -267,7 +286,7 @@ impl Ownership {
     pub(super) fn assign(&mut self, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {
         self.is_removed = false;
         if context.config.has_listener {
-            self.queue(Kind::Assigned, partitions, context);
+            self.queue(HandoverKind::Assigned, partitions, context);
             self.advance(context);
         } else {
             self.own(partitions, context);
@@ -307,20 +326,20 @@ impl Ownership {
         }
         if let Some(handover) = self.handovers.front_mut() {
             match handover.stage {
-                Stage::Checkpoint(id) if id <= event => {
-                    handover.stage = Stage::Commit;
+                HandoverStage::Checkpoint(id) if id <= event => {
+                    handover.stage = HandoverStage::Commit;
                     context.push(Effect::Collect(Some(handover.partitions.clone())));
                 }
-                Stage::Callback(id)
+                HandoverStage::Callback(id)
                     if id <= event
                         && self.commits_after_listener
-                        && handover.kind == Kind::Revoked =>
+                        && handover.kind == HandoverKind::Revoked =>
                 {
-                    handover.stage = Stage::Recommit;
+                    handover.stage = HandoverStage::Recommit;
                     handover.absent_until = None;
                     context.push(Effect::Collect(Some(handover.partitions.clone())));
                 }
-                Stage::Callback(id) | Stage::Uncommitted(id) if id <= event => {
+                HandoverStage::Callback(id) | HandoverStage::Uncommitted(id) if id <= event => {
                     handover.drain(context)
                 }
                 _ => {}
@@ -350,8 +369,9 @@ impl Ownership {
         };
         if !has_uncommitted {
             handover.drain(context);
-        } else if handover.stage == Stage::Inspect {
-            handover.stage = Stage::Uncommitted(self.emit(RebalanceEvent::Checkpoint, context));
+        } else if handover.stage == HandoverStage::Inspect {
+            handover.stage =
+                HandoverStage::Uncommitted(self.emit(RebalanceEvent::Checkpoint, context));
         }
         self.handovers.push_front(handover);
     }
@@ -362,7 +382,7 @@ impl Ownership {
         let draining = self
             .handovers
             .iter()
-            .filter(|handover| handover.stage == Stage::Drain);
+            .filter(|handover| handover.stage == HandoverStage::Drain);
         draining.flat_map(|handover| &handover.partitions)
     }
 
@@ -386,8 +406,8 @@ impl Ownership {
     ) -> bool {
         let mut has_released = false;
         while let Some(first) = self.handovers.front()
-            && first.stage == Stage::Drain
-            && (first.kind != Kind::Revoked || !is_committing(&first.partitions))
+            && first.stage == HandoverStage::Drain
+            && (first.kind != HandoverKind::Revoked || !is_committing(&first.partitions))
         {
             self.end_first(context);
             self.advance(context);
@@ -399,8 +419,10 @@ impl Ownership {
     /// Advances the oldest pending revocation after its automatic commit has succeeded or failed.
     pub(super) fn committed(&mut self, context: &mut Context<'_>) {
         match self.handovers.front_mut() {
-            Some(handover) if handover.stage == Stage::Commit => self.call_listener(context),
-            Some(handover) if handover.stage == Stage::Recommit => handover.drain(context),
+            Some(handover) if handover.stage == HandoverStage::Commit => {
+                self.call_listener(context)
+            }
+            Some(handover) if handover.stage == HandoverStage::Recommit => handover.drain(context),
             _ => {}
         }
     }
@@ -438,7 +460,7 @@ impl Ownership {
             if let Some(late) = self.handovers.front()
                 && !matches!(
                     late.stage,
-                    Stage::Callback(_) | Stage::Recommit | Stage::Drain
+                    HandoverStage::Callback(_) | HandoverStage::Recommit | HandoverStage::Drain
                 )
                 && context.config.has_listener
             {
@@ -456,7 +478,7 @@ impl Ownership {
             return;
         };
         ended.drain(context);
-        if ended.kind == Kind::Revoked {
+        if ended.kind == HandoverKind::Revoked {
             self.relinquished.extend(ended.partitions);
         }
     }
@@ -469,31 +491,33 @@ impl Ownership {
 
     fn advance(&mut self, context: &mut Context<'_>) {
         while let Some(handover) = self.handovers.front()
-            && handover.stage == Stage::Begin
+            && handover.stage == HandoverStage::Begin
         {
             match handover.kind {
-                Kind::Revoked
+                HandoverKind::Revoked
                     if context.config.auto_commit.is_some() && !handover.waits_for_poll =>
                 {
                     context.push(Effect::Collect(Some(handover.partitions.clone())));
                     if let Some(handover) = self.handovers.front_mut() {
-                        handover.stage = Stage::Commit;
+                        handover.stage = HandoverStage::Commit;
                     }
                 }
-                Kind::Revoked if context.config.auto_commit.is_some() => {
+                HandoverKind::Revoked if context.config.auto_commit.is_some() => {
                     let id = self.emit(RebalanceEvent::Checkpoint, context);
                     if let Some(handover) = self.handovers.front_mut() {
-                        handover.stage = Stage::Checkpoint(id);
+                        handover.stage = HandoverStage::Checkpoint(id);
                     }
                 }
-                Kind::Revoked if holds_for_commits(context) => {
+                HandoverKind::Revoked if holds_for_commits(context) => {
                     if let Some(handover) = self.handovers.front_mut() {
-                        handover.stage = Stage::Inspect;
+                        handover.stage = HandoverStage::Inspect;
                     }
                     self.inspect(context);
                 }
-                Kind::Revoked | Kind::Lost | Kind::Deleted => self.call_listener(context),
-                Kind::Assigned => {
+                HandoverKind::Revoked | HandoverKind::Lost | HandoverKind::Deleted => {
+                    self.call_listener(context)
+                }
+                HandoverKind::Assigned => {
                     let Some(assigned) = self.handovers.pop_front() else {
                         return;
                     };
@@ -523,12 +547,12 @@ impl Ownership {
         }
         let partitions = handover.partitions.clone();
         let event = match handover.kind {
-            Kind::Lost | Kind::Deleted => RebalanceEvent::Lost(partitions),
-            Kind::Revoked | Kind::Assigned => RebalanceEvent::Revoked(partitions),
+            HandoverKind::Lost | HandoverKind::Deleted => RebalanceEvent::Lost(partitions),
+            HandoverKind::Revoked | HandoverKind::Assigned => RebalanceEvent::Revoked(partitions),
         };
         let id = self.emit(event, context);
         if let Some(handover) = self.handovers.front_mut() {
-            handover.stage = Stage::Callback(id);
+            handover.stage = HandoverStage::Callback(id);
             let has_resigned = !handover.waits_for_poll;
             handover.absent_until = has_resigned.then(|| context.now + LISTENER_GRACE);
         }

@@ -6,7 +6,7 @@ use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 
 use super::auto_commit::AutoCommit;
-use super::commits::{self, Commits, Ended, Requester};
+use super::commits::{self, Commits, EndedCommit, Requester};
 use super::context::Context;
 use super::finder::Finder;
 use super::health::{Activity, Health};
@@ -28,7 +28,7 @@ pub(super) struct Parts<'a> {
     pub(super) health: &'a mut Health,
     pub(super) has_failed: &'a mut bool,
     pub(super) auto_commit: &'a mut Option<AutoCommit>,
-    pub(super) ended: &'a mut Vec<Ended>,
+    pub(super) ended: &'a mut Vec<EndedCommit>,
 }
 
 impl Parts<'_> {
@@ -87,7 +87,7 @@ impl Parts<'_> {
         }
         // A response from the coordinator resets the FindCoordinator backoff, unless it is an error such as
         // NOT_COORDINATOR. Otherwise a broker that keeps returning that error would be rediscovered in a tight loop.
-        if has_response && context.verdict.lost.is_none() {
+        if has_response && context.failures.lost.is_none() {
             self.finder.confirm_working();
         }
     }
@@ -250,7 +250,7 @@ impl Parts<'_> {
             .expire(cause(Activity::Commit), self.ended, context);
         self.committed.expire(cause(Activity::Lookup), context);
         loop {
-            self.apply_verdict(context);
+            self.apply_failures(context);
             self.report_failures(context);
             self.release(context);
             // Commits are sent before the membership's requests, because a JoinGroup request would block the
@@ -261,7 +261,7 @@ impl Parts<'_> {
             } else {
                 self.member.act(context);
             }
-            self.apply_verdict(context);
+            self.apply_failures(context);
             self.send_commits(context);
             let by_epoch = self.identity(context).filter(|identity| identity.by_epoch);
             self.committed.act(by_epoch.clone(), self.commits, context);
@@ -319,14 +319,14 @@ impl Parts<'_> {
 
     /// Acts on the loss of the coordinator, the broker's rejection of the member, or a fatal error, if a component has
     /// recorded any of them while handling the current input.
-    fn apply_verdict(&mut self, context: &mut Context<'_>) {
-        if let Some((why, error)) = context.verdict.lost.take() {
+    fn apply_failures(&mut self, context: &mut Context<'_>) {
+        if let Some((why, error)) = context.failures.lost.take() {
             self.finder.lost(why, error, context);
         }
-        if let Some(error) = context.verdict.rejected.take() {
+        if let Some(error) = context.failures.rejected.take() {
             self.health.report(Activity::Membership, error, context);
         }
-        if let Some(error) = context.verdict.fatal.take() {
+        if let Some(error) = context.failures.fatal.take() {
             // After a fatal error the member leaves the group, which would otherwise wait for the member's session to
             // expire. A fenced member does not leave, because another instance has already replaced it.
             if !matches!(error, GroupError::Fenced { .. })

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use super::commits::{Commits, Ended, Requester};
+use super::commits::{Commits, EndedCommit, Requester};
 use super::context::Context;
 use crate::commit::{BoundOffsets, GroupOffset, Lookups};
 use crate::model::{CallId, Effect, Identity, Note, Request, RequestId, Response};
@@ -27,17 +27,17 @@ pub(super) struct WriteBack {
     queued: Lookups,
     /// The partitions of the lookup in flight that may still be written.
     requested: Lookups,
-    stage: Stage,
+    stage: WriteBackStage,
     /// The end of the attempt in progress, if any.
     deadline: Option<Instant>,
     /// The calls that wait for the attempt, because the process may end as soon as they return.
     callers: BTreeSet<CallId>,
-    held: Vec<Ended>,
+    held: Vec<EndedCommit>,
     is_failing: bool,
 }
 
 #[derive(Debug, Default)]
-enum Stage {
+enum WriteBackStage {
     #[default]
     Idle,
     Reading(RequestId),
@@ -88,7 +88,7 @@ impl WriteBack {
 
     /// Keeps a commit's result until the attempt has ended, or else returns it. A revocation waits, because its partitions cannot be
     /// renewed once they are released. Calls return in their order.
-    pub(super) fn hold(&mut self, ended: Ended) -> Option<Ended> {
+    pub(super) fn hold(&mut self, ended: EndedCommit) -> Option<EndedCommit> {
         let waits = match ended.requester {
             Requester::Call(call) => self.callers.contains(&call) || !self.held.is_empty(),
             Requester::Handover => !self.is_idle(),
@@ -105,13 +105,13 @@ impl WriteBack {
         &mut self,
         identity: Option<Identity>,
         commits: &Commits,
-        ended: &mut Vec<Ended>,
+        ended: &mut Vec<EndedCommit>,
         context: &mut Context<'_>,
     ) {
         let Some(deadline) = self.deadline else {
             return;
         };
-        if matches!(self.stage, Stage::Idle) && context.now < deadline {
+        if matches!(self.stage, WriteBackStage::Idle) && context.now < deadline {
             // A commit that is being retried could take effect between the lookup and the write.
             self.queued.retain(|name, _| !commits.is_pending(name));
             if !self.queued.is_empty() {
@@ -126,11 +126,11 @@ impl WriteBack {
                 };
                 if let Some(id) = context.send(request) {
                     self.requested = std::mem::take(&mut self.queued);
-                    self.stage = Stage::Reading(id);
+                    self.stage = WriteBackStage::Reading(id);
                 }
             }
         }
-        let is_done = matches!(self.stage, Stage::Idle) && self.queued.is_empty();
+        let is_done = matches!(self.stage, WriteBackStage::Idle) && self.queued.is_empty();
         if is_done || deadline <= context.now {
             // A request in flight keeps its stage, so that a silent coordinator does not receive one for each commit.
             self.deadline = None;
@@ -143,9 +143,9 @@ impl WriteBack {
 
     pub(super) fn awaits(&self, id: RequestId) -> bool {
         match &self.stage {
-            Stage::Reading(sent) => *sent == id,
-            Stage::Writing(sent) => sent.contains(&id),
-            Stage::Idle | Stage::Deciding => false,
+            WriteBackStage::Reading(sent) => *sent == id,
+            WriteBackStage::Writing(sent) => sent.contains(&id),
+            WriteBackStage::Idle | WriteBackStage::Deciding => false,
         }
     }
 
@@ -162,7 +162,7 @@ impl WriteBack {
         };
         match (error, &self.stage) {
             // An open transaction is about to commit an offset itself.
-            (Some(ErrorCode::UNSTABLE_OFFSET_COMMIT), _) | (None, Stage::Reading(_)) => {}
+            (Some(ErrorCode::UNSTABLE_OFFSET_COMMIT), _) | (None, WriteBackStage::Reading(_)) => {}
             (None, _) => self.is_failing = false,
             (Some(error), _) => {
                 if !self.is_failing {
@@ -172,19 +172,19 @@ impl WriteBack {
             }
         }
         match (&mut self.stage, response) {
-            (Stage::Reading(_), Ok(Response::OffsetFetch(Ok(fetched)))) => {
+            (WriteBackStage::Reading(_), Ok(Response::OffsetFetch(Ok(fetched)))) => {
                 let found = fetched.into_iter().filter_map(|(name, next)| {
                     let topic_id = *self.requested.get(&name)?;
                     let next = next.ok()?;
                     Some((name, GroupOffset { topic_id, next }))
                 });
                 context.push(Effect::LookedUp(found.collect()));
-                self.stage = Stage::Deciding;
+                self.stage = WriteBackStage::Deciding;
             }
-            (Stage::Writing(sent), _) if sent.len() > 1 => {
+            (WriteBackStage::Writing(sent), _) if sent.len() > 1 => {
                 sent.remove(&id);
             }
-            _ => self.stage = Stage::Idle,
+            _ => self.stage = WriteBackStage::Idle,
         }
         error.unwrap_or(ErrorCode::NONE)
     }
@@ -211,9 +211,9 @@ impl WriteBack {
             }));
         }
         self.stage = if sent.is_empty() {
-            Stage::Idle
+            WriteBackStage::Idle
         } else {
-            Stage::Writing(sent)
+            WriteBackStage::Writing(sent)
         };
     }
 }

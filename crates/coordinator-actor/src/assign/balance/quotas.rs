@@ -21,14 +21,14 @@ pub(super) struct Quotas {
 }
 
 /// The lowest and the highest quota that is still possible. Two ranges are either equal or disjoint.
-type Range = (usize, usize);
+type QuotaRange = (usize, usize);
 
 impl Quotas {
     pub(super) fn new(pools: &Pools<'_>, steps: &mut Steps) -> Self {
         let members = pools.members();
         let partitions = pools.audiences.iter().map(|one| one.partitions).sum();
         // The members come first and the audiences follow, here and as the nodes of the network.
-        let mut ranges: Vec<Range> = vec![(0, 0); members];
+        let mut ranges: Vec<QuotaRange> = vec![(0, 0); members];
         for rank in pools.audiences.iter().flat_map(|one| one.ranks) {
             ranges[*rank] = (1, partitions);
         }
@@ -43,7 +43,7 @@ impl Quotas {
 }
 
 /// Splits each range that has more than one quota left.
-fn split(ranges: &mut [Range], pools: &Pools<'_>, steps: &mut Steps) {
+fn split(ranges: &mut [QuotaRange], pools: &Pools<'_>, steps: &mut Steps) {
     let members = pools.members();
     let limits = limits(ranges, pools);
     let mut network = Network::new(ranges.len());
@@ -73,9 +73,9 @@ fn split(ranges: &mut [Range], pools: &Pools<'_>, steps: &mut Steps) {
 
 /// Chooses where to split each range that has more than one quota left. The average load of its members settles an
 /// even group in two rounds.
-fn limits(ranges: &[Range], pools: &Pools<'_>) -> BTreeMap<Range, usize> {
+fn limits(ranges: &[QuotaRange], pools: &Pools<'_>) -> BTreeMap<QuotaRange, usize> {
     let (members, audiences) = ranges.split_at(pools.members());
-    let mut totals: BTreeMap<Range, (usize, usize)> = BTreeMap::new();
+    let mut totals: BTreeMap<QuotaRange, (usize, usize)> = BTreeMap::new();
     for range in members.iter().filter(|(lowest, highest)| lowest < highest) {
         totals.entry(*range).or_default().0 += 1;
     }
@@ -84,7 +84,7 @@ fn limits(ranges: &[Range], pools: &Pools<'_>) -> BTreeMap<Range, usize> {
             *partitions += audience.partitions;
         }
     }
-    let limit = |(range, (members, partitions)): (Range, (usize, usize))| {
+    let limit = |(range, (members, partitions)): (QuotaRange, (usize, usize))| {
         (
             range,
             partitions.div_ceil(members).clamp(range.0, range.1 - 1),

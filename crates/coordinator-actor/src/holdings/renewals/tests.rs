@@ -11,7 +11,7 @@ struct Quiet {
     topic_id: Option<Uuid>,
 }
 
-impl Owned for Quiet {
+impl OwnedPartition for Quiet {
     fn name(&self) -> &TopicPartition {
         &self.name
     }

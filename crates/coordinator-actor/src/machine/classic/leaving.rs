@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use super::super::context::Context;
 use super::super::leave::Leave;
-use super::{Assigned, Classic, Leaving, Restart, State};
+use super::{Classic, LastAssignment, Leaving, Restart, State};
 use crate::model::{LeaveOption, Request};
 
 /// The end of a close's timeout that is kept for LeaveGroup, without which the group waits for the session to expire.
@@ -182,7 +182,7 @@ impl Classic {
         self.leaving = None;
         self.rejoin = None;
         self.member_id = "".into();
-        self.assigned = Assigned::default();
+        self.assigned = LastAssignment::default();
         self.restart = Restart::NEW;
         self.forget_generation(context);
     }

@@ -7,13 +7,13 @@
 use kafka_types::TopicPartition;
 
 use super::Commits;
-use super::waiters::Key;
+use super::waiters::CommitKey;
 
 /// The unfinished commits that precede one lookup.
 #[derive(Debug)]
 pub(in crate::machine) struct EarlierCommits {
     /// The key of the first commit that was requested after the lookup.
-    boundary: Key,
+    boundary: CommitKey,
     /// The lookup's partitions that may still have an earlier commit.
     partitions: Vec<TopicPartition>,
 }
@@ -36,7 +36,7 @@ impl EarlierCommits {
         }
     }
 
-    pub(super) const fn boundary(&self) -> Key {
+    pub(super) const fn boundary(&self) -> CommitKey {
         self.boundary
     }
 }

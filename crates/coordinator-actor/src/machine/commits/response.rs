@@ -9,13 +9,13 @@ use super::codes::{
     commit_error, is_about_the_member, is_about_the_partition, is_missing, may_be_too_large,
     severity,
 };
-use super::{Commits, Ended, Requester, Waiter, topics};
+use super::{Commits, EndedCommit, Requester, Waiter, topics};
 use crate::error::GroupError;
 use crate::machine::context::Context;
 use crate::model::{Connection, Effect, Identity, Response};
 
 /// The next step for an offset that was not stored.
-enum Fate {
+enum OffsetAction {
     /// The offset did not fit into the OffsetCommit request, or has failed during a join. It is sent in the next request.
     Deferred,
     /// The offset is sent again after a backoff. A periodic automatic commit is the exception: it fails, and a new
@@ -62,7 +62,7 @@ impl Commits {
         response: Result<Response, WireError>,
         identity: Option<&Identity>,
         rejoins: bool,
-        ended: &mut Vec<Ended>,
+        ended: &mut Vec<EndedCommit>,
         context: &mut Context<'_>,
     ) -> ErrorCode {
         let is_interim_failure = self.is_interim_failure(&response);
@@ -83,19 +83,19 @@ impl Commits {
         let mut backs_off = false;
         let mut stale = None;
         let mut acknowledged = sent.batch.offsets;
-        let mut fates = BTreeMap::new();
+        let mut actions = BTreeMap::new();
         let unstored = acknowledged.extract_if(.., |name, _| {
             sent.split.deferred.contains(name) || !code_of(name).is_ok()
         });
         self.missing.expire(context.now);
         for (name, offset) in unstored {
-            let fate = match (code_of(&name), sent.split.reducible_bytes) {
-                _ if sent.split.deferred.contains(&name) => Fate::Deferred,
+            let action = match (code_of(&name), sent.split.reducible_bytes) {
+                _ if sent.split.deferred.contains(&name) => OffsetAction::Deferred,
                 (code, Some(bytes)) if may_be_too_large(code) => {
                     self.size.lower(bytes, context.now);
-                    Fate::Deferred
+                    OffsetAction::Deferred
                 }
-                _ if is_interim_failure => Fate::Deferred,
+                _ if is_interim_failure => OffsetAction::Deferred,
                 (code, _) => {
                     let (code, error) = if code == ErrorCode::GROUP_ID_NOT_FOUND && is_member {
                         // GROUP_ID_NOT_FOUND for a member means that the member was removed and the group was then
@@ -111,7 +111,7 @@ impl Commits {
                     if severity(code) > severity(worst) {
                         worst = code;
                     }
-                    let fate = match code {
+                    let action = match code {
                         // The coordinator does not know the topic, and this consumer, which is not a group member, has
                         // never seen it either. The topic may not have been created yet, so, as in Java, a manual
                         // commit is retried until the topic exists or the commit times out.
@@ -120,55 +120,57 @@ impl Commits {
                             && !self.is_like_librdkafka
                             && !topics::has_existed(&name, offset.topic_id, context.cluster) =>
                         {
-                            Fate::RetriedByCalls(error)
+                            OffsetAction::RetriedByCalls(error)
                         }
                         _ if is_missing(code) => {
                             stale.get_or_insert_with(|| name.clone());
                             match topics::obsolete(&name, offset.topic_id, context) {
-                                Some(error) => Fate::Failed(error),
+                                Some(error) => OffsetAction::Failed(error),
                                 None if self.missing.is_retried(&name, context) => {
-                                    Fate::RetriedByCalls(error)
+                                    OffsetAction::RetriedByCalls(error)
                                 }
-                                None => Fate::Failed(error),
+                                None => OffsetAction::Failed(error),
                             }
                         }
-                        _ if rejoins && is_about_the_generation(code) => Fate::Retried(error),
+                        _ if rejoins && is_about_the_generation(code) => {
+                            OffsetAction::Retried(error)
+                        }
                         ErrorCode::STALE_MEMBER_EPOCH if is_member && epoch_moved => {
-                            Fate::Retried(error)
+                            OffsetAction::Retried(error)
                         }
                         ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS
                             if is_member =>
                         {
-                            Fate::RetriedByCalls(error)
+                            OffsetAction::RetriedByCalls(error)
                         }
                         ErrorCode::ILLEGAL_GENERATION if epoch_moved && identity.is_some() => {
-                            Fate::Retried(error)
+                            OffsetAction::Retried(error)
                         }
-                        _ if code.is_retried() => Fate::Retried(error),
-                        _ => Fate::Failed(error),
+                        _ if code.is_retried() => OffsetAction::Retried(error),
+                        _ => OffsetAction::Failed(error),
                     };
                     // The retry backoff delays the commits of all partitions, so a non-retriable error that concerns
                     // only one partition does not start the backoff.
                     let is_isolated =
-                        is_about_the_partition(code) && matches!(fate, Fate::Failed(_));
+                        is_about_the_partition(code) && matches!(action, OffsetAction::Failed(_));
                     if !is_isolated {
                         backs_off = true;
                     }
-                    fate
+                    action
                 }
             };
-            let fate = match (fate, sent.cancelled.remove(&name)) {
-                (Fate::Deferred, Some(error))
-                | (Fate::Retried(error) | Fate::RetriedByCalls(error), Some(_))
-                | (Fate::Failed(error), _) => Fate::Failed(error),
-                (fate, None) => {
+            let action = match (action, sent.cancelled.remove(&name)) {
+                (OffsetAction::Deferred, Some(error))
+                | (OffsetAction::Retried(error) | OffsetAction::RetriedByCalls(error), Some(_))
+                | (OffsetAction::Failed(error), _) => OffsetAction::Failed(error),
+                (action, None) => {
                     // The offset is queued for a retry, unless a newer offset of the same partition was queued while
                     // the request was in flight.
                     self.queued.offsets.entry(name.clone()).or_insert(offset);
-                    fate
+                    action
                 }
             };
-            fates.insert(name, fate);
+            actions.insert(name, action);
         }
         for name in acknowledged.keys() {
             self.missing.found(name);
@@ -181,14 +183,14 @@ impl Commits {
             self.retry.succeeded();
         }
         for (key, mut waiter) in sent.batch.waiters.drain() {
-            waiter.apply(&fates);
+            waiter.apply(&actions);
             if waiter.partitions.is_empty() {
                 ended.push(waiter.end());
             } else {
                 self.queued.waiters.insert(key, waiter);
             }
         }
-        self.queued.drop_unawaited(fates.keys());
+        self.queued.drop_unawaited(actions.keys());
         // A commit from outside the group shows nothing about a join that has begun since.
         if (epoch_moved || !is_member) && is_about_the_member(worst) {
             ErrorCode::NONE
@@ -201,19 +203,23 @@ impl Commits {
 impl Waiter {
     /// Applies an OffsetCommit response to this commit: records the partitions that failed, and keeps as pending only
     /// the partitions whose offsets will be sent again.
-    fn apply(&mut self, fates: &BTreeMap<TopicPartition, Fate>) {
+    fn apply(&mut self, actions: &BTreeMap<TopicPartition, OffsetAction>) {
         self.unknown.clear();
-        self.partitions.retain(|name| match fates.get(name) {
+        self.partitions.retain(|name| match actions.get(name) {
             None => false,
-            Some(Fate::Deferred) => true,
-            Some(Fate::Retried(_)) if self.requester != Requester::Interval => true,
-            Some(Fate::RetriedByCalls(error)) if self.requester.is_call() => {
+            Some(OffsetAction::Deferred) => true,
+            Some(OffsetAction::Retried(_)) if self.requester != Requester::Interval => true,
+            Some(OffsetAction::RetriedByCalls(error)) if self.requester.is_call() => {
                 if matches!(error, GroupError::OffsetRefused { error, .. } if is_missing(*error)) {
                     self.unknown.insert(name.clone(), error.clone());
                 }
                 true
             }
-            Some(Fate::Retried(error) | Fate::RetriedByCalls(error) | Fate::Failed(error)) => {
+            Some(
+                OffsetAction::Retried(error)
+                | OffsetAction::RetriedByCalls(error)
+                | OffsetAction::Failed(error),
+            ) => {
                 self.outcome.failed.insert(name.clone(), error.clone());
                 false
             }

@@ -13,14 +13,14 @@ use crate::model::CallId;
 const MIN_PRUNED: usize = 64;
 
 /// Identifies a commit, also across its retries. Later commits have greater keys.
-pub(super) type Key = u64;
+pub(super) type CommitKey = u64;
 
-type ByPartition = BTreeSet<(TopicPartition, Key)>;
+type ByPartition = BTreeSet<(TopicPartition, CommitKey)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
-    all: BTreeMap<Key, Waiter>,
-    deadlines: BTreeSet<(Instant, Key)>,
+    all: BTreeMap<CommitKey, Waiter>,
+    deadlines: BTreeSet<(Instant, CommitKey)>,
     manual: ByPartition,
     automatic: ByPartition,
     /// The number of periodic automatic commits.
@@ -49,12 +49,12 @@ impl Waiters {
     }
 
     /// The commits that wait for this partition.
-    pub(super) fn waiting_for(&self, name: &TopicPartition) -> impl Iterator<Item = Key> {
+    pub(super) fn waiting_for(&self, name: &TopicPartition) -> impl Iterator<Item = CommitKey> {
         keys_of(&self.manual, name).chain(keys_of(&self.automatic, name))
     }
 
     /// Whether a commit with a key below `boundary` waits for this partition.
-    pub(super) fn has_before(&self, boundary: Key, name: &TopicPartition) -> bool {
+    pub(super) fn has_before(&self, boundary: CommitKey, name: &TopicPartition) -> bool {
         [&self.manual, &self.automatic].into_iter().any(|index| {
             let oldest = keys_of(index, name).next();
             oldest.is_some_and(|key| key < boundary)
@@ -66,7 +66,7 @@ impl Waiters {
     }
 
     /// Adds a commit under a key that is not in use, such as the one that it had before its removal.
-    pub(super) fn insert(&mut self, key: Key, waiter: Waiter) {
+    pub(super) fn insert(&mut self, key: CommitKey, waiter: Waiter) {
         count_visit();
         let entries = waiter.partitions.iter().map(|name| (name.clone(), key));
         match self.index_of(waiter.requester) {
@@ -81,7 +81,7 @@ impl Waiters {
         self.all.insert(key, waiter);
     }
 
-    pub(super) fn remove(&mut self, key: Key) -> Option<Waiter> {
+    pub(super) fn remove(&mut self, key: CommitKey) -> Option<Waiter> {
         count_visit();
         let waiter = self.all.remove(&key)?;
         for name in &waiter.partitions {
@@ -107,12 +107,12 @@ impl Waiters {
     pub(super) fn prune(
         &mut self,
         is_abandoned: impl Fn(CallId) -> bool,
-        boundaries: impl Iterator<Item = Key>,
+        boundaries: impl Iterator<Item = CommitKey>,
     ) -> Vec<CallId> {
         if self.all.len() < MIN_PRUNED.max(2 * self.kept) {
             return Vec::new();
         }
-        let boundaries: BTreeSet<Key> = boundaries.collect();
+        let boundaries: BTreeSet<CommitKey> = boundaries.collect();
         let mut retried = BTreeSet::new();
         let mut keys = Vec::new();
         let mut calls = Vec::new();
@@ -139,7 +139,7 @@ impl Waiters {
     }
 
     /// Removes all commits, the oldest first.
-    pub(super) fn drain(&mut self) -> impl Iterator<Item = (Key, Waiter)> + use<> {
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = (CommitKey, Waiter)> + use<> {
         std::mem::take(self)
             .all
             .into_iter()
@@ -155,7 +155,7 @@ impl Waiters {
     }
 }
 
-fn keys_of(index: &ByPartition, name: &TopicPartition) -> impl Iterator<Item = Key> {
-    let entries = index.range((name.clone(), Key::MIN)..=(name.clone(), Key::MAX));
+fn keys_of(index: &ByPartition, name: &TopicPartition) -> impl Iterator<Item = CommitKey> {
+    let entries = index.range((name.clone(), CommitKey::MIN)..=(name.clone(), CommitKey::MAX));
     entries.map(|&(_, key)| key).inspect(|_| count_visit())
 }

@@ -11,7 +11,7 @@ use crate::config::GroupConfig;
 use crate::model::{ConsumerHeartbeat, Subscription};
 
 /// Owned partitions, grouped by topic id.
-type Owned = Vec<(Uuid, Vec<i32>)>;
+type OwnedByTopic = Vec<(Uuid, Vec<i32>)>;
 
 #[derive(Debug, Default)]
 pub(super) struct SentFields {
@@ -25,7 +25,7 @@ struct Fields {
     topics: Vec<Arc<str>>,
     regex: Arc<str>,
     assignor: Option<Arc<str>>,
-    owned: Owned,
+    owned: OwnedByTopic,
 }
 
 impl SentFields {
@@ -45,7 +45,7 @@ impl SentFields {
         epoch: i32,
         subscription: &Subscription,
         assignor: Option<&Arc<str>>,
-        owned: Owned,
+        owned: OwnedByTopic,
         config: &GroupConfig,
     ) -> ConsumerHeartbeat {
         let (topics, regex) = match subscription {

@@ -11,7 +11,7 @@ const HEARTBEATS_PER_SESSION: u32 = 9;
 const HEARTBEAT_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Session {
+pub(super) enum SessionTimeout {
     /// The estimate errs on the short side: an underestimate stops a disconnected member's processing early, whereas an
     /// overestimate lets two members process the same partition.
     Estimated,
@@ -19,7 +19,7 @@ pub(super) enum Session {
     Stated(Duration),
 }
 
-impl Session {
+impl SessionTimeout {
     pub(super) fn timeout(self, interval: Duration) -> Duration {
         let timeout = match self {
             Self::Estimated => DEFAULT_SESSION.min(interval.saturating_mul(HEARTBEATS_PER_SESSION)),
