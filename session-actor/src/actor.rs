@@ -106,19 +106,19 @@ pub struct SessionActor {
     /// Whether a failure was logged since the last successful connection.
     warned: bool,
     /// Notifies the planner if the actor stops for any reason other than [`CloseLane`](crate::messages::CloseLane).
-    watch: DeathWatch,
+    watch: LaneLossGuard,
     closing: Option<Closing>,
     is_consumer_closing: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-struct DeathWatch {
+struct LaneLossGuard {
     node: NodeId,
     lane: Lane,
     lost: Recipient<LaneLost>,
     armed: bool,
 }
 
-impl Drop for DeathWatch {
+impl Drop for LaneLossGuard {
     fn drop(&mut self) {
         if self.armed {
             self.lost.do_send(LaneLost {
@@ -143,7 +143,7 @@ impl SessionActor {
             Lane::Quick => FetchSession::sessionless(),
         };
         let session = session.isolated(options.isolation_level);
-        let watch = DeathWatch {
+        let watch = LaneLossGuard {
             node,
             lane,
             lost: neighbours.lost.clone(),

@@ -52,7 +52,7 @@ const REFUSED: Backoff = Backoff {
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Next {
+enum NextFetch {
     /// The next request is a full Fetch request, which lists every partition. If `closes` is not 0, the request also
     /// closes the earlier session with that id.
     Full { closes: i32 },
@@ -85,7 +85,7 @@ struct Entry {
 pub struct FetchSession {
     wants_session: bool,
     isolation: IsolationLevel,
-    next: Next,
+    next: NextFetch,
     /// Whether the last full request tried to create a session.
     creates_session: bool,
     /// Whether the session identifies topics by id. This cannot change within a session.
@@ -154,7 +154,7 @@ impl FetchSession {
         Self {
             wants_session,
             isolation: IsolationLevel::ReadUncommitted,
-            next: Next::Full { closes: 0 },
+            next: NextFetch::Full { closes: 0 },
             creates_session: false,
             topic_ids: false,
             entries: Vec::new(),
@@ -178,24 +178,24 @@ impl FetchSession {
     /// Returns the id of the fetch session, or `None` if no session is established.
     pub const fn id(&self) -> Option<i32> {
         match self.next {
-            Next::Incremental { id, .. } => Some(id),
-            Next::Full { .. } => None,
+            NextFetch::Incremental { id, .. } => Some(id),
+            NextFetch::Full { .. } => None,
         }
     }
 
     pub(crate) const fn id_and_epoch(&self) -> Option<(i32, i32)> {
         match self.next {
-            Next::Incremental { id, epoch } => Some((id, epoch)),
-            Next::Full { .. } => None,
+            NextFetch::Incremental { id, epoch } => Some((id, epoch)),
+            NextFetch::Full { .. } => None,
         }
     }
 
     /// Returns whether the broker has a session for this lane, or has refused one.
     pub const fn state(&self) -> SessionState {
         match (self.next, self.retry_session_at) {
-            (Next::Incremental { .. }, _) => SessionState::Live,
-            (Next::Full { .. }, Some(_)) => SessionState::Refused,
-            (Next::Full { .. }, None) => SessionState::None,
+            (NextFetch::Incremental { .. }, _) => SessionState::Live,
+            (NextFetch::Full { .. }, Some(_)) => SessionState::Refused,
+            (NextFetch::Full { .. }, None) => SessionState::None,
         }
     }
 
@@ -213,7 +213,7 @@ impl FetchSession {
     /// byte limit of 0. The next request for records restores the real offsets and limits. Returns `None` if there is
     /// no session.
     pub fn touch(&mut self) -> Option<Plan> {
-        let Next::Incremental { id, epoch } = self.next else {
+        let NextFetch::Incremental { id, epoch } = self.next else {
             return None;
         };
         self.requests += 1;
@@ -255,10 +255,10 @@ impl FetchSession {
     /// was already closed.
     pub fn close(&mut self) -> Option<Plan> {
         let id = match self.next {
-            Next::Incremental { id, .. } => id,
-            Next::Full { closes } => closes,
+            NextFetch::Incremental { id, .. } => id,
+            NextFetch::Full { closes } => closes,
         };
-        self.next = Next::Full { closes: 0 };
+        self.next = NextFetch::Full { closes: 0 };
         self.clear();
         if id == 0 {
             return None;
@@ -377,11 +377,11 @@ impl FetchSession {
         match ErrorCode(head.error_code) {
             ErrorCode::NONE => {}
             ErrorCode::FETCH_SESSION_ID_NOT_FOUND => {
-                self.next = Next::Full { closes: 0 };
+                self.next = NextFetch::Full { closes: 0 };
                 return reject("the broker has evicted the session");
             }
             code => {
-                self.next = Next::Full {
+                self.next = NextFetch::Full {
                     closes: self.id().unwrap_or(0),
                 };
                 return Verdict::Rejected {
@@ -408,10 +408,10 @@ impl FetchSession {
             }
         }
         match self.next {
-            Next::Full { .. } => {
+            NextFetch::Full { .. } => {
                 let is_partial = mentioned != self.len;
                 if mentioned == 0 && head.throttled {
-                    self.next = Next::Full { closes: 0 };
+                    self.next = NextFetch::Full { closes: 0 };
                     return reject("throttled");
                 }
                 let mut may_be_partial = false;
@@ -420,7 +420,7 @@ impl FetchSession {
                     self.broker_omits_partitions = true;
                 }
                 if unexpected > 0 || (is_partial && !may_be_partial) {
-                    self.next = Next::Full { closes: 0 };
+                    self.next = NextFetch::Full { closes: 0 };
                     return reject(
                         "the full Fetch response does not match the requested partitions",
                     );
@@ -435,25 +435,25 @@ impl FetchSession {
                     let id = head.session_id;
                     // An incremental response might never report the omitted partitions. Another full request lists them first.
                     self.next = if is_partial {
-                        Next::Full { closes: id }
+                        NextFetch::Full { closes: id }
                     } else {
-                        Next::Incremental { id, epoch: 1 }
+                        NextFetch::Incremental { id, epoch: 1 }
                     };
                 }
             }
-            Next::Incremental { id, epoch } => {
+            NextFetch::Incremental { id, epoch } => {
                 if unexpected > 0 {
-                    self.next = Next::Full { closes: id };
+                    self.next = NextFetch::Full { closes: id };
                     return reject("the response has a partition that is not in the session");
                 }
                 self.next = if head.session_id == id {
-                    Next::Incremental {
+                    NextFetch::Incremental {
                         id,
                         epoch: next_epoch(epoch),
                     }
                 } else {
                     // The broker closed the session, which it signals with id 0.
-                    Next::Full { closes: 0 }
+                    NextFetch::Full { closes: 0 }
                 };
             }
         }
@@ -464,7 +464,7 @@ impl FetchSession {
     /// unknown, so the next request is a full one.
     pub fn lost(&mut self) {
         if let Some(id) = self.id() {
-            self.next = Next::Full { closes: id };
+            self.next = NextFetch::Full { closes: id };
         }
     }
 
@@ -474,18 +474,18 @@ impl FetchSession {
     pub fn skipped(&mut self) {
         self.has_missed_response = true;
         match self.next {
-            Next::Incremental { id, epoch } => {
-                self.next = Next::Incremental {
+            NextFetch::Incremental { id, epoch } => {
+                self.next = NextFetch::Incremental {
                     id,
                     epoch: next_epoch(epoch),
                 };
             }
-            Next::Full { .. } => self.next = Next::Full { closes: 0 },
+            NextFetch::Full { .. } => self.next = NextFetch::Full { closes: 0 },
         }
     }
 
     fn refused(&mut self, now: Instant) {
-        self.next = Next::Full { closes: 0 };
+        self.next = NextFetch::Full { closes: 0 };
         if self.creates_session {
             // The second argument of `delay` is the random input for jitter, and 200 yields no jitter. Jitter is
             // unnecessary, because the next attempt to create a session is part of a Fetch request that is sent anyway.

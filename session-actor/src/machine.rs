@@ -90,7 +90,7 @@ enum State {
     /// The lane can take a request.
     Idle,
     /// The lane has a request, which stays in place while the step changes.
-    Busy(Work, Step),
+    Busy(Work, RequestStep),
     /// The lane sends nothing until `until`. It waits either for a broker's throttle time, or for the backoff after a
     /// connection failure or repeated unusable responses.
     Resting { until: Instant },
@@ -100,7 +100,7 @@ enum State {
 
 /// How far a lane's request has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Step {
+enum RequestStep {
     /// The lane is connecting in order to send the request.
     Connecting,
     /// The lane is re-authenticating before it sends the request.
@@ -124,7 +124,7 @@ enum Step {
     },
 }
 
-impl Step {
+impl RequestStep {
     /// Begins to read a response's body if it is `kept`, and otherwise to discard it.
     fn read<D>(
         now: Instant,
@@ -205,7 +205,7 @@ impl SessionMachine {
 
     /// Whether a request was sent, and no part of its response has arrived.
     pub(crate) const fn is_waiting(&self) -> bool {
-        matches!(self.state, State::Busy(_, Step::Waiting { .. }))
+        matches!(self.state, State::Busy(_, RequestStep::Waiting { .. }))
     }
 
     /// Returns when the lane's current throttle time or backoff ends, or `None` if it is waiting for neither.
@@ -239,11 +239,11 @@ impl SessionMachine {
             // expired: the broker closes the connection only when it receives a request other than SASL.
             Some(open) if open.authenticate_at.is_some_and(|at| at <= now) => {
                 let deadline = now + self.config.request_timeout;
-                self.state = State::Busy(work, Step::Authenticating { deadline });
+                self.state = State::Busy(work, RequestStep::Authenticating { deadline });
                 effects.push(Effect::Authenticate);
             }
             connection => {
-                self.state = State::Busy(work, Step::Connecting);
+                self.state = State::Busy(work, RequestStep::Connecting);
                 match connection {
                     Some(open) => self.send(now, open.ids_allowed, effects),
                     None => effects.push(Effect::Connect),
@@ -256,7 +256,7 @@ impl SessionMachine {
     pub fn connected<D>(&mut self, now: Instant, open: Opened, effects: &mut Vec<Effect<D>>) {
         self.connection = Some(open);
         self.used.get_or_insert(now);
-        if let State::Busy(_, Step::Connecting) = self.state {
+        if let State::Busy(_, RequestStep::Connecting) = self.state {
             self.send(now, open.ids_allowed, effects);
         }
     }
@@ -270,7 +270,7 @@ impl SessionMachine {
         effects: &mut Vec<Effect<D>>,
     ) {
         if let Some(open) = &mut self.connection
-            && let State::Busy(_, Step::Authenticating { .. }) = self.state
+            && let State::Busy(_, RequestStep::Authenticating { .. }) = self.state
         {
             open.authenticate_at = until;
             let ids_allowed = open.ids_allowed;
@@ -305,7 +305,7 @@ impl SessionMachine {
         }));
         // The response deadline is at least 1.25 times the request's maximum wait. The Java client uses
         // `request.timeout.ms` alone, which fails every empty long poll if `fetch.max.wait.ms` is longer.
-        *step = Step::Waiting {
+        *step = RequestStep::Waiting {
             deadline: now + self.config.request_timeout.max(max_wait + max_wait / 4),
             late_at: now + (max_wait + GRACE),
         };
@@ -315,16 +315,18 @@ impl SessionMachine {
     /// Handles the length prefix of a response. Its arrival ends the request's timeout, and starts a separate timeout
     /// for reading the body.
     pub fn length<D>(&mut self, now: Instant, length: u64, effects: &mut Vec<Effect<D>>) {
-        let State::Busy(work, step @ Step::Waiting { .. }) = &mut self.state else {
+        let State::Busy(work, step @ RequestStep::Waiting { .. }) = &mut self.state else {
             return self.failed(now, "unsolicited response", effects);
         };
         *step = match &work.job {
             Job::Fetch(grant) if length > grant.reserved => {
                 effects.push(Effect::NeedMore(grant.ticket, length - grant.reserved));
-                Step::WaitingForMemory
+                RequestStep::WaitingForMemory
             }
-            Job::Fetch(_) => Step::read(now, &self.config, true, effects),
-            Job::Touch => Step::read(now, &self.config, length <= MAX_TOUCH_RESPONSE, effects),
+            Job::Fetch(_) => RequestStep::read(now, &self.config, true, effects),
+            Job::Touch => {
+                RequestStep::read(now, &self.config, length <= MAX_TOUCH_RESPONSE, effects)
+            }
         };
     }
 
@@ -338,23 +340,23 @@ impl SessionMachine {
         effects: &mut Vec<Effect<D>>,
     ) {
         // The decision is ignored if its request has already ended, as when the connection was lost meanwhile.
-        if let State::Busy(work, step @ Step::WaitingForMemory) = &mut self.state
+        if let State::Busy(work, step @ RequestStep::WaitingForMemory) = &mut self.state
             && matches!(&work.job, Job::Fetch(grant) if grant.ticket == ticket)
         {
-            *step = Step::read(now, &self.config, kept, effects);
+            *step = RequestStep::read(now, &self.config, kept, effects);
         }
     }
 
     /// Handles the arrival of a part of the body, which restarts its timeout.
     pub(crate) fn arriving(&mut self, now: Instant) {
-        if let State::Busy(_, Step::Reading { deadline, .. }) = &mut self.state {
+        if let State::Busy(_, RequestStep::Reading { deadline, .. }) = &mut self.state {
             *deadline = now + self.config.request_timeout;
         }
     }
 
     /// Handles the shell's notice that it has finished discarding a response body without decoding it.
     pub fn skipped<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
-        let State::Busy(work, Step::Reading { .. }) = &self.state else {
+        let State::Busy(work, RequestStep::Reading { .. }) = &self.state else {
             return self.failed(now, "unsolicited response", effects);
         };
         match &work.job {
@@ -385,7 +387,7 @@ impl SessionMachine {
                 self.state = resting;
                 return;
             }
-            State::Busy(work, Step::Connecting | Step::Authenticating { .. }) => work,
+            State::Busy(work, RequestStep::Connecting | RequestStep::Authenticating { .. }) => work,
             State::Busy(work, _) => {
                 if self.session.id().is_some() {
                     effects.push(Effect::SessionTrouble(reason));
@@ -411,11 +413,10 @@ impl SessionMachine {
     pub fn poll_timeout(&self) -> Option<Instant> {
         match self.state {
             State::Busy(_, step) => match step {
-                Step::Waiting { deadline, late_at } | Step::Reading { deadline, late_at } => {
-                    Some(late_at.min(deadline))
-                }
-                Step::Authenticating { deadline } => Some(deadline),
-                Step::Connecting | Step::WaitingForMemory => None,
+                RequestStep::Waiting { deadline, late_at }
+                | RequestStep::Reading { deadline, late_at } => Some(late_at.min(deadline)),
+                RequestStep::Authenticating { deadline } => Some(deadline),
+                RequestStep::Connecting | RequestStep::WaitingForMemory => None,
             },
             State::Resting { until } => Some(until),
             State::Idle => self.idle_until(),
@@ -433,20 +434,20 @@ impl SessionMachine {
     pub fn timeout<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
         let idle_until = self.idle_until();
         match &mut self.state {
-            State::Busy(_, Step::Waiting { deadline, .. }) if *deadline <= now => {
+            State::Busy(_, RequestStep::Waiting { deadline, .. }) if *deadline <= now => {
                 self.failed(now, "no response within request.timeout.ms", effects);
             }
-            State::Busy(_, Step::Waiting { late_at, .. }) if *late_at <= now => {
+            State::Busy(_, RequestStep::Waiting { late_at, .. }) if *late_at <= now => {
                 *late_at = now + GRACE;
                 effects.push(Effect::RefreshMetadata);
             }
-            State::Busy(_, Step::Authenticating { deadline }) if *deadline <= now => {
+            State::Busy(_, RequestStep::Authenticating { deadline }) if *deadline <= now => {
                 self.failed(now, "authentication timed out", effects);
             }
-            State::Busy(_, Step::Reading { deadline, .. }) if *deadline <= now => {
+            State::Busy(_, RequestStep::Reading { deadline, .. }) if *deadline <= now => {
                 self.failed(now, "the response body stalled", effects);
             }
-            State::Busy(_, Step::Reading { late_at, .. }) if *late_at <= now => {
+            State::Busy(_, RequestStep::Reading { late_at, .. }) if *late_at <= now => {
                 *late_at = now + BODY_GRACE;
                 effects.push(Effect::RefreshMetadata);
             }
@@ -467,7 +468,9 @@ impl SessionMachine {
             state,
             State::Busy(
                 _,
-                Step::WaitingForMemory | Step::Reading { .. } | Step::Authenticating { .. }
+                RequestStep::WaitingForMemory
+                    | RequestStep::Reading { .. }
+                    | RequestStep::Authenticating { .. }
             )
         );
         if let State::Busy(work, _) = state

@@ -20,7 +20,7 @@ const GRACE: Duration = Duration::from_secs(1);
 
 /// A connection or response that the lane is waiting for.
 #[derive(Debug, Clone, Copy)]
-struct Attempt {
+struct BrokerWait {
     began: Instant,
     late_at: Instant,
 }
@@ -34,7 +34,7 @@ pub(crate) struct Stalls {
     /// If the lane does not retry a failed request for this long, the earlier failures are forgotten. The partitions
     /// have then presumably been paused or moved to another broker, so there is nothing to report.
     max_gap: Duration,
-    attempt: Option<Attempt>,
+    attempt: Option<BrokerWait>,
     last_attempt: Option<Instant>,
     /// A response has begun to arrive. Only its end shows whether the earlier failures are over.
     is_reading: bool,
@@ -84,7 +84,7 @@ impl Stalls {
         if self.attempt.is_none() {
             self.forget_abandoned(now);
         }
-        self.attempt = Some(Attempt {
+        self.attempt = Some(BrokerWait {
             began: now,
             late_at: now + max_wait + GRACE,
         });
@@ -207,7 +207,7 @@ impl Stalls {
     /// forgotten because no retry has followed.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         if self.lane == Lane::Session
-            && let Some(Attempt { began, late_at }) = self.attempt
+            && let Some(BrokerWait { began, late_at }) = self.attempt
         {
             let due = match &self.broker {
                 Some(streak) => streak.next_report(),

@@ -44,9 +44,9 @@ impl Read {
 }
 
 /// The future that performs a connection's reads. It ends when no further read is requested.
-struct Reading;
+struct ReadLoop;
 
-impl ActorFuture<SessionActor> for Reading {
+impl ActorFuture<SessionActor> for ReadLoop {
     type Output = ();
 
     fn poll(
@@ -93,7 +93,7 @@ impl SessionActor {
     pub(super) fn read(&mut self, read: Read, ctx: &mut Context<Self>) {
         if let Some(link) = &mut self.link {
             link.read = Some(read);
-            link.reading.get_or_insert_with(|| ctx.spawn(Reading));
+            link.reading.get_or_insert_with(|| ctx.spawn(ReadLoop));
         }
     }
 

@@ -7,7 +7,8 @@ use std::time::Instant;
 use buffer_actor::{Ask, Changes, Grant, PartitionId, TicketId};
 
 use super::{
-    FINAL_EPOCH, FetchSession, Forgotten, INITIAL_EPOCH, Named, Next, PartitionTable, Plan, sent,
+    FINAL_EPOCH, FetchSession, Forgotten, INITIAL_EPOCH, Named, NextFetch, PartitionTable, Plan,
+    sent,
 };
 
 /// Identifies the grant from which the last request was built, and the mapping from `PartitionId` to topic that was
@@ -49,7 +50,7 @@ impl FetchSession {
         // A new `PartitionTable` may have new topic ids. The shortcut of comparing only the partitions that changed
         // since the previous grant is therefore taken only if the table is the same.
         let base = base.filter(|base| Arc::ptr_eq(&base.table, table));
-        if let Next::Incremental { id, epoch } = self.next
+        if let NextFetch::Incremental { id, epoch } = self.next
             && let Some(changes) = &*grant.changes
             && base.is_some_and(|base| base.grant == changes.since)
             && self.topic_ids == ids_allowed
@@ -61,15 +62,15 @@ impl FetchSession {
             return plan;
         }
         let topic_ids = ids_allowed && has_ids(&grant.asks, table);
-        if let Next::Incremental { id, .. } = self.next
+        if let NextFetch::Incremental { id, .. } = self.next
             && topic_ids != self.topic_ids
         {
-            self.next = Next::Full { closes: id };
+            self.next = NextFetch::Full { closes: id };
         }
         self.topic_ids = topic_ids;
         match self.next {
-            Next::Full { closes } => self.build_full(now, closes, &grant.asks, table),
-            Next::Incremental { id, epoch } => {
+            NextFetch::Full { closes } => self.build_full(now, closes, &grant.asks, table),
+            NextFetch::Incremental { id, epoch } => {
                 let difference = self.difference(&grant.asks, table);
                 self.plan_of(id, epoch, difference)
             }

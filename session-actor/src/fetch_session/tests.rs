@@ -265,7 +265,7 @@ fn session_epoch_increments_with_each_response_and_wraps_from_i32_max_to_one() {
         assert_eq!(session(&world.build(&[ask(0, 0)])), (123, epoch));
         world.respond(head(123), &[]);
     }
-    world.session.next = Next::Incremental {
+    world.session.next = NextFetch::Incremental {
         id: 123,
         epoch: i32::MAX,
     };

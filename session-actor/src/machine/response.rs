@@ -5,7 +5,7 @@ use std::time::Instant;
 use actor_kit::Spare;
 use buffer_actor::{Ask, Outcome, PartitionReply};
 
-use super::{Answer, AnswerPartition, Effect, Job, SessionMachine, State, Step};
+use super::{Answer, AnswerPartition, Effect, Job, RequestStep, SessionMachine, State};
 use crate::fetch_session::{AnswerHead, Verdict, Watermarks};
 
 impl SessionMachine {
@@ -32,7 +32,7 @@ impl SessionMachine {
         (replies, changes): (&mut Spare<PartitionReply<D>>, &mut Spare<Ask>),
         effects: &mut Vec<Effect<D>>,
     ) -> Option<&'static str> {
-        if !matches!(self.state, State::Busy(_, Step::Reading { .. })) {
+        if !matches!(self.state, State::Busy(_, RequestStep::Reading { .. })) {
             self.failed(now, "unsolicited response", effects);
             return None;
         }
