@@ -81,7 +81,7 @@ pub enum Effect {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Assigned {
+struct PlannedPartition {
     name: TopicPartition,
     leader: Option<(NodeId, i32)>,
     /// The preferred read replica (KIP-392). It is used only while the cluster snapshot has that broker's address.
@@ -107,14 +107,14 @@ struct Node {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct LaneState {
     opened: bool,
-    phase: Phase,
+    phase: LanePhase,
     /// `Some` while the planner has offered this lane to the buffer and awaits a grant. The value is the version number
     /// of the broker's partition list that was sent with the offer.
     offered: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-enum Phase {
+enum LanePhase {
     Idle,
     /// The lane has a Fetch request in flight.
     Busy,
@@ -131,7 +131,7 @@ pub struct PlannerMachine {
     uses_quick_lane: bool,
     snapshot: Arc<ClusterSnapshot>,
     /// The assigned partitions, with the leader and the preferred read replica of each.
-    assigned: BTreeMap<PartitionId, Assigned>,
+    assigned: BTreeMap<PartitionId, PlannedPartition>,
     table: Arc<PartitionTable>,
     nodes: BTreeMap<NodeId, Node>,
     plans: u64,
@@ -163,7 +163,7 @@ impl PlannerMachine {
             self.assigned.remove(id);
         }
         for (id, name) in added {
-            let assigned = Assigned {
+            let assigned = PlannedPartition {
                 name,
                 leader: None,
                 replica: None,
@@ -329,7 +329,7 @@ impl PlannerMachine {
             if state.offered.is_some() {
                 effects.push(Effect::Withdraw(id, lane));
             }
-            if let Phase::Touching(Some(grant)) = state.phase {
+            if let LanePhase::Touching(Some(grant)) = state.phase {
                 effects.push(Effect::Abandon(grant.ticket));
             }
             if state.opened {
@@ -344,7 +344,7 @@ impl PlannerMachine {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
-        let lane_1_usable = node.lanes[0].phase != Phase::Unavailable && node.address.is_some();
+        let lane_1_usable = node.lanes[0].phase != LanePhase::Unavailable && node.address.is_some();
         for lane in Lane::ALL {
             let state = &mut node.lanes[lane as usize];
             // While lane 1 is backing off after a failure, the broker is probably unreachable, so lane 2 is not offered
@@ -354,8 +354,8 @@ impl PlannerMachine {
                 Lane::Quick => lane_1_usable && self.uses_quick_lane,
             };
             let idle = match &state.phase {
-                Phase::Idle | Phase::Touching(None) => true,
-                Phase::Busy | Phase::Touching(Some(_)) | Phase::Unavailable => false,
+                LanePhase::Idle | LanePhase::Touching(None) => true,
+                LanePhase::Busy | LanePhase::Touching(Some(_)) | LanePhase::Unavailable => false,
             };
             if usable && idle {
                 if state.offered != Some(node.plan) {
@@ -394,9 +394,9 @@ impl PlannerMachine {
         }
         state.offered = None;
         match &mut state.phase {
-            Phase::Touching(held) => *held = Some(grant),
-            Phase::Idle => {
-                state.phase = Phase::Busy;
+            LanePhase::Touching(held) => *held = Some(grant),
+            LanePhase::Idle => {
+                state.phase = LanePhase::Busy;
                 if lane == Lane::Session {
                     node.used = now;
                 }
@@ -408,7 +408,7 @@ impl PlannerMachine {
                     Arc::clone(&self.table),
                 ));
             }
-            Phase::Busy | Phase::Unavailable => effects.push(Effect::Abandon(grant.ticket)),
+            LanePhase::Busy | LanePhase::Unavailable => effects.push(Effect::Abandon(grant.ticket)),
         }
     }
 
@@ -451,14 +451,14 @@ impl PlannerMachine {
             node.session = session;
         }
         let state = &mut node.lanes[lane as usize];
-        match std::mem::replace(&mut state.phase, Phase::Idle) {
-            Phase::Touching(Some(grant)) if grant.plan == node.plan => {
-                state.phase = Phase::Busy;
+        match std::mem::replace(&mut state.phase, LanePhase::Idle) {
+            LanePhase::Touching(Some(grant)) if grant.plan == node.plan => {
+                state.phase = LanePhase::Busy;
                 node.used = now;
                 let job = Job::Fetch(grant);
                 effects.push(Effect::Start(id, lane, job, Arc::clone(&self.table)));
             }
-            Phase::Touching(Some(grant)) => effects.push(Effect::Abandon(grant.ticket)),
+            LanePhase::Touching(Some(grant)) => effects.push(Effect::Abandon(grant.ticket)),
             _ => {}
         }
         self.offer(id, effects);
@@ -470,11 +470,11 @@ impl PlannerMachine {
         // Only a lane with a request in flight can fail. If the lane is idle, the report comes from an earlier session
         // actor of the lane, which has been closed. Applying the report would block the lane permanently, because the
         // current actor would never report that it is idle.
-        let is_idle = |node: &Node| node.lanes[lane as usize].phase == Phase::Idle;
+        let is_idle = |node: &Node| node.lanes[lane as usize].phase == LanePhase::Idle;
         if self.nodes.get(&id).is_none_or(is_idle) {
             return;
         }
-        self.end_job(id, lane, Phase::Unavailable, effects);
+        self.end_job(id, lane, LanePhase::Unavailable, effects);
     }
 
     /// Handles a lane whose session actor stopped unexpectedly. The next grant for that lane starts a new actor.
@@ -482,13 +482,13 @@ impl PlannerMachine {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.lanes[lane as usize].opened = false;
         }
-        self.end_job(id, lane, Phase::Idle, effects);
+        self.end_job(id, lane, LanePhase::Idle, effects);
     }
 
     /// Records that a lane failed or that its actor stopped, and sets the lane's state to `phase`. For lane 1, the
     /// planner then assumes that no fetch session exists. A grant that was waiting for the lane is returned to the
     /// buffer.
-    fn end_job(&mut self, id: NodeId, lane: Lane, phase: Phase, effects: &mut Vec<Effect>) {
+    fn end_job(&mut self, id: NodeId, lane: Lane, phase: LanePhase, effects: &mut Vec<Effect>) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
@@ -496,7 +496,7 @@ impl PlannerMachine {
             node.session = SessionState::None;
         }
         let state = &mut node.lanes[lane as usize];
-        if let Phase::Touching(Some(grant)) = std::mem::replace(&mut state.phase, phase) {
+        if let LanePhase::Touching(Some(grant)) = std::mem::replace(&mut state.phase, phase) {
             effects.push(Effect::Abandon(grant.ticket));
         }
         self.offer(id, effects);
@@ -507,7 +507,9 @@ impl PlannerMachine {
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.nodes
             .values()
-            .filter(|node| node.session == SessionState::Live && node.lanes[0].phase == Phase::Idle)
+            .filter(|node| {
+                node.session == SessionState::Live && node.lanes[0].phase == LanePhase::Idle
+            })
             .map(|node| node.used)
             .min()
             .map(|used| used + TOUCH_AFTER)
@@ -519,8 +521,8 @@ impl PlannerMachine {
         for (&id, node) in &mut self.nodes {
             let state = &mut node.lanes[Lane::Session as usize];
             let due = node.session == SessionState::Live && node.used + TOUCH_AFTER <= now;
-            if due && state.phase == Phase::Idle {
-                state.phase = Phase::Touching(None);
+            if due && state.phase == LanePhase::Idle {
+                state.phase = LanePhase::Touching(None);
                 node.used = now;
                 effects.push(Effect::Start(
                     id,
@@ -537,7 +539,7 @@ impl PlannerMachine {
         self.nodes.get(&id).is_some_and(|node| {
             matches!(
                 node.lanes[lane as usize].phase,
-                Phase::Busy | Phase::Touching(_)
+                LanePhase::Busy | LanePhase::Touching(_)
             )
         })
     }
@@ -547,7 +549,7 @@ impl LaneState {
     const fn new() -> Self {
         Self {
             opened: false,
-            phase: Phase::Idle,
+            phase: LanePhase::Idle,
             offered: None,
         }
     }
