@@ -88,6 +88,7 @@ impl Member {
 }
 
 /// A partition assignment strategy; Java's `ConsumerPartitionAssignor`. All members must configure an assignor of the same name.
+/// The enum `consumer_app::config::Assignor` names the built-in ones in a configuration.
 ///
 /// Assignors are stateless: the subscriptions carry previous ownership.
 pub trait Assignor: Any + fmt::Debug + Send + Sync + 'static {

@@ -22,6 +22,8 @@ use self::reader::Reader;
 use super::AssignError;
 
 /// A member's JoinGroup metadata for one assignor: `ConsumerProtocolSubscription`.
+/// The topics or the pattern that a consumer has chosen are a
+/// [`Subscription`](crate::Subscription) of the crate root.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Subscription {
