@@ -244,14 +244,16 @@ impl BufferActor {
         let next = earlier(self.machine.poll_timeout(), self.watchdog.poll_timeout());
         self.alarm.set(earlier(next, expected), ctx, Self::ring);
         let may_wait = self.machine.take_would_wait();
-        self.shared.takes().end_event(expected.filter(|_| may_wait))
+        let expected_take = if may_wait { expected } else { None };
+        self.shared.takes().end_event(expected_take)
     }
 
     /// Assigns an id to the reader's take, and stores the channel through which its result will be sent.
     fn admit(&mut self, take: Take) -> TakeRequest<FetchedRecords> {
         self.takes += 1;
         let id = TakeId(self.takes);
-        let (reply, until) = (take.reply, take.request.until);
+        let reply = take.reply;
+        let until = take.request.until;
         self.waiting.insert(id, WaitingTake { reply, until });
         TakeRequest { id, ..take.request }
     }

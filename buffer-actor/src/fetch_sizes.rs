@@ -119,9 +119,14 @@ impl FetchSizes {
 
     /// Notes the assigned partitions. Then replace the sizes that are [outdated](Self::updated).
     pub(crate) fn assigned<'a>(&mut self, sizes: impl Iterator<Item = &'a PartitionSize>) {
-        let (all, waiting) = sizes.fold((0, 0), |(all, waiting), size| {
-            (all + 1, waiting + usize::from(size.is_waiting))
-        });
+        let mut all = 0;
+        let mut waiting = 0;
+        for size in sizes {
+            all += 1;
+            if size.is_waiting {
+                waiting += 1;
+            }
+        }
         self.first_waiting = (waiting > 0).then(|| self.first_among(all));
         self.first = match self.first_waiting {
             Some(first) if waiting == all => first,

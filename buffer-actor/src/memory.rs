@@ -132,7 +132,9 @@ impl Memory {
     }
 
     pub(crate) fn set_evicted_much(&self, has_evicted_much: bool) {
-        (self.0.has_evicted_much).store(has_evicted_much, Ordering::Relaxed);
+        self.0
+            .has_evicted_much
+            .store(has_evicted_much, Ordering::Relaxed);
     }
 
     /// Whether the memory in use, including reservations, exceeds `buffer.memory`. Decompressed batches can cause that.

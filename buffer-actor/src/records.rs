@@ -42,7 +42,8 @@ impl Completed<FetchedRecords> {
         later: impl Iterator<Item = Item<FetchedRecords>>,
         memory: &Memory,
     ) {
-        let (mut joined, mut last) = (self.data.bytes.to_vec(), 0);
+        let mut joined = self.data.bytes.to_vec();
+        let mut last = 0;
         for item in later {
             let Item::Data(next) = item else { continue };
             // The next fetch begins with the batch that the broker has cut off.
@@ -50,10 +51,12 @@ impl Completed<FetchedRecords> {
             joined.truncate(last);
             joined.extend_from_slice(&next.data.bytes);
             self.data.aborted.extend(next.data.aborted);
-            (self.next, self.bytes) = (next.next, self.bytes + next.bytes);
+            self.next = next.next;
+            self.bytes += next.bytes;
         }
         let (bytes, claim) = memory.adopt(joined);
-        (self.data.bytes, self.data.claim) = (bytes, Some(claim));
+        self.data.bytes = bytes;
+        self.data.claim = Some(claim);
     }
 }
 

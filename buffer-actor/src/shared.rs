@@ -18,6 +18,7 @@ mod lease;
 mod lost;
 mod moved_ends;
 mod next_commit;
+mod notices;
 mod progress;
 mod removed_offsets;
 mod rewinds;
@@ -26,21 +27,17 @@ mod topic_id;
 mod unbuffered;
 mod unstored;
 
-mod notices;
-
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
-use kafka_types::TopicPartition;
+use actor_kit::{Commands, Sampled, Samples};
+use kafka_types::{NodeId, TopicPartition};
 
 use self::by_partition::ByPartition;
 pub use self::claims::InputClaim;
 use self::end::EndState;
 pub use self::end::{EndWatch, PartitionEof, ReadLimit};
-use actor_kit::{Commands, Sampled, Samples};
-use kafka_types::NodeId;
-
 pub(crate) use self::jump::NewPosition;
 pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
@@ -344,7 +341,11 @@ impl SharedState {
     /// Begins the revocation of a partition, which stops its deliveries at once. The partition stays
     /// [`owned`](Self::owned), so that its offset can be committed, until `release` is called.
     pub fn revoke(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
-        let state = self.get(name).filter(|state| state.lock().revoke())?;
+        let state = self.get(name)?;
+        let is_newly_revoked = state.lock().revoke();
+        if !is_newly_revoked {
+            return None;
+        }
         self.0.revoked.insert(name.clone(), Arc::clone(&state));
         Some(state)
     }
@@ -419,7 +420,8 @@ impl SharedState {
     /// Makes commits carry only [stored](PartitionState::store) offsets (`enable.auto.offset.store=false`). Records that
     /// are already processed count as stored. Call it on the buffer's thread.
     pub fn store_offsets_manually(&self) {
-        if !self.0.stores_manually.swap(true, Ordering::Relaxed) {
+        let was_manual = self.0.stores_manually.swap(true, Ordering::Relaxed);
+        if !was_manual {
             for state in self.all().into_iter().chain(self.revoked()) {
                 state.store_manually();
             }

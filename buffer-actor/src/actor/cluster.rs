@@ -79,7 +79,9 @@ impl Handler<TopicIdChanged> for BufferActor {
             new
         });
         for (id, trust) in looked_up {
-            if let Some(state) = self.state(id).filter(|_| trust != Trust::AsFirstLookup) {
+            if let Some(state) = self.state(id)
+                && trust != Trust::AsFirstLookup
+            {
                 if recreation.was_read() {
                     shared.distrust_released_commit(state.name());
                 }

@@ -99,7 +99,8 @@ impl BufferActor {
         epoch: FetchEpoch,
         position: CommittedOffset,
     ) {
-        if let Some((starts, state)) = self.held_starts.as_ref().zip(self.state(id))
+        if let Some(starts) = &self.held_starts
+            && let Some(state) = self.state(id)
             && self.machine.awaits_commit(id)
         {
             state.await_start_commit();

@@ -70,7 +70,8 @@ impl FetchLimit {
     }
 
     pub(super) const fn look_ahead(&mut self, bytes: u32) {
-        (self.lookahead, self.leases) = (Some(bytes), 0);
+        self.lookahead = Some(bytes);
+        self.leases = 0;
     }
 
     /// Makes room for a batch of `batch` bytes. A larger batch than the limit would wait longer, because a broker exceeds the limit
@@ -114,7 +115,9 @@ impl Reduction {
 
     pub(crate) fn apply(self, size: &mut PartitionSize) {
         let limit = &mut size.limit;
-        (limit.bytes, limit.timing, limit.leases) = (self.bytes, self.timing, 0);
+        limit.bytes = self.bytes;
+        limit.timing = self.timing;
+        limit.leases = 0;
     }
 }
 
@@ -123,7 +126,8 @@ impl FetchSizes {
     /// batch so far has `batch` bytes.
     pub(crate) fn evicted(&self, assigned: usize, batch: u64) -> Reduction {
         let share = self.fetch_among(assigned);
-        let (assigned, batch) = (assigned.max(1) as u64, batch.max(1));
+        let assigned = assigned.max(1) as u64;
+        let batch = batch.max(1);
         // The reduced fetch size is rounded down to a multiple of the largest batch seen, because the broker would cut
         // off a batch that does not fit. It is at least `fetch.min.bytes`, because the broker would otherwise delay its
         // response.

@@ -37,17 +37,19 @@ impl LinkLimit {
     /// Notes that the last of `bytes` arrived `elapsed` after the first. Later responses should take at most `allowed`.
     #[inline]
     pub fn observe(&mut self, bytes: u64, elapsed: Duration, allowed: Duration) {
-        let (target, proven) = (RESPONSE_TIME.min(allowed), bytes.saturating_mul(MAX_GROWTH));
+        let target = RESPONSE_TIME.min(allowed);
+        let proven = bytes.saturating_mul(MAX_GROWTH);
         let fitting = match elapsed {
             Duration::ZERO => proven,
             _ => proven.min((bytes as f64 * target.div_duration_f64(elapsed)) as u64),
         };
         // A short time is mostly latency and retransmissions, so it cannot lower the limit.
-        self.0 = fitting.max(if elapsed < target / 2 {
+        let least = if elapsed < target / 2 {
             self.0
         } else {
             SMALLEST
-        });
+        };
+        self.0 = fitting.max(least);
     }
 }
 

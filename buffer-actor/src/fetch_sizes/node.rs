@@ -134,7 +134,8 @@ impl Sizer {
         self.link.observe(bytes, arrival.read_time, Duration::MAX);
         self.round_trip
             .observe(arrival.response_time.saturating_sub(arrival.read_time));
-        (self.largest, self.is_enlarged) = (0, false);
+        self.largest = 0;
+        self.is_enlarged = false;
     }
 
     pub(super) const fn is_enlarged(&self) -> bool {
@@ -160,7 +161,8 @@ impl Sizer {
 
     /// The reader has not freed the memory for an enlarged request in time.
     pub(super) const fn reader_was_late(&mut self, now: Instant) {
-        (self.is_enlarged, self.reader_late_at) = (false, Some(now));
+        self.is_enlarged = false;
+        self.reader_late_at = Some(now);
     }
 
     /// The bytes per round trip up to which larger fetches gain something.

@@ -103,8 +103,10 @@ impl FetchSizes {
 
     /// The partition's new size, if the latest assignment has changed it.
     pub(crate) fn updated(&self, size: &PartitionSize) -> Option<PartitionSize> {
-        let waiting = self.first_waiting.filter(|_| size.is_waiting);
-        let first = waiting.unwrap_or(self.first);
+        let first = match self.first_waiting {
+            Some(first) if size.is_waiting => first,
+            _ => self.first,
+        };
         (size.first != first).then(|| PartitionSize {
             first,
             ..size.clone()

@@ -55,7 +55,8 @@ impl TruncatedBatch {
 
     /// The size of a fetch of at most `most` bytes that holds only batches like this one, if those before it were equally large.
     fn repeated(&self, most: u32) -> Option<u32> {
-        let (tolerance, rest) = (self.size / TOLERANCE_DIVISOR, self.preceding % self.size);
+        let tolerance = self.size / TOLERANCE_DIVISOR;
+        let rest = self.preceding % self.size;
         let are_equal =
             (self.preceding >= self.size && rest <= tolerance) || self.size - rest <= tolerance;
         let margin = HEADER_BYTES.max(2 * tolerance);
@@ -93,8 +94,10 @@ impl FetchSizes {
         }
         let always = (is_divided && is_large).then_some(HEADER_BYTES);
         if let Some(lookahead) = size.limit.lookahead().or(always) {
-            let repeated = batch.repeated(most).filter(|_| is_large);
-            let bytes = repeated.unwrap_or(batch.size.saturating_add(lookahead));
+            let bytes = match batch.repeated(most) {
+                Some(repeated) if is_large => repeated,
+                _ => batch.size.saturating_add(lookahead),
+            };
             size.limit.align(offset, bytes.max(self.least));
         }
     }

@@ -66,7 +66,8 @@ impl<D> BufferMachine<D> {
         found: impl IntoIterator<Item = (PartitionId, FetchEpoch, Option<CommittedOffset>)>,
         effects: &mut Effects<D>,
     ) {
-        let (first, reset) = (self.first_position(), self.reset_position());
+        let first = self.first_position();
+        let reset = self.reset_position();
         for (id, epoch, committed) in found {
             let Some(partition) = self.partitions.get_mut(id) else {
                 continue;
@@ -203,7 +204,8 @@ impl<D> BufferMachine<D> {
             binding,
             reset: self.config.reset,
         };
-        let (mut looked_up, mut reset) = (Vec::new(), Vec::new());
+        let mut looked_up = Vec::new();
+        let mut reset = Vec::new();
         for &id in partitions {
             match recreation.step(self.is_unfetched_commit(id)) {
                 Step::Resume => {}

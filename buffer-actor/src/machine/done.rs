@@ -309,7 +309,8 @@ impl<D> BufferMachine<D> {
             node.largest_batch = node.largest_batch.max(u64::from(fetched.largest_batch));
         }
         // `list` and `notice_data` of the machine would each look the partition up again.
-        if !std::mem::replace(&mut partition.listed, true) {
+        if !partition.listed {
+            partition.listed = true;
             self.ready.push_back(id);
         }
         self.reader.notice_data(now, partition, effects);

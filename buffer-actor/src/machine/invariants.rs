@@ -126,7 +126,8 @@ impl<D> BufferMachine<D> {
     /// The first violation found.
     pub fn check_invariants(&self) -> Result<(), Violation> {
         self.check_custody()?;
-        let (mut queued, mut leased) = (0, 0);
+        let mut queued = 0;
+        let mut leased = 0;
         for (id, partition) in self.partitions.iter() {
             let mut expected = None;
             let mut bytes = 0;

@@ -155,7 +155,9 @@ impl<D> BufferMachine<D> {
     /// Whether a paused partition has buffered records, while an unpaused one of `waiting` has none.
     pub(super) fn should_evict_for(&self, waiting: impl Iterator<Item = PartitionId>) -> bool {
         let mut waiting = waiting.filter_map(|id| self.partitions.get(id));
-        (self.partitions.paused()).any(|(_, partition)| partition.newest_origin().is_some())
+        self.partitions
+            .paused()
+            .any(|(_, partition)| partition.newest_origin().is_some())
             && waiting.any(|partition| !partition.paused && !partition.is_buffered())
     }
 
@@ -165,7 +167,9 @@ impl<D> BufferMachine<D> {
     /// response is counted only if all of its records were evicted and none had been leased. Otherwise the reader or
     /// the application may still hold that memory.
     pub(super) fn make_room(&mut self, lacking: u64) -> u64 {
-        let (mut made, mut expected, queued) = (0, 0, self.queued_bytes);
+        let queued = self.queued_bytes;
+        let mut made = 0;
+        let mut expected = 0;
         while expected < lacking
             && let Some(origin) = self.newest_paused()
         {

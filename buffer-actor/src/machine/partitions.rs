@@ -93,7 +93,8 @@ impl<D> Partitions<D> {
     /// request is derived from the previous one by updating only the partitions in that list.
     pub(super) fn get_mut(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
         let partition = find_in_slots(&mut self.slots, id)?;
-        if !std::mem::replace(&mut *partition.changed, true) {
+        if !*partition.changed {
+            *partition.changed = true;
             self.changed.push(id);
         }
         Some(partition)
@@ -132,7 +133,9 @@ impl<D> Partitions<D> {
     }
 
     pub(super) fn paused(&self) -> impl Iterator<Item = (PartitionId, &Partition<D>)> {
-        (self.paused.iter()).filter_map(|&id| Some((id, self.get(id)?)))
+        self.paused
+            .iter()
+            .filter_map(|&id| Some((id, self.get(id)?)))
     }
 
     pub(super) fn len(&self) -> usize {

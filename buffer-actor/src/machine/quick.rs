@@ -45,7 +45,11 @@ impl<D> BufferMachine<D> {
         // Normally lane 2 fetches only partitions that changed since lane 1's last request or are retried after an
         // error. If lane 1 is held up by a prefetch limit or is in an extended long poll, lane 2 may have to fetch any
         // partition, so all are scanned once.
-        let stale = node.view.stale().filter(|_| !activity.needs_substitute);
+        let stale = if activity.needs_substitute {
+            None
+        } else {
+            node.view.stale()
+        };
         if stale.is_some_and(<[_]>::is_empty) {
             let verdict = Verdict::Wait(Wait::Partitions);
             debug_assert_eq!(verdict, self.quick_verdict(id, node, node.candidates()));

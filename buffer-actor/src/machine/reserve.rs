@@ -94,8 +94,12 @@ impl LaneState {
     /// The lane's reservation, if the machine must try to grant it.
     #[inline]
     fn due(&self) -> Option<&Standing> {
-        let standing = self.standing.as_ref().filter(|_| self.ticket.is_none());
-        standing.filter(|standing| self.check || standing.wait == Wait::Budget)
+        let standing = self.standing.as_ref()?;
+        if self.ticket.is_some() {
+            return None;
+        }
+        let is_due = self.check || standing.wait == Wait::Budget;
+        is_due.then_some(standing)
     }
 }
 
@@ -491,7 +495,8 @@ impl<D> BufferMachine<D> {
     ) -> TicketId {
         self.last_ticket += 1;
         let ticket = TicketId(self.last_ticket);
-        let (mut plan, mut changes) = (0, None);
+        let mut plan = 0;
+        let mut changes = None;
         if let Some(node) = self.nodes.get_mut(&id) {
             let state = node.lane(lane);
             plan = state.standing.take().map_or(0, |standing| standing.plan);
@@ -499,7 +504,8 @@ impl<D> BufferMachine<D> {
             state.ticket = Some(ticket);
             if lane == Lane::Session {
                 node.lane(Lane::Quick).check = true;
-                (node.asked, node.is_yielding.0) = (true, false);
+                node.asked = true;
+                node.is_yielding.0 = false;
                 changes = node.view.grant(ticket, &mut self.spare_changes);
             }
         }

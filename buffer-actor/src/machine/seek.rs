@@ -151,7 +151,8 @@ impl<D> BufferMachine<D> {
         let Some(partition) = self.partitions.get(id) else {
             return;
         };
-        let (epoch, name) = (partition.epoch, partition.name.clone());
+        let epoch = partition.epoch;
+        let name = partition.name.clone();
         let offset = match partition.position {
             Position::At(offset) => Some(offset),
             Position::Committed | Position::Wanted(_) | Position::Missing => None,

@@ -207,7 +207,8 @@ impl SessionView {
         self.quick.invalidate();
         let since = self.last_grant.replace(ticket);
         let visited = self.visited.replace(Vec::new());
-        let (since, mut visited) = since.zip(visited.map(in_order))?;
+        let mut visited = in_order(visited?);
+        let since = since?;
         let mut changes = Changes {
             since,
             asks: spare.take(visited.len()),
@@ -314,10 +315,8 @@ impl<D> BufferMachine<D> {
         let mut pending = EntryChanges::default();
         stale.retain(|&partition| {
             self.take_custody_back(partition, id);
-            let (part, is_recovering) = (
-                self.part_of(id, partition),
-                self.is_recovering(id, partition),
-            );
+            let part = self.part_of(id, partition);
+            let is_recovering = self.is_recovering(id, partition);
             self.set_changed(id, partition, is_recovering);
             let view = self.view_mut(id);
             view.set(partition, part, &mut pending);
@@ -327,7 +326,8 @@ impl<D> BufferMachine<D> {
             is_recovering
         });
         let mut view = self.view_mut(id);
-        (view.stale, view.distinct_stale) = (stale, 0);
+        view.stale = stale;
+        view.distinct_stale = 0;
         view.apply(pending);
         if !view.postponed.is_empty() && view.at_credit.is_empty() {
             let mut pending = EntryChanges::default();
@@ -422,7 +422,10 @@ impl<D> BufferMachine<D> {
     /// requested at a valid offset, parked or removed from the session; otherwise the lane sends no request (I5).
     fn part_of(&self, id: NodeId, partition_id: PartitionId) -> Part {
         let policy = self.config.policy;
-        let Some((node, partition)) = self.nodes.get(&id).zip(self.led(id, partition_id)) else {
+        let Some(node) = self.nodes.get(&id) else {
+            return Part::Nothing;
+        };
+        let Some(partition) = self.led(id, partition_id) else {
             return Part::Nothing;
         };
         if partition.is_recovering && policy.uses_quick_lane() {

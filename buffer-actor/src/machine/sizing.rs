@@ -111,7 +111,8 @@ impl<D> BufferMachine<D> {
         arrival: Arrival,
     ) -> Option<()> {
         let live = self.tickets.get(&ticket)?;
-        let (id, max_bytes) = (live.node, live.max_bytes);
+        let id = live.node;
+        let max_bytes = live.max_bytes;
         if self.queued_bytes + self.leased_bytes == 0 {
             let nodes = self.nodes.values().filter(|node| node.is_in_use()).count();
             let node = &mut self.nodes.get_mut(&id)?.size;
@@ -154,7 +155,8 @@ impl<D> BufferMachine<D> {
         if partition.backoff_until.is_none()
             && matches!(partition.position, Position::At(offset) if offset < end)
         {
-            (partition.backoff_until, partition.yields_until.0) = (Some(until), Some(until));
+            partition.backoff_until = Some(until);
+            partition.yields_until.0 = Some(until);
             self.backoffs.insert((until, id));
         }
     }

@@ -59,7 +59,8 @@ impl<D> BufferMachine<D> {
         let is_small = |fetch: &Completed<D>| {
             fetch.bytes < self.reader.small_fetch && fetch.epoch == first.epoch
         };
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         if is_small(first)
             && let Some(partition) = self.partitions.get(first.partition)
         {
@@ -68,7 +69,8 @@ impl<D> BufferMachine<D> {
                 && is_small(next)
                 && bytes + u64::from(first.bytes + next.bytes) <= limit
             {
-                (count, bytes) = (count + 1, bytes + u64::from(next.bytes));
+                count += 1;
+                bytes += u64::from(next.bytes);
             }
         }
         (count, bytes)

@@ -62,7 +62,9 @@ impl<D> BufferMachine<D> {
     }
 
     pub(crate) fn awaits_commit(&self, id: PartitionId) -> bool {
-        (self.partitions.get(id)).is_some_and(|partition| partition.awaits_commit.0)
+        self.partitions
+            .get(id)
+            .is_some_and(|partition| partition.awaits_commit.0)
     }
 
     /// Lets these partitions be fetched, except those whose position has jumped since the data epoch.
@@ -75,7 +77,8 @@ impl<D> BufferMachine<D> {
             if let Some(partition) = self.partitions.get_mut(id)
                 && partition.data_epoch == epoch
             {
-                (partition.awaits_commit.0, partition.eager) = (false, true);
+                partition.awaits_commit.0 = false;
+                partition.eager = true;
                 self.check_partition(id);
             }
         }

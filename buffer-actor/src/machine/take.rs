@@ -183,12 +183,11 @@ impl<D> BufferMachine<D> {
 
     /// Returns an empty result to the waiting take, if there is one. Returns true if a take was waiting.
     fn end_parked(&mut self, effects: &mut Effects<D>) -> bool {
-        let parked = self.reader.parked.take();
-        let waited = parked.is_some();
-        if let Some(parked) = parked {
-            self.answer(parked.id, Vec::new(), effects);
-        }
-        waited
+        let Some(parked) = self.reader.parked.take() else {
+            return false;
+        };
+        self.answer(parked.id, Vec::new(), effects);
+        true
     }
 
     /// Makes the reader's waiting or next take return empty, so that the reader notices an event outside the buffer,
@@ -275,7 +274,9 @@ impl<D> BufferMachine<D> {
             let Some(id) = self.ready.pop_front() else {
                 break;
             };
-            if (self.partitions.get(id)).is_some_and(|found| found.paused || found.held_by_reader) {
+            if let Some(partition) = self.partitions.get(id)
+                && (partition.paused || partition.held_by_reader)
+            {
                 self.ready.push_back(id);
                 continue;
             }
@@ -361,12 +362,8 @@ impl<D> BufferMachine<D> {
         if parked.is_some_and(|parked| parked.until <= now) {
             self.end_parked(effects);
         }
-        if self
-            .reader
-            .data_notice_due
-            .take_if(|due| *due <= now)
-            .is_some()
-        {
+        if self.reader.data_notice_due.is_some_and(|due| due <= now) {
+            self.reader.data_notice_due = None;
             self.reader.last_data_notice = Some(now);
             self.reader.notify(effects);
         }

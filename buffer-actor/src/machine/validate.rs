@@ -52,9 +52,11 @@ impl<D> BufferMachine<D> {
         let Some(partition) = self.partitions.get_mut(id) else {
             return false;
         };
-        let known = partition
-            .offset_epoch
-            .filter(|_| partition.leader_epoch >= 0);
+        let known = if partition.leader_epoch >= 0 {
+            partition.offset_epoch
+        } else {
+            None
+        };
         let (Position::At(_), Some(offset_epoch)) = (partition.position, known) else {
             partition.validity = Validity::Valid;
             return false;

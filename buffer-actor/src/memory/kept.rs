@@ -51,7 +51,10 @@ impl Drop for Claim {
     #[inline]
     fn drop(&mut self) {
         if self.0.guards.fetch_sub(1, Ordering::AcqRel) == 1 {
-            (self.0.shared.claimed).fetch_sub(self.0.bytes, Ordering::Relaxed);
+            self.0
+                .shared
+                .claimed
+                .fetch_sub(self.0.bytes, Ordering::Relaxed);
         }
     }
 }

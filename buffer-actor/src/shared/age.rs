@@ -68,10 +68,12 @@ impl Dates {
         self.known
             .retain(|(known, _)| (first..offset).contains(known));
         if self.known.len() >= MAX_DATES {
-            let gaps = self
-                .known
-                .windows(3)
-                .map(|near| near[0].1.abs_diff(near[2].1));
+            // For each timestamp but the first and the last, the gap that its removal would leave.
+            let gaps = self.known.windows(3).map(|three| {
+                let (_, previous) = three[0];
+                let (_, next) = three[2];
+                previous.abs_diff(next)
+            });
             if let Some((_, index)) = gaps.zip(1..).min() {
                 self.known.remove(index);
             }
@@ -110,10 +112,8 @@ impl PartitionState {
         let Some(position) = progress.offsets.given else {
             return;
         };
-        if progress
-            .dates
-            .before(position)
-            .is_some_and(|(known, _)| known == position)
+        if let Some((known, _)) = progress.dates.before(position)
+            && known == position
         {
             return;
         }
@@ -147,8 +147,11 @@ impl PartitionState {
         let timestamp = timestamp
             .or(noted.map(|(_, timestamp)| timestamp))
             .filter(|timestamp| *timestamp >= 0);
-        dates.waiting.take_if(|(waiting, _)| *waiting != offset);
-        let (_, noticed) = *dates.waiting.get_or_insert((offset, now));
+        let noticed = match dates.waiting {
+            Some((waiting, noticed)) if waiting == offset => noticed,
+            _ => now,
+        };
+        dates.waiting = Some((offset, noticed));
         let since = timestamp.map_or(noticed, |timestamp| timestamp.min(noticed));
         Duration::from_millis(now.saturating_sub(since).try_into().unwrap_or(0))
     }

@@ -65,8 +65,10 @@ impl PartitionState {
 
     /// Whether the position has reached `limit`; `None` until a Fetch response follows the last assignment, seek or reset.
     pub fn is_at_end(&self, limit: ReadLimit) -> Option<bool> {
-        let offsets = &self.lock().offsets;
-        Some(offsets.given? >= self.current_end(&self.end_state(), limit)?)
+        let progress = self.lock();
+        let position = progress.offsets.given?;
+        let end = self.current_end(&self.end_state(), limit)?;
+        Some(position >= end)
     }
 
     /// The end of the log for `limit`, from the latest Fetch response or [lookup](Self::refresh_end).
@@ -118,7 +120,10 @@ impl PartitionState {
     }
 
     fn current_end(&self, state: &EndState, limit: ReadLimit) -> Option<i64> {
-        self.known_end(limit).filter(|_| state.is_current)
+        if !state.is_current {
+            return None;
+        }
+        self.known_end(limit)
     }
 
     /// Returns the partition's position if it is at the end of the log and no poll has signalled that end yet. It also
@@ -170,14 +175,18 @@ impl EndWatch {
     /// seek, a pause, a revocation or new records have made it stale.
     pub fn take(&self) -> Vec<PartitionEof> {
         let queued = std::mem::take(&mut *self.queue());
-        queued.iter().filter_map(|it| self.report(it)).collect()
+        queued
+            .iter()
+            .filter_map(|partition| self.report(partition))
+            .collect()
     }
 
     /// Like [`take`](Self::take), for the oldest signal. The others stay queued.
     #[doc(hidden)]
     pub fn take_first(&self) -> Option<PartitionEof> {
         // The queue is unlocked during each report, because `check` takes the two locks in the other order.
-        std::iter::from_fn(|| self.queue().pop_front()).find_map(|it| self.report(&it))
+        std::iter::from_fn(|| self.queue().pop_front())
+            .find_map(|partition| self.report(&partition))
     }
 
     fn report(&self, partition: &PartitionState) -> Option<PartitionEof> {

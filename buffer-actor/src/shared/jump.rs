@@ -55,7 +55,8 @@ impl PartitionState {
     #[doc(hidden)]
     pub fn take_jump(&self) -> Option<Jump> {
         let mut progress = self.lock();
-        let (cause, to) = (progress.unreported_jump?, progress.position());
+        let cause = progress.unreported_jump?;
+        let to = progress.position();
         if to.is_some() {
             progress.unreported_jump = None;
         }

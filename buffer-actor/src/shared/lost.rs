@@ -95,17 +95,20 @@ impl Lost {
     #[inline]
     pub(super) fn deliver(&mut self, position: CommittedOffset) {
         if !self.truncations.is_empty() {
-            (self.truncations).retain(|truncation| !removes(*truncation, position));
+            self.truncations
+                .retain(|truncation| !removes(*truncation, position));
         }
     }
 
     /// Whether the record before `next` is no longer in the log.
     #[inline]
     pub(super) fn includes(&self, next: CommittedOffset) -> bool {
-        (self.truncations.iter()).any(|truncation| removes(*truncation, next))
+        self.truncations
+            .iter()
+            .any(|truncation| removes(*truncation, next))
     }
 }
 
-fn removes((offset, epoch): (i64, i32), next: CommittedOffset) -> bool {
-    next.offset > offset && next.leader_epoch.is_some_and(|own| own <= epoch)
+fn removes((divergence, last_epoch): (i64, i32), next: CommittedOffset) -> bool {
+    next.offset > divergence && next.leader_epoch.is_some_and(|epoch| epoch <= last_epoch)
 }

@@ -48,11 +48,9 @@ mod tests {
 
     #[test]
     fn only_a_partition_whose_end_has_changed_is_listed_and_only_once() {
-        let (shared, moved, now) = (
-            SharedState::default(),
-            MovedEnds::default(),
-            actor_kit::now(),
-        );
+        let shared = SharedState::default();
+        let moved = MovedEnds::default();
+        let now = actor_kit::now();
         let states = [0, 1, 2].map(|index| shared.partition(TopicPartition::new("t", index)));
         for state in &states {
             state.set_watermarks(now, 5, 5, 0);

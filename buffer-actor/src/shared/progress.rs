@@ -142,7 +142,9 @@ impl Progress {
 
     /// Marks the partition as revoked, which stops its deliveries. Returns false if it was already revoked.
     pub(super) const fn revoke(&mut self) -> bool {
-        !std::mem::replace(&mut self.is_revoked, true)
+        let was_revoked = self.is_revoked;
+        self.is_revoked = true;
+        !was_revoked
     }
 
     /// Applies a seek or a reset, which makes records of earlier epochs stale.
@@ -165,8 +167,8 @@ impl Progress {
         }
         self.removed_offsets.jump(offset);
         self.unstored.jump(self.offsets.given, offset);
-        self.dates = match self.offsets.given.zip(offset) {
-            Some((from, to)) if to <= from => self.dates.rewound(from, to),
+        self.dates = match (self.offsets.given, offset) {
+            (Some(from), Some(to)) if to <= from => self.dates.rewound(from, to),
             _ => Dates::new(),
         };
         self.follow_epochs(offset, leader_epoch);
@@ -186,7 +188,8 @@ impl Progress {
         }
         self.report_jump(JumpCause::Lookup);
         // Any other lookup may lead to records that were delivered already. The result of this one is a jump of its own.
-        if std::mem::take(&mut self.seeks_end) && offset.is_none() {
+        let seeks_end = std::mem::take(&mut self.seeks_end);
+        if seeks_end && offset.is_none() {
             self.entry.change();
         } else {
             self.rewind();
@@ -256,7 +259,9 @@ impl Progress {
 
     fn process(&mut self) {
         self.offsets.processed = self.offsets.given;
-        if let (Store::Automatic, Some(position)) = (self.store, self.offsets.given) {
+        if self.store == Store::Automatic
+            && let Some(position) = self.offsets.given
+        {
             self.unstored.store(position);
         }
     }
@@ -264,11 +269,13 @@ impl Progress {
     /// Stores the position if only markers and aborted records separate it from the stored offset. The application
     /// never sees those, so their lag would otherwise remain until the next record.
     fn store_markers(&mut self) {
-        if let (Store::Manual, Some(position)) = (self.store, self.position())
-            && self.unstored.pass_markers(position.offset)
-            && self.rules == CommitRules::Java
+        if self.store == Store::Manual
+            && let Some(position) = self.position()
         {
-            self.next_commit = NextCommit::New(position);
+            let has_passed = self.unstored.pass_markers(position.offset);
+            if has_passed && self.rules == CommitRules::Java {
+                self.next_commit = NextCommit::New(position);
+            }
         }
     }
 
@@ -301,12 +308,11 @@ impl Progress {
 
     #[inline]
     pub(super) fn date_position(&mut self, timestamp: Option<i64>) {
-        if let Some((position, timestamp)) = self.offsets.given.zip(timestamp) {
-            self.dates.note(
-                position,
-                timestamp,
-                self.next_unprocessed().unwrap_or(position),
-            );
+        if let Some(position) = self.offsets.given
+            && let Some(timestamp) = timestamp
+        {
+            let unprocessed = self.next_unprocessed().unwrap_or(position);
+            self.dates.note(position, timestamp, unprocessed);
         }
     }
 
@@ -398,7 +404,7 @@ impl PartitionState {
             let offsets = &mut progress.offsets;
             offsets.given = offsets.given.map(back);
             offsets.processed = offsets.processed.map(back);
-            offsets.leader_epoch = rewound.and_then(|it| it.leader_epoch);
+            offsets.leader_epoch = rewound.and_then(|rewound| rewound.leader_epoch);
             progress.is_blocked = true;
             progress.unstored.rewind(position);
             progress.rewind();
@@ -434,13 +440,14 @@ impl PartitionState {
     #[doc(hidden)]
     pub fn after_markers(&self, next: CommittedOffset) -> CommittedOffset {
         let progress = self.lock();
-        let passes = |position: &CommittedOffset| {
-            position.offset > next.offset && progress.unstored.is_after_records(next.offset)
-        };
-        match progress.position().filter(passes) {
-            Some(position) if !progress.lost.includes(next) => position,
-            _ => next,
+        if let Some(position) = progress.position()
+            && position.offset > next.offset
+            && progress.unstored.is_after_records(next.offset)
+            && !progress.lost.includes(next)
+        {
+            return position;
         }
+        next
     }
 
     /// The partition's offsets, and the offset from which a repetition covers the delivered records that are not

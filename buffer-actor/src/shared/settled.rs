@@ -166,7 +166,8 @@ impl SharedState {
         let entry = &mut state.lock().entry;
         let mut index = lock(&self.0.index);
         index.last_id += 1;
-        (entry.index, entry.id) = (Arc::downgrade(&self.0.index), index.last_id);
+        entry.index = Arc::downgrade(&self.0.index);
+        entry.id = index.last_id;
         index.states.insert(entry.id, Arc::clone(state));
         index.unsettled.insert(entry.id);
     }

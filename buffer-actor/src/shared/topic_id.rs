@@ -122,11 +122,13 @@ impl PartitionState {
         let Some(known) = topics.get(self.name.topic()) else {
             return;
         };
-        let (id, mut progress) = (known.topic.id, self.lock());
+        let id = known.topic.id;
+        let mut progress = self.lock();
         if let Some((_, epoch)) = known.leader(self.name.partition()) {
             progress.topic_ids.leader_epoch = Some(epoch);
         }
-        if !id.is_nil() && progress.topic_ids.current.replace(id) != Some(id) {
+        if !id.is_nil() && progress.topic_ids.current != Some(id) {
+            progress.topic_ids.current = Some(id);
             progress.entry.change();
         }
     }
@@ -144,13 +146,14 @@ impl PartitionState {
         found: Option<CommittedOffset>,
     ) -> Option<CommittedOffset> {
         let progress = &mut *self.lock();
-        let (ids, current) = (&mut progress.topic_ids, progress.offsets.data_epoch);
-        let Some((_, trust)) = ids
-            .second_lookup
-            .take_if(|(own, _)| *own == epoch && epoch == current)
-        else {
+        let ids = &mut progress.topic_ids;
+        let Some((lookup_epoch, trust)) = ids.second_lookup else {
             return found;
         };
+        if epoch != lookup_epoch || epoch != progress.offsets.data_epoch {
+            return found;
+        }
+        ids.second_lookup = None;
         let seen = ids.predecessor.and_then(|reach| reach.log_end);
         let found = found.filter(|found| trust.accepts(found.offset, seen));
         if found.is_some_and(|found| found.offset >= 0) {
@@ -165,10 +168,13 @@ impl PartitionState {
     pub(crate) fn remember_predecessor(&self, position: Option<i64>) {
         let progress = &mut *self.lock();
         let ids = &mut progress.topic_ids;
-        if let (None, Some(topic_id), Some(position)) =
-            (progress.offsets.given, ids.current, position)
+        if progress.offsets.given.is_none()
+            && let Some(topic_id) = ids.current
+            && let Some(position) = position
         {
-            let end = (ids.predecessor).map_or(position, |earlier| earlier.end.max(position));
+            let end = ids
+                .predecessor
+                .map_or(position, |earlier| earlier.end.max(position));
             let log_end = ids.predecessor.and_then(|earlier| earlier.log_end);
             ids.predecessor = Some(Reach {
                 topic_id,
@@ -181,12 +187,14 @@ impl PartitionState {
     /// The predecessor of the partition's next assignment: the topic from which the application may hold the highest offset.
     fn reach(&self) -> Option<Reach> {
         let progress = self.lock();
-        let own = progress.topic_ids.current.zip(progress.offsets.given);
-        let own = own.map(|(topic_id, end)| Reach {
-            topic_id,
-            end,
-            log_end: Some(self.high_watermark().max(end)),
-        });
+        let own = match (progress.topic_ids.current, progress.offsets.given) {
+            (Some(topic_id), Some(end)) => Some(Reach {
+                topic_id,
+                end,
+                log_end: Some(self.high_watermark().max(end)),
+            }),
+            _ => None,
+        };
         let candidates = progress.topic_ids.predecessor.into_iter().chain(own);
         candidates.max_by_key(|reach| reach.end)
     }
@@ -209,14 +217,15 @@ impl SharedState {
         now: Instant,
         states: impl Iterator<Item = &'a Arc<PartitionState>>,
     ) {
-        let (mut commits, mut positions) = (Vec::new(), Vec::new());
+        let mut commits = Vec::new();
+        let mut positions = Vec::new();
         for state in states {
-            commits.extend(
-                state
-                    .group_offset()
-                    .map(|offset| (state.name.clone(), offset)),
-            );
-            positions.extend(state.reach().map(|reach| (state.name.clone(), reach)));
+            if let Some(offset) = state.group_offset() {
+                commits.push((state.name.clone(), offset));
+            }
+            if let Some(reach) = state.reach() {
+                positions.push((state.name.clone(), reach));
+            }
         }
         let evidence = &mut *self.evidence();
         remember(&mut evidence.released, commits, now);
@@ -232,8 +241,8 @@ impl SharedState {
     /// Like [`PartitionState::topic_id_of`], for a partition whose assignment has not reached the buffer yet.
     #[doc(hidden)]
     pub fn earlier_topic_id_of(&self, name: &TopicPartition, offset: i64) -> Option<Uuid> {
-        let reach = self.last_reach(name).filter(|reach| offset <= reach.end);
-        reach.map(|reach| reach.topic_id)
+        let reach = self.last_reach(name)?;
+        (offset <= reach.end).then_some(reach.topic_id)
     }
 
     fn last_reach(&self, name: &TopicPartition) -> Option<Reach> {
@@ -257,7 +266,10 @@ impl SharedState {
     }
 
     fn evidence(&self) -> MutexGuard<'_, CommitEvidence> {
-        (self.0.commit_evidence.lock()).unwrap_or_else(PoisonError::into_inner)
+        self.0
+            .commit_evidence
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

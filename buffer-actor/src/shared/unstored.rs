@@ -72,9 +72,13 @@ impl Unstored {
 
     /// Applies a change of the position. `None` is a position that is being looked up.
     pub(super) fn jump(&mut self, from: Option<i64>, to: Option<i64>) {
-        match std::mem::replace(&mut self.next_jump, NextJump::Lookup(None)) {
+        let cause = self.next_jump;
+        self.next_jump = NextJump::Lookup(None);
+        match cause {
             NextJump::Seek => {
-                self.has_skipped |= to.is_none_or(|to| to > self.start);
+                if to.is_none_or(|to| to > self.start) {
+                    self.has_skipped = true;
+                }
                 self.restart(to.unwrap_or(0));
             }
             NextJump::Lookup(earlier) => match (from.or(earlier), to) {
@@ -95,6 +99,8 @@ impl Unstored {
     }
 
     const fn restart(&mut self, position: i64) {
-        (self.start, self.records_end, self.floor) = (position, position, position);
+        self.start = position;
+        self.records_end = position;
+        self.floor = position;
     }
 }

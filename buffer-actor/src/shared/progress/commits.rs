@@ -57,10 +57,13 @@ impl Progress {
 impl PartitionState {
     /// Makes commits carry only stored offsets, beginning with the one that an automatic commit would carry now.
     pub(in crate::shared) fn store_manually(&self) {
-        let processed = self.auto_commit_offset().filter(|_| self.has_delivered());
+        let next_commit = match self.auto_commit_offset() {
+            Some(processed) if self.has_delivered() => NextCommit::New(processed),
+            _ => NextCommit::None,
+        };
         let mut progress = self.lock();
         progress.store = Store::Manual;
-        progress.next_commit = processed.map_or(NextCommit::None, NextCommit::New);
+        progress.next_commit = next_commit;
         progress.entry.change();
     }
 
@@ -119,7 +122,10 @@ impl PartitionState {
     pub fn auto_commit_offset(&self) -> Option<CommittedOffset> {
         let mut progress = self.lock();
         let undecoded = progress.undecoded.iter().copied();
-        let processed = (progress.offsets.processed).map(|offset| undecoded.fold(offset, i64::min));
+        let processed = progress
+            .offsets
+            .processed
+            .map(|offset| undecoded.fold(offset, i64::min));
         progress.read_commit(processed)
     }
 
