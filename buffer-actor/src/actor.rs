@@ -73,7 +73,7 @@ pub struct BufferActor {
     attachment: Option<Box<Attachment>>,
     /// The shared state of each assigned partition, at the index that [`PartitionId::slot`] returns for it.
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
-    waiting: SmallMap<TakeId, WaitingTake>,
+    waiting: SmallMap<TakeId, TakeResponder>,
     replies: Replies,
     sessions: BTreeMap<TicketId, Recipient<MemoryDecision>>,
     /// For each partition whose position is being looked up, the channels of the callers that wait for that position.
@@ -97,7 +97,7 @@ pub struct BufferActor {
 }
 
 /// A take to which the machine has not responded yet.
-struct WaitingTake {
+struct TakeResponder {
     reply: oneshot::Sender<Vec<LeasedItem>>,
     until: Option<Instant>,
 }
@@ -254,7 +254,7 @@ impl BufferActor {
         let id = TakeId(self.takes);
         let reply = take.reply;
         let until = take.request.until;
-        self.waiting.insert(id, WaitingTake { reply, until });
+        self.waiting.insert(id, TakeResponder { reply, until });
         TakeRequest { id, ..take.request }
     }
 
@@ -430,7 +430,7 @@ impl BufferActor {
     }
 
     fn answer(&mut self, now: Instant, id: TakeId, mut items: Vec<Item<FetchedRecords>>) {
-        let Some(WaitingTake { reply, until }) = self.waiting.remove(&id) else {
+        let Some(TakeResponder { reply, until }) = self.waiting.remove(&id) else {
             return;
         };
         if !items.is_empty() {

@@ -15,7 +15,6 @@ mod epochs;
 mod group_offset;
 mod jump;
 mod lease;
-mod lost;
 mod moved_ends;
 mod next_commit;
 mod notices;
@@ -24,6 +23,7 @@ mod removed_offsets;
 mod rewinds;
 mod settled;
 mod topic_id;
+mod truncated_deliveries;
 mod unbuffered;
 mod unstored;
 

@@ -23,10 +23,10 @@ pub struct BufferReport {
 
 impl BufferActor {
     /// Notes the timestamps of the next records to deliver, for the lag in seconds.
-    pub(super) fn date_positions(&self) {
+    pub(super) fn note_position_timestamps(&self) {
         for (id, queued) in self.machine.next_fetches() {
             if let Some(state) = self.state(id) {
-                state.date_position(queued);
+                state.note_position_timestamp(queued);
             }
         }
     }
@@ -39,7 +39,7 @@ impl Handler<Inspect<BufferReport>> for BufferActor {
         // An empty event makes the machine count the memory freed since the last message, so that the reported memory
         // use is current.
         self.step(ctx, |_, _, _| ());
-        self.date_positions();
+        self.note_position_timestamps();
         let report = |(id, _)| Some((Arc::clone(self.state(id)?), self.machine.fetch_report(id)?));
         MessageResult(BufferReport {
             partitions: self.machine.assignment().filter_map(report).collect(),

@@ -61,7 +61,7 @@ impl Handler<GetStatus> for BufferActor {
     /// to the `messages` counter, so that reading the metrics does not change them.
     fn handle(&mut self, _: GetStatus, ctx: &mut Context<Self>) -> MessageResult<GetStatus> {
         let now = self.step(ctx, |_, now, _| now);
-        self.date_positions();
+        self.note_position_timestamps();
         let reasons = self
             .machine
             .assignment()

@@ -36,14 +36,15 @@ pub(super) struct Node {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 struct LaneState {
-    standing: Option<Standing>,
+    reservation: Option<LaneReservation>,
     ticket: Option<TicketId>,
     /// An event may have made a request possible on this idle lane, so the machine must try again to grant one.
     check: bool,
 }
 
+/// The planner's offer of an idle lane, which stands until the buffer grants a request for it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Standing {
+struct LaneReservation {
     /// The reservation's sequence number. Waiting reservations are granted in this order, oldest first.
     order: u64,
     /// The version number of the planner's partition list. The grant repeats it, so that the planner can recognize a
@@ -93,13 +94,13 @@ pub(super) struct Size {
 impl LaneState {
     /// The lane's reservation, if the machine must try to grant it.
     #[inline]
-    fn due(&self) -> Option<&Standing> {
-        let standing = self.standing.as_ref()?;
+    fn due(&self) -> Option<&LaneReservation> {
+        let reservation = self.reservation.as_ref()?;
         if self.ticket.is_some() {
             return None;
         }
-        let is_due = self.check || standing.wait == Wait::Budget;
-        is_due.then_some(standing)
+        let is_due = self.check || reservation.wait == Wait::Budget;
+        is_due.then_some(reservation)
     }
 }
 
@@ -126,7 +127,10 @@ impl Node {
 
     pub(super) fn wait(&self, lane: Lane) -> Option<Wait> {
         let state = &self.lanes[lane as usize];
-        state.standing.as_ref().map(|standing| standing.wait)
+        state
+            .reservation
+            .as_ref()
+            .map(|reservation| reservation.wait)
     }
 
     /// Whether the planner has offered the lane and no request is in flight on it.
@@ -143,7 +147,7 @@ impl Node {
     pub(super) fn is_in_use(&self) -> bool {
         self.lanes
             .iter()
-            .any(|lane| lane.ticket.is_some() || lane.standing.is_some())
+            .any(|lane| lane.ticket.is_some() || lane.reservation.is_some())
     }
 
     #[inline]
@@ -180,10 +184,10 @@ impl<D> BufferMachine<D> {
         };
         let state = entry.lane(lane);
         let order = state
-            .standing
+            .reservation
             .as_ref()
-            .map_or(order, |standing| standing.order);
-        state.standing = Some(Standing {
+            .map_or(order, |reservation| reservation.order);
+        state.reservation = Some(LaneReservation {
             order,
             plan,
             refused,
@@ -196,7 +200,7 @@ impl<D> BufferMachine<D> {
     /// Withdraws the planner's offer of a lane that is no longer idle.
     pub fn withdraw(&mut self, node: NodeId, lane: Lane, effects: &mut Effects<D>) {
         if let Some(entry) = self.nodes.get_mut(&node) {
-            entry.lane(lane).standing = None;
+            entry.lane(lane).reservation = None;
             entry.check();
         }
         self.settle(effects);
@@ -289,8 +293,8 @@ impl<D> BufferMachine<D> {
     #[inline]
     fn settle_lane(&mut self, lane: Lane, scarce: &mut bool, effects: &mut Effects<D>) {
         for (&id, node) in self.nodes.iter() {
-            if let Some(standing) = node.lanes[lane as usize].due() {
-                self.due.push((standing.order, id));
+            if let Some(reservation) = node.lanes[lane as usize].due() {
+                self.due.push((reservation.order, id));
             }
         }
         if !self.due.is_empty() {
@@ -333,8 +337,8 @@ impl<D> BufferMachine<D> {
         };
         let state = node.lane(lane);
         state.check = false;
-        if let Some(standing) = &mut state.standing {
-            standing.wait = wait;
+        if let Some(reservation) = &mut state.reservation {
+            reservation.wait = wait;
         }
         // If lane 1 waits because a partition has reached its prefetch limit, lane 2 must poll for the node's other
         // partitions. So the machine tries again to grant lane 2 a request.
@@ -386,8 +390,10 @@ impl<D> BufferMachine<D> {
     /// rejected a fetch session, because each request then lists every partition. It is allowed only if it delays no
     /// record: `fetch.min.bytes` is at most 1, and lane 2 can serve partitions that become fetchable meanwhile.
     fn may_extend_wait(&self, node: &Node) -> bool {
-        let standing = &node.lanes[Lane::Session as usize].standing;
-        standing.as_ref().is_some_and(|standing| standing.refused)
+        let reservation = &node.lanes[Lane::Session as usize].reservation;
+        reservation
+            .as_ref()
+            .is_some_and(|reservation| reservation.refused)
             && self.config.fetch_min_bytes <= 1
             && self.config.policy.uses_quick_lane()
     }
@@ -499,7 +505,10 @@ impl<D> BufferMachine<D> {
         let mut changes = None;
         if let Some(node) = self.nodes.get_mut(&id) {
             let state = node.lane(lane);
-            plan = state.standing.take().map_or(0, |standing| standing.plan);
+            plan = state
+                .reservation
+                .take()
+                .map_or(0, |reservation| reservation.plan);
             state.check = false;
             state.ticket = Some(ticket);
             if lane == Lane::Session {

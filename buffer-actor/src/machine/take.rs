@@ -19,7 +19,7 @@ const DATA_NOTICE_INTERVAL: Duration = Duration::from_millis(1);
 /// The machine's state for the reader.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Reader {
-    parked: Option<Parked>,
+    waiting_take: Option<WaitingTake>,
     /// The partitions of which the reader has unread records. Each is stored with the sequence number of the buffer's
     /// response that leased those records, so that the buffer can tell whether the reader has received that response
     /// yet.
@@ -44,8 +44,9 @@ pub(super) struct Reader {
     pub(super) small_fetch: u32,
 }
 
+/// A take that found no records, and waits for some until its deadline.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-struct Parked {
+struct WaitingTake {
     id: TakeId,
     until: Instant,
 }
@@ -77,12 +78,12 @@ impl StillHeld {
 
 impl Reader {
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let parked = self.parked.as_ref().map(|parked| parked.until);
-        earlier(parked, self.data_notice_due)
+        let take_deadline = self.waiting_take.as_ref().map(|take| take.until);
+        earlier(take_deadline, self.data_notice_due)
     }
 
     pub(super) const fn is_waiting(&self) -> bool {
-        self.parked.is_some()
+        self.waiting_take.is_some()
     }
 
     /// The partitions of which the reader has unread records.
@@ -136,7 +137,7 @@ impl<D> BufferMachine<D> {
     /// Handles the reader's request for records. The take returns at once if records are ready; otherwise it returns
     /// when some arrive, or empty at its deadline. If an earlier take is still waiting, that take returns empty first.
     pub fn take(&mut self, now: Instant, request: TakeRequest<D>, effects: &mut Effects<D>) {
-        self.end_parked(effects);
+        self.end_waiting_take(effects);
         self.reader.is_notified = false;
         self.reader.data_notice_due = None;
         self.end_leases(&request.holding, request.received);
@@ -148,7 +149,7 @@ impl<D> BufferMachine<D> {
         let woken = request.until.is_some() && std::mem::take(&mut self.reader.woken);
         match request.until {
             Some(until) if items.is_empty() && until > now && !woken => {
-                self.reader.parked = Some(Parked {
+                self.reader.waiting_take = Some(WaitingTake {
                     id: request.id,
                     until,
                 });
@@ -182,18 +183,18 @@ impl<D> BufferMachine<D> {
     }
 
     /// Returns an empty result to the waiting take, if there is one. Returns true if a take was waiting.
-    fn end_parked(&mut self, effects: &mut Effects<D>) -> bool {
-        let Some(parked) = self.reader.parked.take() else {
+    fn end_waiting_take(&mut self, effects: &mut Effects<D>) -> bool {
+        let Some(take) = self.reader.waiting_take.take() else {
             return false;
         };
-        self.answer(parked.id, Vec::new(), effects);
+        self.answer(take.id, Vec::new(), effects);
         true
     }
 
     /// Makes the reader's waiting or next take return empty, so that the reader notices an event outside the buffer,
     /// such as a rebalance.
     pub fn wake_reader(&mut self, effects: &mut Effects<D>) {
-        if !self.end_parked(effects) {
+        if !self.end_waiting_take(effects) {
             self.reader.woken = true;
             self.notice_change(effects);
         }
@@ -201,7 +202,7 @@ impl<D> BufferMachine<D> {
 
     /// Ends the leases and the waiting take of a reader that was dropped.
     pub fn reader_gone(&mut self, effects: &mut Effects<D>) {
-        self.reader.parked = None;
+        self.reader.waiting_take = None;
         self.reader.answers = 0;
         self.end_leases(&[], u64::MAX);
         self.settle(effects);
@@ -351,16 +352,17 @@ impl<D> BufferMachine<D> {
         }
         let items = self.lease();
         if !items.is_empty()
-            && let Some(parked) = self.reader.parked.take()
+            && let Some(take) = self.reader.waiting_take.take()
         {
-            self.answer(parked.id, items, effects);
+            self.answer(take.id, items, effects);
         }
     }
 
     pub(super) fn reader_timeout(&mut self, now: Instant, effects: &mut Effects<D>) {
-        let parked = self.reader.parked.as_ref();
-        if parked.is_some_and(|parked| parked.until <= now) {
-            self.end_parked(effects);
+        if let Some(take) = &self.reader.waiting_take
+            && take.until <= now
+        {
+            self.end_waiting_take(effects);
         }
         if self.reader.data_notice_due.is_some_and(|due| due <= now) {
             self.reader.data_notice_due = None;

@@ -14,10 +14,10 @@ use crate::records::FetchedRecords;
 
 /// With more unprocessed polls, the timestamp whose neighbours are closest in time is dropped. The error thus stays
 /// within about a sixteenth of the unprocessed time.
-const MAX_DATES: usize = 32;
+const MAX_TIMESTAMPS: usize = 32;
 
 #[derive(Debug)]
-pub(super) struct Dates {
+pub(super) struct RecordTimestamps {
     /// Ascending offsets, each with the timestamp of the first record from there on.
     known: SmallVec<[(i64, i64); 2]>,
     /// The offset that the latest report has found waiting, and the time of the first report that did.
@@ -28,7 +28,7 @@ pub(super) struct Dates {
     reached: i64,
 }
 
-impl Dates {
+impl RecordTimestamps {
     pub(super) const fn new() -> Self {
         Self {
             known: SmallVec::new_const(),
@@ -67,7 +67,7 @@ impl Dates {
         let first = self.before(unprocessed).map_or(0, |(first, _)| first);
         self.known
             .retain(|(known, _)| (first..offset).contains(known));
-        if self.known.len() >= MAX_DATES {
+        if self.known.len() >= MAX_TIMESTAMPS {
             // For each timestamp but the first and the last, the gap that its removal would leave.
             let gaps = self.known.windows(3).map(|three| {
                 let (_, previous) = three[0];
@@ -106,13 +106,13 @@ impl Completed<FetchedRecords> {
 
 impl PartitionState {
     /// Notes the timestamp at the position from the lease or else from `queued`, unless a poll has noted it.
-    pub(crate) fn date_position(&self, queued: Option<&Completed<FetchedRecords>>) {
+    pub(crate) fn note_position_timestamp(&self, queued: Option<&Completed<FetchedRecords>>) {
         let leased = self.lease().clone();
         let mut progress = self.lock();
         let Some(position) = progress.offsets.given else {
             return;
         };
-        if let Some((known, _)) = progress.dates.before(position)
+        if let Some((known, _)) = progress.timestamps.before(position)
             && known == position
         {
             return;
@@ -121,7 +121,7 @@ impl PartitionState {
         let next = fetches.find(|fetch| {
             self.is_valid(fetch.epoch) && (fetch.from..fetch.next).contains(&position)
         });
-        progress.date_position(next.and_then(|fetch| fetch.timestamp_at(position)));
+        progress.note_position_timestamp(next.and_then(|fetch| fetch.timestamp_at(position)));
     }
 
     /// The offset of the next record that the application has not processed or, if it stores offsets, not stored.
@@ -138,20 +138,21 @@ impl PartitionState {
     #[doc(hidden)]
     pub fn age_at(&self, offset: i64, timestamp: Option<i64>, now: i64) -> Duration {
         let progress = &mut *self.lock();
-        let is_delivered = Some(offset) < progress.offsets.given || offset < progress.dates.reached;
-        let dates = &mut progress.dates;
-        let noted = dates
+        let is_delivered =
+            Some(offset) < progress.offsets.given || offset < progress.timestamps.reached;
+        let timestamps = &mut progress.timestamps;
+        let noted = timestamps
             .before(offset)
             .filter(|(known, _)| is_delivered || *known == offset)
-            .or(dates.sought.filter(|(sought, _)| *sought == offset));
+            .or(timestamps.sought.filter(|(sought, _)| *sought == offset));
         let timestamp = timestamp
             .or(noted.map(|(_, timestamp)| timestamp))
             .filter(|timestamp| *timestamp >= 0);
-        let noticed = match dates.waiting {
+        let noticed = match timestamps.waiting {
             Some((waiting, noticed)) if waiting == offset => noticed,
             _ => now,
         };
-        dates.waiting = Some((offset, noticed));
+        timestamps.waiting = Some((offset, noticed));
         let since = timestamp.map_or(noticed, |timestamp| timestamp.min(noticed));
         Duration::from_millis(now.saturating_sub(since).try_into().unwrap_or(0))
     }
@@ -163,22 +164,25 @@ mod tests {
 
     #[test]
     fn a_stuck_offset_keeps_its_timestamp_in_bounded_memory() {
-        let mut dates = Dates::new();
+        let mut timestamps = RecordTimestamps::new();
         for offset in (0..10_000).step_by(10) {
-            dates.note(offset, offset + 1, offset.min(25));
-            assert!(dates.known.len() <= MAX_DATES);
+            timestamps.note(offset, offset + 1, offset.min(25));
+            assert!(timestamps.known.len() <= MAX_TIMESTAMPS);
         }
-        assert_eq!((dates.before(19), dates.before(25)), (None, Some((20, 21))));
+        assert_eq!(
+            (timestamps.before(19), timestamps.before(25)),
+            (None, Some((20, 21)))
+        );
     }
 
     #[test]
     fn the_error_stays_a_fraction_of_the_unprocessed_time() {
         for behind in [50, 120, 1000] {
-            let mut dates = Dates::new();
+            let mut timestamps = RecordTimestamps::new();
             for offset in 0..3000 {
                 let unprocessed = 0.max(offset - behind);
-                dates.note(offset, offset, unprocessed);
-                let error = unprocessed - dates.before(unprocessed).unwrap().1;
+                timestamps.note(offset, offset, unprocessed);
+                let error = unprocessed - timestamps.before(unprocessed).unwrap().1;
                 assert!(error <= behind / 10, "{error} at {offset}, {behind} behind");
             }
         }

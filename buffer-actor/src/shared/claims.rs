@@ -9,11 +9,11 @@ use crate::ids::FetchEpoch;
 pub(super) struct Claims {
     next_id: u64,
     /// The claims that no rewind has superseded.
-    valid: Vec<Key>,
+    valid: Vec<ClaimKey>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Key {
+struct ClaimKey {
     id: u64,
     first: i64,
 }
@@ -22,19 +22,19 @@ struct Key {
 #[derive(Debug)]
 pub struct InputClaim {
     state: Arc<PartitionState>,
-    key: Key,
+    key: ClaimKey,
 }
 
 impl InputClaim {
     /// Claims the records from `first` on, which were delivered under `epoch`. A rewind may have superseded them already.
     pub fn new(state: &Arc<PartitionState>, epoch: FetchEpoch, first: i64) -> Self {
         let mut claims = state.claims();
-        let key = Key {
+        let key = ClaimKey {
             id: claims.next_id,
             first,
         };
         claims.next_id += 1;
-        if !state.lock().rewinds.repeat(epoch, first) {
+        if !state.lock().rewinds.redelivers(epoch, first) {
             claims.valid.push(key);
         }
         Self {

@@ -29,15 +29,15 @@ mod tests;
 use std::ops::Range;
 
 pub(super) use self::check::ProgressGuard;
-use super::age::Dates;
+use super::age::RecordTimestamps;
 use super::epochs::Epochs;
 use super::group_offset::GroupOffset;
-use super::lost::Lost;
 use super::next_commit::NextCommit;
 use super::removed_offsets::RemovedOffsets;
 use super::rewinds::Rewinds;
 use super::settled::Entry;
 use super::topic_id::TopicIds;
+use super::truncated_deliveries::TruncatedDeliveries;
 use super::unstored::Unstored;
 use super::{JumpCause, NewPosition, Offsets, PartitionState};
 use crate::ids::FetchEpoch;
@@ -55,7 +55,7 @@ pub(super) struct Progress {
     leader_epochs: Epochs,
     /// The leader has rejected the position's epoch, and the application must seek.
     pub(super) is_truncated: bool,
-    lost: Lost,
+    truncated_deliveries: TruncatedDeliveries,
     removed_offsets: RemovedOffsets,
     is_revoked: bool,
     /// Delivered records that no acknowledged commit covers.
@@ -71,7 +71,7 @@ pub(super) struct Progress {
     seeks_end: bool,
     pub(super) rewinds: Rewinds,
     pub(super) unstored: Unstored,
-    pub(super) dates: Dates,
+    pub(super) timestamps: RecordTimestamps,
     /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
     /// commits do not pass them, because such a batch may still prove corrupt.
     undecoded: Vec<i64>,
@@ -118,7 +118,7 @@ impl Progress {
             epoch: FetchEpoch(0),
             leader_epochs: Epochs::new(),
             is_truncated: false,
-            lost: Lost::new(),
+            truncated_deliveries: TruncatedDeliveries::new(),
             removed_offsets: RemovedOffsets::NONE,
             is_revoked: false,
             uncommitted: 0..0,
@@ -129,7 +129,7 @@ impl Progress {
             seeks_end: false,
             rewinds: Rewinds::new(),
             unstored: Unstored::NONE,
-            dates: Dates::new(),
+            timestamps: RecordTimestamps::new(),
             undecoded: Vec::new(),
             is_blocked: false,
             has_foreign_epochs: false,
@@ -159,7 +159,7 @@ impl Progress {
         if let Some(divergence) = divergence
             && let Some(from) = self.position()
         {
-            self.lost
+            self.truncated_deliveries
                 .truncate(divergence.offset, from, self.unstored.records());
             if self.has_delivered_epochs() {
                 self.removed_offsets.add(divergence, from.offset);
@@ -167,9 +167,9 @@ impl Progress {
         }
         self.removed_offsets.jump(offset);
         self.unstored.jump(self.offsets.given, offset);
-        self.dates = match (self.offsets.given, offset) {
-            (Some(from), Some(to)) if to <= from => self.dates.rewound(from, to),
-            _ => Dates::new(),
+        self.timestamps = match (self.offsets.given, offset) {
+            (Some(from), Some(to)) if to <= from => self.timestamps.rewound(from, to),
+            _ => RecordTimestamps::new(),
         };
         self.follow_epochs(offset, leader_epoch);
         self.is_truncated = false;
@@ -307,12 +307,12 @@ impl Progress {
     }
 
     #[inline]
-    pub(super) fn date_position(&mut self, timestamp: Option<i64>) {
+    pub(super) fn note_position_timestamp(&mut self, timestamp: Option<i64>) {
         if let Some(position) = self.offsets.given
             && let Some(timestamp) = timestamp
         {
             let unprocessed = self.next_unprocessed().unwrap_or(position);
-            self.dates.note(position, timestamp, unprocessed);
+            self.timestamps.note(position, timestamp, unprocessed);
         }
     }
 
@@ -352,7 +352,7 @@ impl PartitionState {
         if epoch < progress.offsets.data_epoch || progress.is_revoked || progress.is_blocked {
             return false;
         }
-        progress.date_position(first);
+        progress.note_position_timestamp(first);
         if let Some(end) = records_end {
             if progress.uncommitted.is_empty() {
                 progress.uncommitted.start = progress.offsets.given.unwrap_or(0);
@@ -371,12 +371,12 @@ impl PartitionState {
             offset: next,
             leader_epoch,
         };
-        progress.lost.deliver(position);
+        progress.truncated_deliveries.deliver(position);
         if progress.store == Store::Automatic {
             progress.next_commit = NextCommit::New(position);
         }
         progress.offsets.leader_epoch = leader_epoch;
-        progress.date_position(following);
+        progress.note_position_timestamp(following);
         progress.entry.change();
         progress.store_markers();
         true
@@ -443,7 +443,7 @@ impl PartitionState {
         if let Some(position) = progress.position()
             && position.offset > next.offset
             && progress.unstored.is_after_records(next.offset)
-            && !progress.lost.includes(next)
+            && !progress.truncated_deliveries.includes(next)
         {
             return position;
         }

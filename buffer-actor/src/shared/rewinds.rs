@@ -44,7 +44,7 @@ impl Rewinds {
     }
 
     /// Whether a rewind has followed the delivery of `offset` under `epoch`, and delivers it again.
-    pub(super) fn repeat(&self, epoch: FetchEpoch, offset: i64) -> bool {
+    pub(super) fn redelivers(&self, epoch: FetchEpoch, offset: i64) -> bool {
         let later = self.done.iter().filter(|(began, _)| *began > epoch);
         let mut targets = later.map(|(_, target)| *target).chain(self.pending);
         targets.any(|target| target <= offset)

@@ -29,7 +29,7 @@ fn lock(index: &Mutex<Index>) -> MutexGuard<'_, Index> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum SettledState {
     Unsettled,
     SettledUntil(Instant),
     /// The partition has no offset to renew.
@@ -43,7 +43,7 @@ pub(super) struct Entry {
     id: u64,
     /// The number of changes of the offset to commit.
     version: u64,
-    standing: Standing,
+    state: SettledState,
     /// The offset whose store was the latest change, if any.
     stored: Option<CommittedOffset>,
 }
@@ -53,7 +53,7 @@ impl Entry {
         index: Weak::new(),
         id: 0,
         version: 0,
-        standing: Standing::Unsettled,
+        state: SettledState::Unsettled,
         stored: None,
     };
 
@@ -61,8 +61,8 @@ impl Entry {
     pub(super) fn change(&mut self) {
         self.version += 1;
         self.stored = None;
-        if self.standing != Standing::Unsettled {
-            self.set(Standing::Unsettled);
+        if self.state != SettledState::Unsettled {
+            self.set(SettledState::Unsettled);
         }
     }
 
@@ -70,7 +70,7 @@ impl Entry {
     /// periodically, which must not count as a change.
     pub(super) fn store(&mut self, next: CommittedOffset, is_known: bool) {
         let is_repeated = is_known && self.stored == Some(next);
-        if !is_repeated || self.standing == Standing::SettledUntilChange {
+        if !is_repeated || self.state == SettledState::SettledUntilChange {
             self.change();
             self.stored = Some(next);
         } else if let Some(index) = self.index.upgrade() {
@@ -78,28 +78,28 @@ impl Entry {
         }
     }
 
-    fn set(&mut self, mut standing: Standing) {
+    fn set(&mut self, mut state: SettledState) {
         let Some(index) = self.index.upgrade() else {
             return;
         };
         let mut index = lock(&index);
-        if let Standing::SettledUntil(earlier) = self.standing
+        if let SettledState::SettledUntil(earlier) = self.state
             && index.due.remove(&(earlier, self.id))
         {
             // Of two overlapping commits, the one that has renewed the offset decides.
-            standing = match standing {
-                Standing::Unsettled => Standing::Unsettled,
-                Standing::SettledUntil(until) => Standing::SettledUntil(until.max(earlier)),
-                Standing::SettledUntilChange => self.standing,
+            state = match state {
+                SettledState::Unsettled => SettledState::Unsettled,
+                SettledState::SettledUntil(until) => SettledState::SettledUntil(until.max(earlier)),
+                SettledState::SettledUntilChange => self.state,
             };
         }
-        self.standing = standing;
-        if standing == Standing::Unsettled {
+        self.state = state;
+        if state == SettledState::Unsettled {
             index.unsettled.insert(self.id);
         } else {
             index.unsettled.remove(&self.id);
         }
-        if let Standing::SettledUntil(until) = standing {
+        if let SettledState::SettledUntil(until) = state {
             index.due.insert((until, self.id));
         }
     }
@@ -139,8 +139,8 @@ impl Stamp {
         let entry = &mut self.state.lock().entry;
         if entry.version != self.version {
             entry.change();
-        } else if entry.standing != Standing::Unsettled {
-            entry.set(Standing::Unsettled);
+        } else if entry.state != SettledState::Unsettled {
+            entry.set(SettledState::Unsettled);
         }
     }
 
@@ -148,7 +148,7 @@ impl Stamp {
     pub fn settle(&self, until: Option<Instant>) {
         let entry = &mut self.state.lock().entry;
         if entry.version == self.version {
-            entry.set(until.map_or(Standing::SettledUntilChange, Standing::SettledUntil));
+            entry.set(until.map_or(SettledState::SettledUntilChange, SettledState::SettledUntil));
         }
     }
 }

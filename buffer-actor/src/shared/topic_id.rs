@@ -32,12 +32,12 @@ pub(super) struct CommitEvidence {
     /// The group's offset of each recently unassigned partition, with the time of the unassignment.
     released: HashMap<TopicPartition, (i64, Instant)>,
     /// How far each recently unassigned partition was read, with the same time.
-    positions: HashMap<TopicPartition, (Reach, Instant)>,
+    positions: HashMap<TopicPartition, (ReadExtent, Instant)>,
 }
 
 /// The highest offset that the application may have taken from one topic of a partition's name.
 #[derive(Debug, Clone, Copy)]
-struct Reach {
+struct ReadExtent {
     topic_id: Uuid,
     end: i64,
     /// The highest offset that an earlier assignment knew the log to have.
@@ -50,7 +50,7 @@ pub(super) struct TopicIds {
     /// The epoch of the partition's latest known leader.
     leader_epoch: Option<i32>,
     /// How far the partition was read in a deleted topic, or under an earlier assignment of a topic that may be deleted.
-    predecessor: Option<Reach>,
+    predecessor: Option<ReadExtent>,
     /// The data epoch under which the committed offset is looked up again, after a change of the id.
     second_lookup: Option<(FetchEpoch, Trust)>,
     /// The high watermark in the assignment's first Fetch response, and the leader epoch at that time.
@@ -94,7 +94,7 @@ impl PartitionState {
     pub fn topic_id_of(&self, offset: i64) -> Option<Uuid> {
         let progress = self.lock();
         match progress.topic_ids.predecessor {
-            Some(Reach { topic_id, end, .. })
+            Some(ReadExtent { topic_id, end, .. })
                 if progress.offsets.given < Some(offset) && offset <= end =>
             {
                 Some(topic_id)
@@ -154,7 +154,7 @@ impl PartitionState {
             return found;
         }
         ids.second_lookup = None;
-        let seen = ids.predecessor.and_then(|reach| reach.log_end);
+        let seen = ids.predecessor.and_then(|extent| extent.log_end);
         let found = found.filter(|found| trust.accepts(found.offset, seen));
         if found.is_some_and(|found| found.offset >= 0) {
             // The assignment began with this commit, so what its metadata lists as finished is true of the new topic.
@@ -176,7 +176,7 @@ impl PartitionState {
                 .predecessor
                 .map_or(position, |earlier| earlier.end.max(position));
             let log_end = ids.predecessor.and_then(|earlier| earlier.log_end);
-            ids.predecessor = Some(Reach {
+            ids.predecessor = Some(ReadExtent {
                 topic_id,
                 end,
                 log_end,
@@ -185,10 +185,10 @@ impl PartitionState {
     }
 
     /// The predecessor of the partition's next assignment: the topic from which the application may hold the highest offset.
-    fn reach(&self) -> Option<Reach> {
+    fn read_extent(&self) -> Option<ReadExtent> {
         let progress = self.lock();
         let own = match (progress.topic_ids.current, progress.offsets.given) {
-            (Some(topic_id), Some(end)) => Some(Reach {
+            (Some(topic_id), Some(end)) => Some(ReadExtent {
                 topic_id,
                 end,
                 log_end: Some(self.high_watermark().max(end)),
@@ -196,7 +196,7 @@ impl PartitionState {
             _ => None,
         };
         let candidates = progress.topic_ids.predecessor.into_iter().chain(own);
-        candidates.max_by_key(|reach| reach.end)
+        candidates.max_by_key(|extent| extent.end)
     }
 }
 
@@ -223,8 +223,8 @@ impl SharedState {
             if let Some(offset) = state.group_offset() {
                 commits.push((state.name.clone(), offset));
             }
-            if let Some(reach) = state.reach() {
-                positions.push((state.name.clone(), reach));
+            if let Some(extent) = state.read_extent() {
+                positions.push((state.name.clone(), extent));
             }
         }
         let evidence = &mut *self.evidence();
@@ -234,19 +234,22 @@ impl SharedState {
 
     /// Lets a new assignment recognize the offsets that the application has kept from the previous one.
     pub(crate) fn inherit_position(&self, state: &PartitionState) {
-        let earlier = self.last_reach(&state.name);
+        let earlier = self.last_read_extent(&state.name);
         state.lock().topic_ids.predecessor = earlier;
     }
 
     /// Like [`PartitionState::topic_id_of`], for a partition whose assignment has not reached the buffer yet.
     #[doc(hidden)]
     pub fn earlier_topic_id_of(&self, name: &TopicPartition, offset: i64) -> Option<Uuid> {
-        let reach = self.last_reach(name)?;
-        (offset <= reach.end).then_some(reach.topic_id)
+        let extent = self.last_read_extent(name)?;
+        (offset <= extent.end).then_some(extent.topic_id)
     }
 
-    fn last_reach(&self, name: &TopicPartition) -> Option<Reach> {
-        self.evidence().positions.get(name).map(|(reach, _)| *reach)
+    fn last_read_extent(&self, name: &TopicPartition) -> Option<ReadExtent> {
+        self.evidence()
+            .positions
+            .get(name)
+            .map(|(extent, _)| *extent)
     }
 
     /// Marks the offset that the partition had at its last unassignment as stale, because a coordinator deletes it only

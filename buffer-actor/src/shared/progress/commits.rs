@@ -6,7 +6,7 @@ use crate::model::CommittedOffset;
 impl Progress {
     /// Returns false, and changes nothing, if `next` is beyond the position, or follows a record that a truncation has removed.
     fn store_offset(&mut self, next: CommittedOffset) -> bool {
-        if self.offsets.given < Some(next.offset) || self.lost.includes(next) {
+        if self.offsets.given < Some(next.offset) || self.truncated_deliveries.includes(next) {
             return false;
         }
         self.offsets.processed = self.offsets.processed.max(Some(next.offset));
@@ -73,7 +73,7 @@ impl PartitionState {
     /// An offset without an epoch that may be from before a truncation counts only up to the divergence offset.
     pub fn store(&self, mut next: CommittedOffset) -> bool {
         let mut progress = self.lock();
-        if let Some(divergence) = progress.lost.store(next.offset)
+        if let Some(divergence) = progress.truncated_deliveries.store(next.offset)
             && next.leader_epoch.is_none()
             && progress.offsets.given >= Some(next.offset)
         {

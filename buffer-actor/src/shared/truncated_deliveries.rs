@@ -25,14 +25,14 @@ struct Outstanding {
 }
 
 #[derive(Debug)]
-pub(super) struct Lost {
+pub(super) struct TruncatedDeliveries {
     /// Each divergence offset, with the latest epoch that was delivered before it was followed.
     truncations: Vec<(i64, i32)>,
     /// In the order of their delivery.
     outstanding: VecDeque<Outstanding>,
 }
 
-impl Lost {
+impl TruncatedDeliveries {
     pub(super) const fn new() -> Self {
         Self {
             truncations: Vec::new(),
