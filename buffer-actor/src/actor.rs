@@ -96,7 +96,7 @@ pub struct BufferActor {
     credit_depleted: Depletion,
 }
 
-/// A take to which the machine has not responded yet.
+/// The response channel and the deadline of a take to which the machine has not responded yet.
 struct TakeResponder {
     reply: oneshot::Sender<Vec<LeasedItem>>,
     until: Option<Instant>,

@@ -141,7 +141,7 @@ impl FetchSizes {
         self.budget / (FETCHES_PER_SHARE * partitions.max(1) as u64)
     }
 
-    /// That size, within the settings.
+    /// The [fetch size](Self::fetch_among) for this many partitions, kept within the settings.
     fn first_among(&self, partitions: usize) -> u32 {
         let bytes = narrow(self.fetch_among(partitions));
         bytes.max(self.least).min(self.configured)

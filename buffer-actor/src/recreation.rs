@@ -12,7 +12,8 @@ use crate::shared::CommitBinding;
 /// `max.poll.interval.ms`.
 pub const TOPIC_ID_RETENTION: Duration = Duration::from_secs(300);
 
-/// The offsets of an unassigned partition must still be known when a change of that id is noticed.
+/// For how long the offsets of an unassigned partition are remembered. They must still be known
+/// when a change of the topic's id is noticed.
 pub(crate) const OFFSET_RETENTION: Duration = TOPIC_ID_RETENTION.saturating_mul(2);
 
 /// A change of an assigned topic's id.
@@ -28,12 +29,13 @@ pub(crate) struct Recreation {
 /// What happens to a partition's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// It belongs to the new topic.
+    /// The position belongs to the new topic, and stays.
     Resume,
-    /// It stays without its leader epoch. That skips no more than a reset to the end would, and nothing after a failover to a
-    /// cluster with the same offsets.
+    /// The position stays, without its leader epoch. That skips no more than a reset to the end
+    /// would, and nothing after a failover to a cluster with the same offsets.
     Keep,
-    /// The coordinator may have returned it just before deleting it, or another member may have committed it to the new topic.
+    /// The group's offset is looked up again. The coordinator may have returned it just before
+    /// deleting it, or another member may have committed it to the new topic.
     LookUpAgain(Trust),
     Reset,
 }

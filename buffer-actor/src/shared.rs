@@ -111,12 +111,15 @@ pub struct PartitionState {
     read_replica: AtomicI32,
     /// The delivery counters of the partition's topic.
     consumed: Arc<Consumed>,
-    /// These are a third of the state, and are allocated with the first watermarks, so that a large assignment is quick.
+    /// The samples of the lag and the lead. They would be a third of this struct, so they are
+    /// allocated only with the first watermarks, which keeps a large assignment quick.
     lags: Mutex<Option<Box<LagSamples>>>,
     /// The partition's bytes that the reader or the application holds.
     lent: AtomicU64,
+    /// The reader's leased records, from which the buffer can serve a forward seek.
     lease: Mutex<Option<Completed<FetchedRecords>>>,
     read_mark: lease::ReadMark,
+    /// The delivered records that are inputs of transactions without an outcome.
     claims: Mutex<claims::Claims>,
 }
 
@@ -225,6 +228,8 @@ impl PartitionState {
         })
     }
 
+    /// Moves the position after a seek, a reset or a truncation, which makes the records of earlier
+    /// data epochs stale.
     pub(crate) fn jump_to(&self, to: NewPosition) {
         let mut progress = self.lock();
         progress.jump(to);
@@ -252,6 +257,8 @@ impl PartitionState {
         self.paused.store(paused, Ordering::Release);
     }
 
+    /// Records the high watermark, the last stable offset and the log start offset of a Fetch
+    /// response.
     pub(crate) fn set_watermarks(&self, now: Instant, high: i64, stable: i64, start: i64) {
         self.high_watermark.store(high, Ordering::Relaxed);
         self.last_stable_offset.store(stable, Ordering::Relaxed);
@@ -260,7 +267,8 @@ impl PartitionState {
         let position = {
             let mut progress = self.lock();
             progress.topic_ids.see_log_end(high);
-            // A Fetch has succeeded without a seek, so a later leader has the whole log again.
+            // A Fetch has succeeded at the position. If an earlier leader reported a truncation,
+            // the current one has the whole log again.
             progress.is_truncated = false;
             progress.offsets.given
         };
@@ -297,13 +305,15 @@ struct Inner {
     partitions: ByPartition<Arc<PartitionState>>,
     /// Revoked partitions whose offsets the member may still commit.
     revoked: ByPartition<Arc<PartitionState>>,
+    /// The assigned partitions, and which of them a commit must read.
     index: Arc<Mutex<settled::Index>>,
     stores_manually: AtomicBool,
     rules: OnceLock<CommitRules>,
     /// Offsets that this consumer committed before their topic was deleted and recreated. If a later lookup returns
     /// such an offset, it is ignored.
     stale_commits: ByPartition<i64>,
-    /// Whether `stale_commits` has ever had an entry. Until then, a commit saves a lookup for each partition.
+    /// Whether `stale_commits` has ever had an entry. Until it has, a commit need not search it for
+    /// each partition.
     has_had_stale_commits: AtomicBool,
     commit_evidence: Mutex<topic_id::CommitEvidence>,
     consumed: Mutex<ConsumedByTopic>,
@@ -480,6 +490,7 @@ impl SharedState {
         PartitionState::new(name, consumed)
     }
 
+    /// Publishes the state of a newly assigned partition, in place of any earlier one of that name.
     pub(crate) fn insert(&self, state: Arc<PartitionState>) {
         if self.0.stores_manually.load(Ordering::Relaxed) {
             state.store_manually();
@@ -493,6 +504,7 @@ impl SharedState {
         }
     }
 
+    /// Withdraws the state of an unassigned partition, and makes its fetched records stale.
     pub(crate) fn remove(&self, state: &Arc<PartitionState>) {
         // The map entry is removed only if it is the same `Arc` as `state`, because the partition may have been
         // assigned again and have a new state.

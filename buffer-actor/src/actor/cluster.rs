@@ -154,7 +154,7 @@ impl Handler<CommittedFound> for BufferActor {
             }
         }
         Self::handle(self, ctx, |machine, now, effects| {
-            // These partitions then no longer wait for a committed offset.
+            // A partition with a chosen start no longer waits for a committed offset.
             for (id, epoch, start) in chosen {
                 machine.start_at(id, epoch, start, effects);
             }

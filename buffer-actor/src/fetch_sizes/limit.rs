@@ -14,9 +14,9 @@ const STEADY_LEASES: u8 = 8;
 /// When a partition is fetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Timing {
-    /// It is fetched until more than one fetch size is queued.
+    /// The partition is fetched until more than one fetch size is queued.
     Prefetch,
-    /// It is fetched only while it has no undelivered records.
+    /// The partition is fetched only while it has no undelivered records.
     OnDemand,
 }
 

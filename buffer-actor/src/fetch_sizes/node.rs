@@ -62,9 +62,9 @@ pub(super) struct Bounds {
 /// The most bytes to request from one partition.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Window {
-    /// 0 while it has the first size.
+    /// The size to which the window has grown, or 0 while it has its first size.
     grown: u32,
-    /// The sizes of its latest two fetches.
+    /// The sizes of the partition's latest two fetches.
     earlier: [u32; 2],
     served_at: Option<Instant>,
 }

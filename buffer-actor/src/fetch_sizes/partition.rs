@@ -26,7 +26,7 @@ pub(crate) struct Served {
 pub(crate) struct PartitionSize {
     /// The size of the window before it grows.
     pub(super) first: u32,
-    /// Its topic is among the [`WaitingTopics`](super::WaitingTopics).
+    /// The partition's topic is among the [`WaitingTopics`](super::WaitingTopics).
     pub(super) is_waiting: bool,
     pub(super) window: Derived<Window>,
     pub(super) limit: FetchLimit,

@@ -25,11 +25,11 @@ const NEGLIGIBLE_BYTES: u64 = 16 << 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TruncatedBatch {
     pub(crate) partition: PartitionId,
-    /// The bytes of the whole batches before it.
+    /// The bytes of the whole batches before the truncated one.
     preceding: u32,
-    /// Its bytes in the response.
+    /// The bytes of the truncated batch that the response contains.
     present: u32,
-    /// Its size according to its header, which is unverified.
+    /// The batch's full size according to its header, which is unverified.
     size: u32,
 }
 

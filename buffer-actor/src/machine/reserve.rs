@@ -282,7 +282,8 @@ impl<D> BufferMachine<D> {
         self.assert_invariants();
     }
 
-    /// It is not inlined, because most events have no lane to examine.
+    /// Grants the requests that are possible on the idle lanes. This function is not inlined,
+    /// because most events have no lane to examine.
     #[inline(never)]
     fn settle_lanes(&mut self, mut scarce: bool, effects: &mut Effects<D>) {
         self.settle_lane(Lane::Session, &mut scarce, effects);
@@ -302,7 +303,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// It is not inlined, because usually only one of the two lanes is due.
+    /// Tries to grant the reservations in `due`, oldest first. This function is not inlined,
+    /// because usually only one of the two lanes is due.
     #[inline(never)]
     fn examine_due(&mut self, lane: Lane, scarce: &mut bool, effects: &mut Effects<D>) {
         self.due.sort_unstable_by(|one, other| other.cmp(one));
@@ -461,7 +463,8 @@ impl<D> BufferMachine<D> {
         let free = self.budget.free_for(partitions);
         let was_held_back = node.wait(lane) == Some(Wait::Budget);
         let enough = if self.waits_for_long_poll(node, sizes.least + framing(partitions)) {
-            // That poll keeps its reservation until records arrive, so waiting for more memory could take as long.
+            // The long poll in flight keeps its reserved memory until records arrive, so waiting
+            // for more memory could take as long.
             sizes.floor.max(sizes.most / 4)
         } else if free < sizes.most && self.sizes.is_enlarged(&node.size) {
             return None;

@@ -1,7 +1,7 @@
 //! The timestamps from which the age of a partition's next unprocessed record is derived.
 //!
-//! A poll notes at most two timestamps per partition, and a report that of the next buffered batch. An offset between
-//! two of them takes the earlier one.
+//! A poll notes at most two timestamps per partition, and a report notes the timestamp of the next
+//! buffered batch. An offset between two noted ones gets the earlier one's timestamp.
 
 use std::time::Duration;
 
@@ -12,15 +12,17 @@ use super::PartitionState;
 use crate::model::Completed;
 use crate::records::FetchedRecords;
 
-/// With more unprocessed polls, the timestamp whose neighbours are closest in time is dropped. The error thus stays
-/// within about a sixteenth of the unprocessed time.
+/// The most timestamps that a partition keeps. Beyond that, the one whose neighbours are closest in
+/// time is dropped. The error thus stays within about a sixteenth of the time that the unprocessed
+/// records span.
 const MAX_TIMESTAMPS: usize = 32;
 
+/// The timestamps of some of a partition's unprocessed records, in milliseconds since 1970.
 #[derive(Debug)]
 pub(super) struct RecordTimestamps {
     /// Ascending offsets, each with the timestamp of the first record from there on.
     known: SmallVec<[(i64, i64); 2]>,
-    /// The offset that the latest report has found waiting, and the time of the first report that did.
+    /// The offset whose age was requested last, and the time of the first request for that offset.
     waiting: Option<(i64, i64)>,
     /// The target of a seek back and its timestamp, which serve until the record is fetched again.
     sought: Option<(i64, i64)>,
@@ -38,7 +40,8 @@ impl RecordTimestamps {
         }
     }
 
-    /// What is still true after a seek back to `offset`. A record before all known ones is at least as old as the first of those.
+    /// Returns the timestamps that remain valid after a seek from `from` back to `offset`. A record
+    /// before all known ones is taken to be as old as the first of them.
     pub(super) fn rewound(&self, from: i64, offset: i64) -> Self {
         let nearest = self
             .before(offset)
@@ -52,7 +55,7 @@ impl RecordTimestamps {
         }
     }
 
-    /// Adds a timestamp, and drops those that only offsets below `unprocessed` would take.
+    /// Adds the timestamp at `offset`, and drops those that serve only offsets below `unprocessed`.
     #[inline]
     pub(super) fn note(&mut self, offset: i64, timestamp: i64, unprocessed: i64) {
         if unprocessed >= offset {
@@ -63,6 +66,8 @@ impl RecordTimestamps {
         self.known.push((offset, timestamp));
     }
 
+    /// Drops the timestamps that no offset in `unprocessed..offset` needs, and one more if the list
+    /// is still full.
     fn make_room(&mut self, offset: i64, unprocessed: i64) {
         let first = self.before(unprocessed).map_or(0, |(first, _)| first);
         self.known
@@ -80,6 +85,7 @@ impl RecordTimestamps {
         }
     }
 
+    /// The last known offset that does not exceed `offset`, with its timestamp.
     fn before(&self, offset: i64) -> Option<(i64, i64)> {
         self.known
             .iter()
@@ -105,7 +111,8 @@ impl Completed<FetchedRecords> {
 }
 
 impl PartitionState {
-    /// Notes the timestamp at the position from the lease or else from `queued`, unless a poll has noted it.
+    /// Notes the timestamp of the record at the position, unless a poll has noted it. The batch is
+    /// sought in the reader's lease, and then in `queued`.
     pub(crate) fn note_position_timestamp(&self, queued: Option<&Completed<FetchedRecords>>) {
         let leased = self.lease().clone();
         let mut progress = self.lock();

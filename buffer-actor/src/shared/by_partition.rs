@@ -3,11 +3,13 @@
 use dashmap::DashMap;
 use kafka_types::TopicPartition;
 
-/// An iteration locks each shard and allocates for it. The default of four shards per core would make a commit cost
-/// more on a larger machine, although writes are too rare to contend.
+/// The number of the map's shards. An iteration locks each shard and allocates for it. The default
+/// of four shards per core would make a commit cost more on a larger machine, although writes are
+/// too rare to contend.
 const SHARDS: usize = 2;
 
-/// It returns copies, so no caller holds the lock of a shard while it takes that of a partition.
+/// A value for each partition. The methods return copies, so no caller holds a shard's lock while
+/// it takes a partition's.
 #[derive(Debug)]
 pub(super) struct ByPartition<V>(DashMap<TopicPartition, V>);
 

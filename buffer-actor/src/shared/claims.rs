@@ -1,4 +1,5 @@
-//! Keeps a transaction from committing past the inputs of another, which may still abort.
+//! Keeps a transaction from committing past the inputs of another transaction, which may still
+//! abort.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 
@@ -8,7 +9,7 @@ use crate::ids::FetchEpoch;
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     next_id: u64,
-    /// The claims that no rewind has superseded.
+    /// The claims that no rewind has superseded. A rewind is the seek back after an abort.
     valid: Vec<ClaimKey>,
 }
 
@@ -59,8 +60,9 @@ impl InputClaim {
         valid.contains(&self.key) && valid.iter().all(|other| other.first >= self.first())
     }
 
-    /// Supersedes the later claims, and calls `seek_back` unless the records will be delivered again anyway. That function must
-    /// request a seek to the first record. It runs under the lock, so that concurrent rewinds reach the buffer in order.
+    /// Supersedes the later claims, and calls `seek_back` unless the records will be delivered
+    /// again anyway. `seek_back` must request a seek to the first record. It runs under the lock of
+    /// the claims, so that concurrent rewinds reach the buffer in order.
     pub fn rewind<T>(&self, seek_back: impl FnOnce() -> T) -> Option<T> {
         let mut claims = self.state.claims();
         if !claims.valid.contains(&self.key) {

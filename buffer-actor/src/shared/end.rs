@@ -44,7 +44,7 @@ pub(super) struct EndState {
     reported: Option<i64>,
     /// A Fetch response has reported the watermarks since the last call of [`PartitionState::take_fetched`].
     was_fetched: bool,
-    /// The list that the next change of the high watermark is reported to, and the watermark until then.
+    /// The high watermark when the watch began, and the list to which its next change is reported.
     pub(super) watch: Option<(i64, MovedEnds)>,
 }
 
@@ -100,7 +100,8 @@ impl PartitionState {
     #[doc(hidden)]
     pub fn refresh_end(&self, limit: ReadLimit, end: i64) {
         let mut state = self.end_state();
-        // Only a fetch can validate the position against a shorter log, which must not pass for the end of the partition.
+        // A lower end may mean a truncation, and only a fetch can validate the position against it.
+        // Applying it here would make the partition seem to be at its end.
         let is_truncated = self.current_end(&state, limit) > Some(end);
         if state.was_fetched || is_truncated {
             return;
@@ -119,6 +120,7 @@ impl PartitionState {
         self.end.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// The end of the log, if a Fetch response has followed the last seek or reset.
     fn current_end(&self, state: &EndState, limit: ReadLimit) -> Option<i64> {
         if !state.is_current {
             return None;
@@ -189,6 +191,7 @@ impl EndWatch {
             .find_map(|partition| self.report(&partition))
     }
 
+    /// Returns the signal of a partition that has left the queue, unless the signal is stale.
     fn report(&self, partition: &PartitionState) -> Option<PartitionEof> {
         let (end, mut state) = partition.unreported_end(self.limit);
         state.is_queued = false;

@@ -1,14 +1,16 @@
 //! The leader epochs of the records that a partition has delivered, so that every commit has one (KIP-320).
 //!
-//! An offset gets the epoch in which its delivery ended. If that delivery spans a leader change, the epoch is later than the
-//! record's own. It serves as well: a leader that still has the record reports an end of that epoch beyond the record, and one
-//! that has lost it reports the divergence offset. An earlier epoch would make an intact log seem truncated.
+//! An offset gets the epoch in which its delivery ended. If that delivery spans a leader change,
+//! the epoch is later than the record's own. The later epoch validates just as well: a leader that
+//! still has the record reports an end of that epoch beyond the record, and one that has lost it
+//! reports the divergence offset. An earlier epoch would make an intact log seem truncated.
 
 use std::collections::VecDeque;
 
 use crate::model::CommittedOffset;
 
-/// Bounds the memory. An offset before the oldest of these changes gets a later epoch than its own.
+/// The most changes of the epoch that are remembered, which bounds the memory. An offset before the
+/// oldest one gets a later epoch than its own.
 const REMEMBERED_CHANGES: usize = 16;
 
 /// The last position before each change of the epoch and each seek, in order.
@@ -31,14 +33,16 @@ impl Epochs {
         }
     }
 
-    /// Keeps the epochs of the delivered offsets up to `to`. Those after it may come from a truncated log next time.
+    /// Applies a seek, keeping the epochs of the delivered offsets up to `to`. The later offsets
+    /// may have other epochs when they are delivered again, if the log is truncated meanwhile.
     pub(super) fn seek(&mut self, from: CommittedOffset, to: i64) {
         let last = self.pair(to.min(from.offset), from.leader_epoch);
         self.0.retain(|end| end.offset < last.offset);
         self.end_at(last);
     }
 
-    /// Pairs an offset with its epoch. `current` is that of the position, which the offset must not exceed.
+    /// Pairs an offset with its leader epoch. `current` is the position's epoch, and the offset
+    /// must not exceed the position.
     pub(super) fn pair(&self, offset: i64, current: Option<i32>) -> CommittedOffset {
         let ended = self.0.iter().find(|end| offset <= end.offset);
         CommittedOffset {

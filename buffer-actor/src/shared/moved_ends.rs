@@ -30,7 +30,8 @@ impl MovedEnds {
 }
 
 impl PartitionState {
-    /// Must follow each update of the high watermark.
+    /// Adds a watched partition to its [`MovedEnds`] if the high watermark has changed. Call it
+    /// after each update of the high watermark.
     pub(super) fn report_end(&self, state: &mut EndState) {
         if let Some((_, moved)) = state
             .watch

@@ -1,23 +1,27 @@
-//! An offset that commits carry only until the group has it: the stored one, or the consumed one under librdkafka's rules.
+//! The offset for a partition's next commit: the stored one, or the consumed one under librdkafka's
+//! rules. Commits carry it only until the group has it.
 //!
-//! A seek can move it back while commits are in flight, so the size of an acknowledged offset does not show that it is the latest.
+//! A seek can move the offset back while commits are in flight, so the highest acknowledged offset
+//! need not be the latest.
 
 use crate::model::CommittedOffset;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum NextCommit {
     None,
-    /// No commit has read it, so every response belongs to an earlier offset.
+    /// No commit has read the offset, so every response belongs to an earlier one.
     New(CommittedOffset),
-    /// A commit has read it.
+    /// A commit has read the offset, and has not succeeded yet.
     Read(CommittedOffset),
-    /// A commit has read it, and an explicit commit of a lower offset has followed. It counts only if its own commit fails.
+    /// A commit has read the offset, and an explicit commit of a lower one has followed. The offset
+    /// stays pending only if its own commit fails.
     Overruled(CommittedOffset),
-    /// The latest successful commit had it.
+    /// The latest successful commit carried the offset.
     Acknowledged(CommittedOffset),
 }
 
 impl NextCommit {
+    /// The offset, unless the group has it already.
     pub(super) const fn pending(self) -> Option<CommittedOffset> {
         match self {
             Self::New(next) | Self::Read(next) | Self::Overruled(next) => Some(next),
@@ -32,7 +36,8 @@ impl NextCommit {
         Some(next)
     }
 
-    /// Applies a successful commit. Returns whether that has overwritten this offset, which is then pending again.
+    /// Applies a successful commit of `offset`. Returns true if that commit has overwritten the
+    /// acknowledged offset, which is then pending again.
     pub(super) const fn acknowledge(&mut self, offset: i64) -> bool {
         match *self {
             Self::Read(next) if next.offset == offset => *self = Self::Acknowledged(next),
@@ -47,7 +52,8 @@ impl NextCommit {
         false
     }
 
-    /// Gives way to an offset that the application commits explicitly. A higher one stays until a commit of it succeeds.
+    /// Notes an explicit commit of `offset`, which replaces a lower pending offset. A higher one
+    /// stays pending until a commit of it succeeds.
     pub(super) const fn yield_to(&mut self, offset: i64) {
         *self = match self.pending() {
             Some(next) if next.offset == offset => Self::Read(next),

@@ -85,7 +85,8 @@ pub(super) struct Progress {
     /// Why the position last jumped, for example by a seek or a reset. It is `None` once [`PartitionState::take_jump`]
     /// has reported the jump with its new position.
     pub(super) unreported_jump: Option<JumpCause>,
-    /// Each change of the offset that a manual commit would send must be reported here, or commits omit it.
+    /// The partition's entry in the index of partitions that a commit must read. Report to it each
+    /// change of the offset that a manual commit would send, or commits omit the partition.
     pub(super) entry: Entry,
 }
 
@@ -147,7 +148,7 @@ impl Progress {
         !was_revoked
     }
 
-    /// Applies a seek or a reset, which makes records of earlier epochs stale.
+    /// Applies a seek, a reset or a truncation, which makes records of earlier epochs stale.
     pub(super) fn jump(&mut self, to: NewPosition) {
         let NewPosition {
             data_epoch: epoch,
@@ -156,12 +157,20 @@ impl Progress {
             divergence,
         } = to;
         self.rewinds.jump(epoch, offset);
+
+        // The steps from here to `follow_epochs` need the old position, so they must run before
+        // `offsets` is replaced.
         if let Some(divergence) = divergence
             && let Some(from) = self.position()
         {
+            // The new leader writes other records at the offsets from the divergence on. The
+            // application may still store the offset of a removed record, and a commit of it would
+            // skip the new ones.
             self.truncated_deliveries
                 .truncate(divergence.offset, from, self.unstored.records());
             if self.has_delivered_epochs() {
+                // A later seek to a removed record would look like a forward seek, and skip the new
+                // records too.
                 self.removed_offsets.add(divergence, from.offset);
             }
         }
@@ -181,23 +190,34 @@ impl Progress {
             leader_epoch,
         };
 
+        // `end_decode` ignores batches of earlier epochs, so their entries would keep holding
+        // automatic commits back.
         self.undecoded.clear();
         self.is_blocked = false;
         if std::mem::take(&mut self.has_foreign_epochs) {
+            // The stored offset's leader epoch may be the old topic's, which the partition's next
+            // owner could not validate.
             self.next_commit.forget_epoch();
         }
+        // `Lookup` ranks lowest, so a cause that `begin_seek` has noted stays.
         self.report_jump(JumpCause::Lookup);
-        // Any other lookup may lead to records that were delivered already. The result of this one is a jump of its own.
+
         let seeks_end = std::mem::take(&mut self.seeks_end);
         if seeks_end && offset.is_none() {
+            // The target of a seek to the end is unknown until the ListOffsets response, which
+            // causes another jump. Rewinding to an unknown position would drop the stored offset,
+            // although its records are processed.
             self.entry.change();
         } else {
+            // Any other jump may lead to records that were delivered already. They will be
+            // delivered again, and a commit of the old offset would let the next owner skip them.
             self.rewind();
         }
     }
 
-    /// Whether the known leader epochs are those of delivered records, and may be in the log.
-    /// Before the first delivery, the epoch is that of a commit, which no leader may have validated.
+    /// Whether the known leader epochs come from delivered records that may still be in the log.
+    /// Before the first delivery, the position's epoch comes from a commit, and may not have been
+    /// validated by a leader.
     const fn has_delivered_epochs(&self) -> bool {
         self.uncommitted.end > 0 && !self.has_foreign_epochs && !self.is_truncated
     }
@@ -235,6 +255,7 @@ impl Progress {
         target.leader_epoch.is_some().then_some(target)
     }
 
+    /// Notes that the coming jump is the application's seek. Call it before the position moves.
     pub(super) fn begin_seek(&mut self, to: SeekTo) {
         self.seeks_end = matches!(to, SeekTo::End(ResetTo::Latest));
         self.report_jump(JumpCause::Seek);
@@ -242,6 +263,7 @@ impl Progress {
         self.group_offset.doubt();
     }
 
+    /// Notes a cause for [`PartitionState::take_jump`], unless one that ranks higher is waiting.
     pub(super) fn report_jump(&mut self, cause: JumpCause) {
         self.unreported_jump = self.unreported_jump.max(Some(cause));
     }
@@ -257,6 +279,7 @@ impl Progress {
         self.next_commit.limit(position);
     }
 
+    /// Marks all delivered records as processed and, with automatic stores, as stored.
     fn process(&mut self) {
         self.offsets.processed = self.offsets.given;
         if self.store == Store::Automatic
@@ -284,6 +307,7 @@ impl Progress {
         self.leader_epochs.pair(offset, self.offsets.leader_epoch)
     }
 
+    /// The processed offset, or the position if no delivered record lies between the two.
     fn processed_end(&self) -> Option<i64> {
         let processed = self.offsets.processed?;
         if self.unstored.is_after_records(processed) {
@@ -293,6 +317,7 @@ impl Progress {
         }
     }
 
+    /// The offset of the next record that is not processed or, with manual stores, not stored.
     pub(super) fn next_unprocessed(&self) -> Option<i64> {
         match self.store {
             Store::Automatic => self.processed_end(),
@@ -306,6 +331,7 @@ impl Progress {
         }
     }
 
+    /// Notes the timestamp of the record at the position, if both are known.
     #[inline]
     pub(super) fn note_position_timestamp(&mut self, timestamp: Option<i64>) {
         if let Some(position) = self.offsets.given
@@ -436,7 +462,8 @@ impl PartitionState {
         progress.offsets
     }
 
-    /// Returns the position if only markers, aborted records and gaps lie between `next` and it, and otherwise `next`.
+    /// Returns the position if only transaction markers, aborted records and gaps lie between
+    /// `next` and the position. Otherwise returns `next`.
     #[doc(hidden)]
     pub fn after_markers(&self, next: CommittedOffset) -> CommittedOffset {
         let progress = self.lock();
@@ -450,8 +477,8 @@ impl PartitionState {
         next
     }
 
-    /// The partition's offsets, and the offset from which a repetition covers the delivered records that are not
-    /// stored. Records that a seek or a reset has passed do not count.
+    /// The partition's offsets, and the offset to seek back to in order to redeliver all records
+    /// that are delivered but not stored. Records that a seek or a reset has passed do not count.
     #[doc(hidden)]
     pub fn first_unstored(&self) -> (Offsets, Option<i64>) {
         let progress = self.lock();
@@ -480,6 +507,7 @@ impl PartitionState {
         self.lock().removed_offsets = RemovedOffsets::NONE;
     }
 
+    /// Notes that a reset has chosen the position, which must be committed before it is fetched.
     pub(crate) fn await_start_commit(&self) {
         let mut progress = self.lock();
         let start = progress.offsets.given;
@@ -490,10 +518,12 @@ impl PartitionState {
         self.lock().group_offset.has_uncommitted_start()
     }
 
+    /// Records the offset that the group had when the partition was assigned.
     pub(crate) fn inherit_commit(&self, offset: i64) {
         self.lock().group_offset.inherit(offset);
     }
 
+    /// Records that the coordinator has responded to a lookup of the group's offset.
     pub(crate) fn note_commit_lookup(&self) {
         self.lock().group_offset.confirm();
     }

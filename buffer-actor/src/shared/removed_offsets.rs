@@ -1,8 +1,8 @@
 //! Recognizes a seek to a removed record after the position has moved to the divergence offset.
 //!
 //! The buffer follows a truncation at the first poll after the buffered records. A loop may keep
-//! polling while it waits to retry one of those. Its seek then looks like a forward seek, and would
-//! skip the new leader's records before the target.
+//! polling while it waits to retry one of those records. Its seek then looks like a forward seek,
+//! and would skip the new leader's records before the target.
 
 use crate::model::{CommittedOffset, EpochEnd};
 

@@ -1,10 +1,12 @@
 //! The seeks of aborted transactions, which deliver again the records that the application may still hold from earlier polls.
 //!
-//! The position cannot identify those records, because a task that polls ahead soon moves it past them again.
+//! The position cannot identify the records that are delivered again, because a task that polls
+//! ahead soon moves it past them once more.
 
 use crate::ids::FetchEpoch;
 
-/// Bounds the memory. Records that wait through more aborts than this are compared with only the latest ones.
+/// The most seeks that are remembered, which bounds the memory. Records that wait through more
+/// aborts are compared with only the latest ones.
 const REMEMBERED: usize = 16;
 
 #[derive(Debug)]
@@ -31,7 +33,8 @@ impl Rewinds {
         self.pending
     }
 
-    /// Notes a jump of the position, which may have another cause.
+    /// Notes a jump of the position. It completes the pending seek only if it leads to that seek's
+    /// target, because a jump can have other causes.
     pub(super) fn jump(&mut self, epoch: FetchEpoch, offset: Option<i64>) {
         let Some(target) = self.pending.take_if(|target| offset == Some(*target)) else {
             return;

@@ -3,7 +3,8 @@
 //! A partition is *settled* while the group has the offset that a commit would send for it. Only the coordinator settles one, with a
 //! [`Stamp`] that it took before it read the offset. Any change of that offset unsettles the partition, and makes its stamps stale.
 //!
-//! A partition's lock is taken before that of the index. A delivery takes the latter only if it is the first since a commit.
+//! A partition's lock is taken before the index's. A delivery locks the index only if it is the
+//! partition's first since a commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -28,9 +29,11 @@ fn lock(index: &Mutex<Index>) -> MutexGuard<'_, Index> {
     index.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Whether commits may omit a partition, and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SettledState {
     Unsettled,
+    /// The offset must be committed again at this time, so that it does not expire.
     SettledUntil(Instant),
     /// The partition has no offset to renew.
     SettledUntilChange,
@@ -44,7 +47,7 @@ pub(super) struct Entry {
     /// The number of changes of the offset to commit.
     version: u64,
     state: SettledState,
-    /// The offset whose store was the latest change, if any.
+    /// The stored offset, if storing it was the latest change.
     stored: Option<CommittedOffset>,
 }
 
@@ -57,6 +60,8 @@ impl Entry {
         stored: None,
     };
 
+    /// Notes a change of the offset to commit, which unsettles the partition and makes its stamps
+    /// stale.
     #[inline]
     pub(super) fn change(&mut self) {
         self.version += 1;
@@ -66,8 +71,8 @@ impl Entry {
         }
     }
 
-    /// Notes a stored offset, which `is_known` if it is already stored or committed. An idle partition stream stores its position
-    /// periodically, which must not count as a change.
+    /// Notes a store of `next`. `is_known` means that this offset is already stored or committed.
+    /// An idle partition stream stores its position periodically, which must not count as a change.
     pub(super) fn store(&mut self, next: CommittedOffset, is_known: bool) {
         let is_repeated = is_known && self.stored == Some(next);
         if !is_repeated || self.state == SettledState::SettledUntilChange {
@@ -78,6 +83,7 @@ impl Entry {
         }
     }
 
+    /// Changes the state, and moves the partition to the matching set of the index.
     fn set(&mut self, mut state: SettledState) {
         let Some(index) = self.index.upgrade() else {
             return;
@@ -104,6 +110,7 @@ impl Entry {
         }
     }
 
+    /// Removes an unassigned partition from the index.
     pub(super) fn unlist(&mut self) {
         self.change();
         if let Some(index) = std::mem::take(&mut self.index).upgrade() {
@@ -162,6 +169,7 @@ impl PartitionState {
 }
 
 impl SharedState {
+    /// Adds a newly assigned partition to the index, as unsettled.
     pub(super) fn list(&self, state: &Arc<PartitionState>) {
         let entry = &mut state.lock().entry;
         let mut index = lock(&self.0.index);
@@ -172,8 +180,9 @@ impl SharedState {
         index.unsettled.insert(entry.id);
     }
 
-    /// Returns the assigned partitions that are not settled at `now`, and up to two others for a commit that has no offset without
-    /// them: the one that is due next, and one whose offset was stored again.
+    /// Returns the assigned partitions that are not settled at `now`. The second list serves a
+    /// commit that would otherwise have no offset. It has up to two partitions: the one that is due
+    /// next, and one whose offset was stored again.
     #[doc(hidden)]
     pub fn unsettled(&self, now: Instant) -> (Vec<Stamp>, Vec<Stamp>) {
         let mut index = lock(&self.0.index);

@@ -31,11 +31,11 @@ pub(super) struct CommitEvidence {
     binding: CommitBinding,
     /// The group's offset of each recently unassigned partition, with the time of the unassignment.
     released: HashMap<TopicPartition, (i64, Instant)>,
-    /// How far each recently unassigned partition was read, with the same time.
+    /// How far each recently unassigned partition was read, with the time of the unassignment.
     positions: HashMap<TopicPartition, (ReadExtent, Instant)>,
 }
 
-/// The highest offset that the application may have taken from one topic of a partition's name.
+/// How far a partition was read under one topic id. The application may hold offsets up to `end`.
 #[derive(Debug, Clone, Copy)]
 struct ReadExtent {
     topic_id: Uuid,
@@ -66,6 +66,7 @@ impl TopicIds {
         first_log_end: None,
     };
 
+    /// Remembers the high watermark `offset` if it is the assignment's first.
     pub(super) fn see_log_end(&mut self, offset: i64) {
         if offset >= 0 {
             let leader_epoch = self.leader_epoch;
@@ -139,7 +140,9 @@ impl PartitionState {
         progress.topic_ids.second_lookup = Some((progress.offsets.data_epoch, trust));
     }
 
-    /// Returns the result of a lookup under `epoch`. If the second lookup finds no offset, the reset policy applies.
+    /// Returns the committed offset to use, given that a lookup under `epoch` has `found` one or
+    /// none. Only the result of a second lookup is changed: if it is missing, or may belong to the
+    /// deleted topic, the reset policy applies.
     pub(crate) fn end_second_lookup(
         &self,
         epoch: FetchEpoch,

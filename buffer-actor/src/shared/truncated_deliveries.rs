@@ -1,34 +1,38 @@
 //! The delivered records that a truncation has removed from the log, and whose offsets the application may still store.
 //!
-//! The position cannot identify those records, because the new leader's soon move it past them again. Their leader epochs can: every
-//! record after the divergence offset has a later one.
+//! The position cannot identify the removed records, because the new leader's records soon move it
+//! past their offsets again. Their leader epochs can: every new record after the divergence offset
+//! has a later epoch.
 //!
-//! An offset that is stored without its record has no epoch. The application stores in the order of delivery, so such an offset may be
-//! that of a removed record for as long as the stores keep rising towards the position before the truncation.
+//! An offset that is stored without its record has no epoch. The application stores in the order of
+//! delivery, so such an offset may belong to a removed record for as long as the stores keep rising
+//! towards the position before the truncation.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use crate::model::CommittedOffset;
 
-/// Bounds the memory. Records that wait through more truncations than this are compared with only the latest ones.
+/// The most truncations that are remembered, which bounds the memory. Records that wait through
+/// more are compared with only the latest ones.
 const REMEMBERED: usize = 16;
 
 /// The removed records that the application had not stored at one truncation.
 #[derive(Debug)]
 struct Outstanding {
-    /// The lowest divergence offset since their delivery.
+    /// The lowest divergence offset since the records were delivered.
     divergence: i64,
     unstored: Range<i64>,
-    /// The position after them, which may have passed transaction markers.
+    /// The position after the records, which may have passed transaction markers.
     position: i64,
 }
 
 #[derive(Debug)]
 pub(super) struct TruncatedDeliveries {
-    /// Each divergence offset, with the latest epoch that was delivered before it was followed.
+    /// Each divergence offset, with the leader epoch of the last record delivered before the
+    /// position moved there.
     truncations: Vec<(i64, i32)>,
-    /// In the order of their delivery.
+    /// The removed records that are not stored yet, in the order of their delivery.
     outstanding: VecDeque<Outstanding>,
 }
 
@@ -55,7 +59,8 @@ impl TruncatedDeliveries {
             self.truncations.push((divergence, epoch));
         }
         for earlier in &mut self.outstanding {
-            // The records before its divergence offset are among its own.
+            // The entry of an earlier truncation already covers the records before its divergence
+            // offset.
             unstored.start = unstored.start.max(earlier.divergence);
             earlier.divergence = earlier.divergence.min(divergence);
         }
@@ -109,6 +114,7 @@ impl TruncatedDeliveries {
     }
 }
 
+/// Whether the truncation has removed the record before `next`.
 fn removes((divergence, last_epoch): (i64, i32), next: CommittedOffset) -> bool {
     next.offset > divergence && next.leader_epoch.is_some_and(|epoch| epoch <= last_epoch)
 }

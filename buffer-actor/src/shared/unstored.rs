@@ -12,10 +12,12 @@ pub(super) struct Unstored {
     /// The target of the last seek or forward reset. A late store of an earlier record must not undo that jump.
     floor: i64,
     next_jump: NextJump,
-    /// A seek has moved forward, and nothing after its target is stored. A marker must not commit the skipped records.
+    /// A seek has moved forward, and nothing after its target is stored. Passing a transaction
+    /// marker must then not store the position, which would commit the skipped records.
     has_skipped: bool,
 }
 
+/// The cause of the next change of the position.
 #[derive(Debug, Clone, Copy)]
 enum NextJump {
     /// A lookup or a truncation. While a lookup is pending, the value is the position before it.
@@ -33,7 +35,7 @@ impl Unstored {
         has_skipped: false,
     };
 
-    /// The offset from which a repetition covers all unstored records, if there are any.
+    /// The offset to seek back to in order to redeliver all unstored records, if there are any.
     pub(super) fn first(&self) -> Option<i64> {
         (self.start < self.records_end).then_some(self.start)
     }
@@ -51,12 +53,14 @@ impl Unstored {
         self.records_end = records_end;
     }
 
+    /// Notes that the application has stored the records before `next`.
     pub(super) fn store(&mut self, next: i64) {
         self.start = next.max(self.floor);
         self.has_skipped = next < self.floor;
     }
 
-    /// Moves to `position` if all records before it are stored. Returns whether that has passed any offset.
+    /// Counts the offsets up to `position` as stored if all records before it are. Returns whether
+    /// that has passed any offset.
     pub(super) const fn pass_markers(&mut self, position: i64) -> bool {
         let passes =
             self.start < position && self.is_after_records(self.start) && !self.has_skipped;

@@ -4,7 +4,8 @@ use super::{CommitRules, NextCommit, PartitionState, Progress, Store};
 use crate::model::CommittedOffset;
 
 impl Progress {
-    /// Returns false, and changes nothing, if `next` is beyond the position, or follows a record that a truncation has removed.
+    /// Marks the records before `next` as processed and stored. Returns false, and changes nothing,
+    /// if `next` is beyond the position, or follows a record that a truncation has removed.
     fn store_offset(&mut self, next: CommittedOffset) -> bool {
         if self.offsets.given < Some(next.offset) || self.truncated_deliveries.includes(next) {
             return false;
@@ -44,6 +45,7 @@ impl Progress {
         }
     }
 
+    /// Applies a successful commit of `offset`.
     fn acknowledge(&mut self, offset: i64) {
         self.group_offset.acknowledge(offset);
         self.uncommitted.start = self.uncommitted.start.max(offset);
@@ -70,7 +72,8 @@ impl PartitionState {
     /// Stores `next` as the offset to commit, because the application has processed the records before it. Returns
     /// false, and changes nothing, if `next` is beyond the consumed position.
     ///
-    /// An offset without an epoch that may be from before a truncation counts only up to the divergence offset.
+    /// An offset without a leader epoch may name a record that a truncation has removed. It then
+    /// counts only up to the divergence offset, so that no commit skips the new leader's records.
     pub fn store(&self, mut next: CommittedOffset) -> bool {
         let mut progress = self.lock();
         if let Some(divergence) = progress.truncated_deliveries.store(next.offset)
@@ -89,7 +92,8 @@ impl PartitionState {
     pub fn announce_explicit_commit(&self) {
         let mut progress = self.lock();
         progress.has_later_store = false;
-        // The next `commit()` may read its offsets before the coordinator has seen this one, which it must still replace.
+        // The next `commit()` may read its offsets before the coordinator has seen the explicit
+        // commit. It must include this partition, to replace the explicit offset.
         progress.entry.change();
     }
 
