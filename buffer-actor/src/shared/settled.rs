@@ -46,7 +46,7 @@ pub(super) struct Entry {
     id: u64,
     /// The number of changes of the offset to commit.
     version: u64,
-    state: SettledState,
+    settled: SettledState,
     /// The stored offset, if storing it was the latest change.
     stored: Option<CommittedOffset>,
 }
@@ -56,7 +56,7 @@ impl Entry {
         index: Weak::new(),
         id: 0,
         version: 0,
-        state: SettledState::Unsettled,
+        settled: SettledState::Unsettled,
         stored: None,
     };
 
@@ -66,7 +66,7 @@ impl Entry {
     pub(super) fn change(&mut self) {
         self.version += 1;
         self.stored = None;
-        if self.state != SettledState::Unsettled {
+        if self.settled != SettledState::Unsettled {
             self.set(SettledState::Unsettled);
         }
     }
@@ -75,7 +75,7 @@ impl Entry {
     /// An idle partition stream stores its position periodically, which must not count as a change.
     pub(super) fn store(&mut self, next: CommittedOffset, is_known: bool) {
         let is_repeated = is_known && self.stored == Some(next);
-        if !is_repeated || self.state == SettledState::SettledUntilChange {
+        if !is_repeated || self.settled == SettledState::SettledUntilChange {
             self.change();
             self.stored = Some(next);
         } else if let Some(index) = self.index.upgrade() {
@@ -89,17 +89,17 @@ impl Entry {
             return;
         };
         let mut index = lock(&index);
-        if let SettledState::SettledUntil(earlier) = self.state
+        if let SettledState::SettledUntil(earlier) = self.settled
             && index.due.remove(&(earlier, self.id))
         {
             // Of two overlapping commits, the one that has renewed the offset decides.
             state = match state {
                 SettledState::Unsettled => SettledState::Unsettled,
                 SettledState::SettledUntil(until) => SettledState::SettledUntil(until.max(earlier)),
-                SettledState::SettledUntilChange => self.state,
+                SettledState::SettledUntilChange => self.settled,
             };
         }
-        self.state = state;
+        self.settled = state;
         if state == SettledState::Unsettled {
             index.unsettled.insert(self.id);
         } else {
@@ -146,7 +146,7 @@ impl Stamp {
         let entry = &mut self.state.lock().entry;
         if entry.version != self.version {
             entry.change();
-        } else if entry.state != SettledState::Unsettled {
+        } else if entry.settled != SettledState::Unsettled {
             entry.set(SettledState::Unsettled);
         }
     }
