@@ -13,26 +13,31 @@ use crate::processor::model::{Assignment, EntryPoint, ProcessorError};
 use crate::processor::shared::Shared;
 use crate::{OffsetAndMetadata, TopicPartition};
 
-/// For how long partitions wait for the commits of the others that were assigned with them.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// For how long partitions with stable offsets wait for the others that were assigned with them.
+const WAIT_FOR_OTHERS: Duration = Duration::from_secs(1);
 
 /// A partition whose commit has been read.
-struct Restored {
+struct RestoredPartition {
     name: TopicPartition,
     route: RouteId,
     committed: Option<OffsetAndMetadata>,
     tracker: Tracker,
 }
 
+/// Reads the commits of newly assigned partitions, and passes the partitions to the scheduler.
+/// Returns early if the processor stops, or if a commit cannot be read, which fails the processor.
 pub(super) async fn take_over(shared: &Shared, partitions: &[TopicPartition]) {
-    // A former owner's open transaction delays only its own partition, unless the application's listener must be called for all.
-    let (mut pending, is_separate) = (partitions.to_vec(), !shared.settings.has_listener);
+    // The coordinator withholds an offset while a former owner's transaction is open. That delays
+    // only the affected partition, unless the application has a listener, which must be called for
+    // all partitions together.
+    let may_split = !shared.settings.has_listener;
+    let mut pending = partitions.to_vec();
     while !pending.is_empty() {
         let next = async {
             let stable = tokio::select! {
                 biased;
                 stored = commit::restore(shared, &pending) => return (pending.clone(), stored),
-                stable = some_with_positions(shared, &pending), if is_separate => stable,
+                stable = some_with_positions(shared, &pending), if may_split => stable,
             };
             let stored = commit::restore(shared, &stable).await;
             (stable, stored)
@@ -51,57 +56,62 @@ pub(super) async fn take_over(shared: &Shared, partitions: &[TopicPartition]) {
     }
 }
 
-/// Waits until the consumer has a position for some of the partitions but not for all, which shows that their offsets are stable.
+/// Waits until the consumer has a position for some of the partitions but not for all, and returns
+/// the former. A position shows that the partition's committed offset is stable.
 async fn some_with_positions(
     shared: &Shared,
     partitions: &[TopicPartition],
 ) -> Vec<TopicPartition> {
     let has_position = |name: &&TopicPartition| {
-        (shared.consumer.ports.shared.get(name))
-            .is_some_and(|state| state.offsets().given.is_some())
+        let state = shared.consumer.ports.shared.get(name);
+        state.is_some_and(|state| state.offsets().given.is_some())
     };
     loop {
-        sleep(PATIENCE).await;
+        sleep(WAIT_FOR_OTHERS).await;
         let stable = Vec::from_iter(partitions.iter().filter(has_position).cloned());
-        if (1..partitions.len()).contains(&stable.len()) {
+        if !stable.is_empty() && stable.len() < partitions.len() {
             return stable;
         }
     }
 }
 
+/// Restores each partition's tracker from its commit in `stored`, and assigns the partitions. Fails
+/// the processor if a partition has no route.
 fn adopt(shared: &Shared, partitions: &[TopicPartition], mut stored: Stored) {
     let routes = partitions
         .iter()
         .map(|name| match shared.settings.entry_point {
             EntryPoint::Routes => shared.settings.route_for(name.topic()),
-            // A single handler also gets the topics to which the application has subscribed the consumer itself.
+            // A single handler also gets the topics to which the application has subscribed the
+            // consumer itself.
             _ => Some(RouteId::ONLY),
         });
     let Some(routes) = routes.collect::<Option<Vec<_>>>() else {
         const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
         return shared.fail(ProcessorError::InvalidSetting(RULE));
     };
-    let restored = partitions.iter().zip(routes).map(|(name, route)| {
+    let mut restored = Vec::with_capacity(partitions.len());
+    for (name, route) in partitions.iter().zip(routes) {
         let has_deadline = shared.settings.policy_of(route).retry_for.is_some();
         let committed = stored.remove(name).flatten();
         let tracker = match &committed {
             Some(next) => restore(name, next, has_deadline),
             None => Tracker::default(),
         };
-        Restored {
+        restored.push(RestoredPartition {
             name: name.clone(),
             route,
             committed,
             tracker,
-        }
-    });
-    let restored = Vec::from_iter(restored);
+        });
+    }
     report_read_ahead(shared, &restored);
     assign(shared, restored);
 }
 
-/// Lets the buffer reset those of the partitions whose committed offsets are out of range.
-fn report_read_ahead(shared: &Shared, partitions: &[Restored]) {
+/// Reports to the buffer how far each partition's previous owner had read. The buffer needs that to
+/// reset a partition whose committed offset is out of range.
+fn report_read_ahead(shared: &Shared, partitions: &[RestoredPartition]) {
     let ends = partitions.iter().map(|partition| {
         let end = partition.tracker.read_ahead().map(|offsets| offsets.end);
         (partition.name.clone(), end)
@@ -114,56 +124,71 @@ fn report_read_ahead(shared: &Shared, partitions: &[Restored]) {
 }
 
 /// Lets the scheduler take the records of these partitions.
-fn assign(shared: &Shared, partitions: Vec<Restored>) {
-    let names = Vec::from_iter(partitions.iter().map(|it| it.name.clone()));
-    let times =
-        (shared.settings.has_delay()).then(|| (shared.settings.wall_time(), actor_kit::now()));
+fn assign(shared: &Shared, partitions: Vec<RestoredPartition>) {
+    let names = Vec::from_iter(partitions.iter().map(|partition| partition.name.clone()));
+    let clocks = if shared.settings.has_delay() {
+        Some((shared.settings.wall_time(), actor_kit::now()))
+    } else {
+        None
+    };
     shared.with(|state| {
         if shared.stopping.initialized() {
             return;
         }
         state.takeovers += 1;
-        let (mut added, mut stored) = (Vec::new(), Stored::new());
+        let mut added = Vec::new();
+        let mut stored = Stored::new();
         for partition in partitions {
-            let Restored {
+            let RestoredPartition {
                 name,
                 route,
+                committed,
                 tracker,
-                ..
             } = partition;
             if tracker.read_ahead().is_some() {
                 state.commits.unchecked.insert(name.clone());
             }
             let assignment = Assignment::new(name.clone(), route);
             state.assignments.insert(name.clone(), assignment);
-            stored.insert(name.clone(), partition.committed);
+            stored.insert(name.clone(), committed);
             added.push((name, route, tracker));
         }
         let scheduler = &mut state.scheduler;
         scheduler.assign(added);
         for (name, next) in &stored {
-            if let Some((next, (wall, now))) = next.as_ref().zip(times) {
+            if let Some(next) = next
+                && let Some((wall, now)) = clocks
+            {
                 scheduler.restore_delay(name, next.offset, &next.metadata, now, wall);
             }
         }
         commit::restored(shared, state, stored);
     });
     shared.assigned_changed.notify_one();
-    // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
+    // The scheduler starts with no partition paused, whereas the consumer may keep a pause through
+    // a rebalance.
     drop(shared.consumer.resume(&names));
 }
 
+/// Builds a partition's tracker from its commit, whose metadata lists the finished records after
+/// the committed offset. `has_deadline` means that the route has `retry_for`.
 fn restore(
     partition: &TopicPartition,
     committed: &OffsetAndMetadata,
     has_deadline: bool,
 ) -> Tracker {
     let offset = committed.offset;
-    let mut finished = Finished::decode(&committed.metadata, partition, offset).unwrap_or_else(|reason| {
-        warn!(%partition, offset, "ignoring the commit metadata because {reason}; delivering all records from the committed offset");
-        Finished::default()
-    });
-    finished.failing_since.take_if(|_| !has_deadline);
+    let mut finished = match Finished::decode(&committed.metadata, partition, offset) {
+        Ok(finished) => finished,
+        Err(reason) => {
+            warn!(%partition, offset, "ignoring the commit metadata because {reason}; delivering all records from the committed offset");
+            Finished::default()
+        }
+    };
+    // The time of the first failure serves only the retry deadline.
+    if !has_deadline {
+        finished.failing_since = None;
+    }
     let position = Position::new(offset, committed.leader_epoch);
     Tracker::restore(Checkpoint::new(position, finished))
 }

@@ -48,8 +48,8 @@ const MUTATIONS: [Mutation; 17] = [
     Mutation {
         breaks: Promise(2, "handler=SomeKeysDown"),
         file: "consumer-app/src/processor/driver/takeover.rs",
-        original: "finished.failing_since.take_if(|_| !has_deadline);",
-        replacement: "finished.failing_since.take_if(|_| !has_deadline); if MUTATED { finished.ranges.clear(); }",
+        original: "if !has_deadline {",
+        replacement: "if MUTATED { finished.ranges.clear(); } if !has_deadline {",
     },
     // A key's later records overtake one that is retried.
     Mutation {
@@ -132,8 +132,8 @@ const MUTATIONS: [Mutation; 17] = [
     Mutation {
         breaks: Guarantee(6),
         file: "crates/producer-actor/src/machine/writer/requests.rs",
-        original: "(self.held, self.stalled) = (0, None);",
-        replacement: "(self.held, self.stalled) = (usize::from(MUTATED), None);",
+        original: "self.held = 0;",
+        replacement: "self.held = usize::from(MUTATED);",
     },
     // An oversized record fails its whole batch.
     Mutation {

@@ -47,7 +47,8 @@ impl Writer {
     /// Ends backoffs, abandons the batches that no caller waits for, drops empty queues, and counts
     /// the memory again.
     fn tidy(&mut self) {
-        (self.held, self.stalled) = (0, None);
+        self.held = 0;
+        self.stalled = None;
         self.queues.tidy(|queue| {
             if matches!(queue.state, QueueState::BackingOff(until) if until <= self.now) {
                 queue.state = QueueState::Ready;
