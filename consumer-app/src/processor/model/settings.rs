@@ -22,7 +22,24 @@ use crate::wall_clock;
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
 pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// The memory that an unfinished record takes besides its data, unless it is packed: its allocations, and entries in half-full collections.
+/// The memory that an unfinished record takes besides its data, unless it is packed: its
+/// allocations, and entries in half-full collections.
+///
+/// The tuning guide rounds the following overheads, which a record counts besides its key, value
+/// and headers:
+///
+/// | record | bytes |
+/// |---|--:|
+/// | an input of up to 2 KiB for a handler of single records, outside share groups and redrives | 352 |
+/// | the same while its outputs are written, unless it has failed before | 61 |
+/// | any other input | 480, or 736 in a share group |
+/// | an output, or a dead letter for a topic | about 100, or up to about 350 with `exactly_once()` |
+/// | a dead letter for a `DeadLetterSink` | 2,500, besides its input |
+///
+/// The outputs' batches are not counted. Each partition that is being written has up to six, which
+/// take about 1 KB each besides their records, and have up to 1 KiB of spare room. Above 16 KiB,
+/// the newest can have as much spare room as records. If a partition's outputs alternate between
+/// having their own timestamp and having none, each takes up to 200 bytes more.
 pub(crate) const RECORD_OVERHEAD: u64 = 480;
 
 /// The memory of a record's entries in the share group's feed and in the share actor.
