@@ -95,14 +95,18 @@ impl RecordTimestamps {
 }
 
 impl Completed<FetchedRecords> {
-    /// The timestamp with which the batch at `position` begins, according to its header.
+    /// The timestamp with which the batch at `position` begins, according to its header. If the
+    /// header does not have that, this is the batch's highest timestamp.
     #[doc(hidden)]
     pub fn timestamp_at(&self, position: i64) -> Option<i64> {
         let mut headers = entries(&self.data.bytes).map_while(|entry| Some(*entry.ok()?.header()));
         let header = headers.find(|header| !header.is_before(position))?;
-        let is_replaced = header.timestamp_type() == TimestampType::LogAppendTime
+        // With `LogAppendTime`, every record has the broker's time, which is in `max_timestamp`. In
+        // a batch with a delete horizon, the log cleaner has overwritten `base_timestamp` with that
+        // horizon (KIP-534).
+        let is_base_unusable = header.timestamp_type() == TimestampType::LogAppendTime
             || header.delete_horizon().is_some();
-        Some(if is_replaced {
+        Some(if is_base_unusable {
             header.max_timestamp()
         } else {
             header.base_timestamp()

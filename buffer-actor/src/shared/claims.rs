@@ -1,5 +1,7 @@
 //! Keeps a transaction from committing past the inputs of another transaction, which may still
 //! abort.
+//!
+//! The *position*, `offsets.given`, is the next offset to deliver.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 

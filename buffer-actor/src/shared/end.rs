@@ -3,6 +3,8 @@
 //! A partition reaches its end when the reader advances the position, or when the buffer records the watermarks of a
 //! Fetch response. The two run on different threads. Each calls [`EndWatch::check`] after its own update, so at least
 //! one of them sees both updates.
+//!
+//! The *position*, `offsets.given`, is the next offset to deliver.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;

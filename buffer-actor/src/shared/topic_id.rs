@@ -1,4 +1,9 @@
 //! The topic that a partition's offsets belong to (KIP-516).
+//!
+//! A topic that is deleted and recreated keeps its name, but gets a new id. The application may
+//! still hold offsets of the deleted topic, so a partition remembers how far it has read that
+//! topic, as its *predecessor*. The *position*, `offsets.given`, is the next offset to deliver. It
+//! is `None` from a reset until the lookup of the new position ends.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -166,18 +171,25 @@ impl PartitionState {
         found.or(Some(CommittedOffset::MISSING))
     }
 
-    /// Remembers the old topic's id and the last `position` in it, after the topic id has changed. It does nothing if
-    /// the position was kept instead of being reset.
+    /// Remembers the deleted topic's id and the last `position` in it. Call it after the buffer has
+    /// reacted to a change of the topic id, and before [`identify`](Self::identify) stores the new
+    /// id.
     pub(crate) fn remember_predecessor(&self, position: Option<i64>) {
         let progress = &mut *self.lock();
         let ids = &mut progress.topic_ids;
+        // If the partition still has a position, the buffer has kept it instead of resetting it, so
+        // the application's offsets count as those of the new topic.
         if progress.offsets.given.is_none()
             && let Some(topic_id) = ids.current
             && let Some(position) = position
         {
+            // The application may also hold offsets from an earlier predecessor, so the higher end
+            // counts.
             let end = ids
                 .predecessor
                 .map_or(position, |earlier| earlier.end.max(position));
+            // `end_second_lookup` compares the committed offset with the log end that an earlier
+            // assignment knew, so that value is kept.
             let log_end = ids.predecessor.and_then(|earlier| earlier.log_end);
             ids.predecessor = Some(ReadExtent {
                 topic_id,
