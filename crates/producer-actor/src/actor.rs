@@ -118,6 +118,7 @@ impl ProducerActor {
                 if is_overdue {
                     intake.machine.writer.fail_where(|_| true, &Cause::Closed);
                 }
+                // The machine needs to know which leaders have an open connection.
                 intake.advance(&|address| self.leaders.open(address).is_some())
             });
             let mut tasks = Vec::new();
@@ -136,11 +137,14 @@ impl ProducerActor {
             self.compress(tasks, batches);
         };
         self.retried_error.send_replace(advanced.retried_error);
+        // `resolved` is the point before which all of the application's records have their results.
+        // Each pending flush waits on it, and is woken only if it has moved.
         self.shared.resolved.send_if_modified(|published| {
             let has_changed = *published != advanced.resolved;
             *published = advanced.resolved;
             has_changed
         });
+        // A close ends at its deadline, or as soon as no record or transaction is pending.
         let has_drained = self.close_at.is_some() && advanced.is_idle && self.committing.is_empty();
         if is_overdue || has_drained {
             self.vital.stopped();

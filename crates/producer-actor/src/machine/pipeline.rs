@@ -13,6 +13,10 @@
 //!
 //! [`search`] and [`withdrawn`] describe the two cases in which a batch is sent under the first number of another.
 //!
+//! An *output* is a record that a processor writes for one of its input records. The processor
+//! *withdraws* an output that must no longer be written, for example because its input partition
+//! was revoked.
+//!
 //! # Rounds
 //!
 //! Several batches can be in flight. Once one has failed, no further one is sent, and the *round* ends when all have their responses.
@@ -149,7 +153,9 @@ pub(super) struct Pipeline {
     /// The batches in flight or in doubt, in the order of their sequence numbers. Those whose
     /// attempt is due come last. Most partitions never have a second.
     sent: SmallVec<[Sent; 1]>,
+    /// The bytes that the batches in `sent` take.
     memory: usize,
+    /// Who starts a new epoch: the producer itself, or the transaction coordinator.
     epochs: Epochs,
     numbering: Numbering,
     /// The first failure of the current round, which is that of the first batch.
@@ -163,6 +169,7 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
+    /// Creates an empty pipeline, which continues the `numbering` of the partition's previous one.
     pub(super) const fn new(epochs: Epochs, numbering: Numbering) -> Self {
         Self {
             sent: SmallVec::new_const(),

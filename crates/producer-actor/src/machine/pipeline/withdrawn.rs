@@ -11,6 +11,10 @@
 //!
 //! The outputs stay in their batches meanwhile, so that withdrawals and failures need not know of substitutes. If too few remain for
 //! an unused length, a [search](super::search) tries the next batch as a probe.
+//!
+//! An *output* is a record that a processor writes for one of its input records. The processor
+//! *withdraws* an output that must no longer be written, for example because its input partition
+//! was revoked.
 
 use std::sync::Arc;
 

@@ -3,6 +3,11 @@
 //! A *round* is one attempt for each of the partition's batches in flight. A batch is *in doubt* if
 //! the broker may have appended it without the producer knowing. The broker recognizes a retry only
 //! by its sequence numbers, which the [pipeline](crate::machine::pipeline) assigns.
+//!
+//! An *output* is a record that a processor writes for one of its input records. The processor
+//! *withdraws* an output that must no longer be written, for example because its input partition
+//! was revoked. A *substitute* is sent under the first sequence number of a batch in doubt that has
+//! withdrawn outputs. It is a copy of the first outputs that remain in the pipeline.
 
 use std::sync::Arc;
 
@@ -159,7 +164,8 @@ impl Writer {
                 // reject every unchanged retry. It accepts number 0 in a higher epoch, and then
                 // rejects late requests of the old one. It would not recognize a batch in doubt
                 // under new numbers, so an application's records in doubt fail instead of being
-                // written twice. The same holds for a substitute whose records were rejected.
+                // written twice.
+                // `remedy_for_substitute` gives the reason for a rejected substitute.
                 self.release_pipeline(id, &error);
                 self.queues[id].pipeline.renew_epoch();
                 self.back_off(id, error);
@@ -292,9 +298,13 @@ impl Writer {
 /// The remedy after the failure of a substitute; `None` if the error would have met the original
 /// batch too.
 fn remedy_for_substitute(error: &ProduceError) -> Option<Remedy> {
+    // The broker already has an earlier transmission under the substitute's number.
     if error.rejection() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) {
         return Some(Remedy::RuleOutSubstitute);
     }
+    // The ordinary remedies for these errors divide or fail the pipeline's first batch, but the
+    // broker has rejected the substitute, which has other records. All outputs are therefore sent
+    // again in a new epoch, in ordinary batches to which those remedies apply.
     let concerns_records =
         error.is_caused_by_record() || matches!(error, ProduceError::RequestTooLarge { .. });
     concerns_records.then_some(Remedy::RenewEpoch)

@@ -1,4 +1,8 @@
 //! Decides which batches go to which broker, and when.
+//!
+//! An *output* is a record that a processor writes for one of its input records. The processor
+//! *withdraws* an output that must no longer be written, for example because its input partition
+//! was revoked.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
