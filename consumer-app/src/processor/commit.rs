@@ -1,5 +1,9 @@
 //! The two ways in which a consumer group's finished records become final: plain commits and transactions. The functions here
 //! follow an assignment from its beginning to its end.
+//!
+//! A *job* is a processor that stops at the end of its topics. A *start position* is the offset
+//! that a reset to `latest` or `by_duration` has chosen, which must be committed before a record is
+//! delivered. A *drain* is the time in which a partition's calls may end before it is released.
 
 mod offsets;
 mod transactions;
@@ -87,12 +91,17 @@ pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> R
 /// partitions' records `are_finished`.
 pub(crate) async fn early(shared: &Shared, names: &[TopicPartition], are_finished: bool) -> bool {
     if shared.settings.is_transactional() {
+        // A record finishes only when its transaction commits, so the request cannot wait for
+        // `are_finished`. The transaction runs later, so nothing is known to be committed yet.
         shared.transactions.wanted.notify_one();
         return false;
     }
+    // A job's members wait for commits at the end offsets, which a commit cannot reach while
+    // records are unfinished.
     if !are_finished {
         return false;
     }
+    // This commit gets as much time as the final one.
     let deadline = Instant::now() + CLOSE_TIMEOUT;
     // The error is dropped, because the periodic and the final commit report any failure that
     // lasts.

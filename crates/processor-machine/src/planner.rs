@@ -12,6 +12,8 @@
 //!
 //! For each transaction, the caller checks [`TransactionPlanner::may_begin`], calls [`TransactionPlanner::begin`], passes the planner to [`Scheduler::select`]
 //! for each of the returned partitions, and reports the outcome to [`TransactionPlanner::end`], also if nothing was selected.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable.
 
 mod failed_partitions;
 mod outages;

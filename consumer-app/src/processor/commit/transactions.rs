@@ -6,6 +6,8 @@
 //! from one selection. The producer ends each transaction before it returns. If it cannot determine
 //! the outcome, the group's committed offsets reveal it. The [`TransactionPlanner`] decides what
 //! each transaction takes, and when the next begins.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable.
 
 pub(super) mod rebalances;
 mod renewals;

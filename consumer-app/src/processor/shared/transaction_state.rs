@@ -1,4 +1,6 @@
 //! What the loop of transactions shares with the rebalance listener, the handlers and the health.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable.
 
 use tokio::sync::{Mutex, Notify, watch};
 

@@ -1,4 +1,7 @@
 //! The records that wait for an earlier one of their key, and which of those keys are failing.
+//!
+//! Such a record is *blocked*. Records are ordered by `receipt.number`, which rises with each
+//! record that the scheduler receives.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -59,6 +62,7 @@ impl<T> Blocked<T> {
         })
     }
 
+    /// Adds a record to those that wait for `key`, at its place in their order.
     pub(super) fn push(&mut self, key: OrderKey, record: PendingRecord<T>) {
         self.records += 1;
         if self.failing.contains_key(&key) {
@@ -73,6 +77,7 @@ impl<T> Blocked<T> {
         if records.back().is_none_or(is_older) {
             records.push_back(record);
         } else {
+            // A record that returns from a failed call can be older than some that already wait.
             records.insert(records.partition_point(is_older), record);
         }
     }

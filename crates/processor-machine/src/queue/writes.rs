@@ -4,6 +4,9 @@
 //! keys when they are written. A record is blocked only once a write has found its key held by another call or by a backoff.
 //!
 //! Later records may overtake the [suspects](super::suspects), unless they share a key with one. No suspect is blocked.
+//!
+//! A *search* repeats the records of a failed write in smaller writes, to find the one that caused
+//! the failure.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! Lists the partitions that have changed, so that a periodic task need not visit the others.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable.
 
 use kafka_types::TopicPartition;
 

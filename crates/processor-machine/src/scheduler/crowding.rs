@@ -9,6 +9,10 @@
 //! With [`WhenFull::GiveUp`], it otherwise *sacrifices* its oldest failed record: it hurries that, even out of a backoff, and makes the
 //! call the record's last. Giving the record up without a call would lose those that an outage has left behind, although they would
 //! succeed by now.
+//!
+//! A *permit* is the retry budget's consent to one call that is likely to fail. The *overdraft* is
+//! the one record that the processor may hold beyond its memory budget. A key's *onset* is the time
+//! of its first failure since its last success.
 
 mod failures;
 mod relief;
@@ -96,11 +100,13 @@ impl<T> Partition<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// Registers a failure before its call is settled.
+    /// Notes since when the failed record's key has been failing, from when the record's retry may
+    /// be hurried, and whether the record may be sacrificed. Call it before the call is settled.
     pub(super) fn note_setback(&mut self, work: &Work<T>, setback: Setback<'_>, now: Instant) {
         let partition = &mut self.partitions[work.owner.partition];
         let record = &work.first;
         // A share group acquires records only as fast as its calls end, and it has no metadata.
+        // A call from before a revocation says nothing about the current assignment.
         if self.limits.source == Source::ShareGroup
             || partition.revocations != work.owner.revocations
         {
@@ -121,12 +127,18 @@ impl<T> Scheduler<T> {
         let onset = partition.queue.key_failed(record, earlier.unwrap_or(onset));
         let route = &mut self.routes[partition.route.0];
         route.relief.failed(&work.call, now);
+        // `ends_from` is the time from which the record's end is near.
         let ends_from = match setback.blame {
             Blame::Record if setback.attempts_left <= FEW_ATTEMPTS => Some(now),
+            // With many attempts left, only the retry deadline can end the record soon.
             Blame::Record => setback.time_left.and_then(|left| now.checked_add(left)),
+            // The failure is not known to be the record's fault, so it brings the end no nearer.
             Blame::Undecided | Blame::Outage => None,
         };
         let status = match route.limits.when_full {
+            // A failure is ordinary unless the handler has marked its cause, such as an outage, or
+            // the delivery was dropped without a result. Only an ordinary one suggests a bad
+            // record.
             WhenFull::GiveUp if setback.fault.is_ordinary() => GiveUpStatus::Expendable,
             WhenFull::GiveUp | WhenFull::Wait => GiveUpStatus::Protected,
         };

@@ -1,6 +1,8 @@
 //! Starts and ends the calls that have records of one partition. They start as soon as they have a slot, unlike a [sink](super::sink)'s writes.
 //!
 //! A failed batch is narrowed down by the sink's search.
+//!
+//! A *permit* is the retry budget's consent to one call that is likely to fail.
 
 use std::time::Instant;
 

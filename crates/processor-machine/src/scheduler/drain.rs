@@ -2,6 +2,9 @@
 //!
 //! A call that is cancelled at the deadline may already have had its effect, which the next owner then repeats. A drain therefore
 //! starts no call that might not end in time, and waits for none that cannot start.
+//!
+//! A *drain* is the time in which a partition's calls may end before it is released. A *slot* is
+//! the right to run one of a route's concurrent handler calls.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -74,19 +77,28 @@ impl Closing {
 }
 
 impl<T> Scheduler<T> {
-    /// Begins a shutdown.
+    /// Begins a shutdown, or makes one that has begun stricter.
     pub fn stop(&mut self, cause: Stop) {
         let requested = match (cause, self.limits.source) {
+            // A consumer group's drain may still start calls, such as a sink's last write.
             (Stop::Requested, Source::Log) => SchedulerPhase::Stopping,
+            // Each acquired record has spent a delivery attempt, so it gets its call for as long as
+            // the handler works.
             (Stop::Requested | Stop::Error, Source::ShareGroup) => SchedulerPhase::UsingUpAcquired,
+            // After an error, a consumer group leaves its waiting records to the next owner, which
+            // reads them again at no cost. Without a handler, no call is possible.
             (Stop::Error, Source::Log) | (Stop::NoHandler, _) => SchedulerPhase::Halted,
         };
         self.phase = self.phase.max(requested);
+        // No more records come from the consumer. No partition may therefore keep its turn to take
+        // records, and no slot needs to stay free for records that have yet to arrive.
         self.interrupt_rounds();
         for route in &mut self.routes {
             route.slot_claims.expect_no_traffic();
         }
 
+        // The partitions start no further call, unless `drain` opens them again. A share group's
+        // partitions stay open for their acquired records.
         if self.phase != SchedulerPhase::UsingUpAcquired {
             for id in Vec::from_iter(self.by_name.values().copied()) {
                 self.shut(id);

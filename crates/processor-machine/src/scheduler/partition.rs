@@ -1,4 +1,12 @@
 //! The scheduler's state of one partition.
+//!
+//! A partition's unfinished records are kept in *segments*, which are arrays of entries with one
+//! buffer for the bytes of the small records. A finished record's entry stays until its whole
+//! segment is freed or compacted. A record is *staged* from the end of its last handler call until
+//! its outputs are durable. A *slot* is the right to run one of a route's concurrent handler calls.
+//! A *permit* is the retry budget's consent to one call that is likely to fail. A *probe* is a call
+//! that tests whether an outage has ended. The *overdraft* is the one record that the processor may
+//! hold beyond its memory budget.
 
 use std::time::{Duration, Instant};
 
@@ -159,10 +167,14 @@ impl<T> Partition<T> {
         budget.charge(&mut self.bytes, waste);
     }
 
-    /// Frees the memory of finished records, if they take enough to be worth copying the others.
+    /// Frees the memory of finished records, if they take enough to be worth copying the unfinished
+    /// ones into new segments.
     pub(super) fn compact(&mut self, budget: &mut Budget) {
         let is_wasteful = self.waste > self.bytes / WASTE;
         for segments in self.assigned.tracker.iter_mut().flat_map(Tracker::all_mut) {
+            // A tombstone here is the entry of a finished record that had its own allocation.
+            // `waste` does not count those, and the budget allows for only one per unfinished
+            // record.
             if is_wasteful || segments.excess_tombstones() > 0 {
                 segments.compact();
             }

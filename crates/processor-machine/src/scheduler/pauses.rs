@@ -6,6 +6,8 @@
 //!
 //! A review visits the partitions that have changed, which is enough to resume in time. It visits all when a [`Sweep`] is due, and when
 //! something has changed that concerns all.
+//!
+//! The *overdraft* is the one record that the processor may hold beyond its memory budget.
 
 use std::time::{Duration, Instant};
 

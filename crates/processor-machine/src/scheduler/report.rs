@@ -1,4 +1,6 @@
 //! What the scheduler reports to metrics and health checks.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable.
 
 use std::time::{Duration, Instant};
 

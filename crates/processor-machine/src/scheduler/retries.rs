@@ -1,4 +1,8 @@
 //! The backoff of failed calls.
+//!
+//! A failed call waits until its backoff ends, and then in its partition's queue until it may
+//! start. A *permit* is the retry budget's consent to one call that is likely to fail. A *probe* is
+//! a call that tests whether an outage has ended.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -115,6 +119,8 @@ impl<T> Scheduler<T> {
                 break;
             }
             let ((_, number), (id, batch)) = first.remove_entry();
+            // While the record waits in the queue, a partition that failures have nearly filled may
+            // still choose it to be given up early.
             self.partitions[id]
                 .assigned
                 .failures
@@ -122,11 +128,16 @@ impl<T> Scheduler<T> {
             self.partitions[id].queue.push_retry(batch);
             self.refresh(id);
         }
+        // A delay keeps a partition's next record from starting before it is old enough.
         self.end_delays(now);
         for id in (0..self.routes.len()).map(RouteId) {
             let route = &mut self.routes[id.0];
             route.end_waits(self.limiter.as_mut(), now);
+            // If hanging calls have all the slots of an adaptive concurrency limit, it adds one.
             route.adapt(|adaptive| adaptive.check(now));
+            // In a long turn, one partition has the route to itself while its calls return at once.
+            // A call that blocks its thread cannot report that it waits, so this timer ends the
+            // turn.
             if route.long_turn.is_blocked(now) {
                 self.waited(id);
             }

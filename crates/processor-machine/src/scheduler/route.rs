@@ -1,4 +1,8 @@
 //! The partitions that share a handler, its slots and its limits. A processor without routes has one.
+//!
+//! A *slot* is the right to run one of a route's concurrent handler calls. A *worker* is a task
+//! that runs such calls. A *sink* is a handler that stores batches with records of any partitions,
+//! and its calls are *writes*. A record is *fresh* if it may start its first attempt.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -162,10 +166,14 @@ pub(super) struct Route {
     pub(super) adaptive: Option<Box<Adaptive>>,
     pub(super) dispatch: Dispatch,
     pub(super) batch_size: usize,
+    /// Decides when a sink's next write is due, and with which records.
     pub(super) collector: Collector,
     pub(super) backoff: RetryBackoff,
     pub(super) limiter: Option<Limiter>,
+    /// What the calls have shown about the service behind the handler, and which retries may
+    /// therefore start.
     pub(super) dependency: Dependency,
+    /// Paces the retries that make room in partitions that failed records have nearly filled.
     pub(super) relief: Relief,
     source: Source,
     /// The application has paused this route. Resuming the whole processor does not end this pause.
@@ -196,10 +204,13 @@ pub(super) struct Route {
     pub(super) requested: usize,
     /// The number of the route's latest call.
     pub(super) last_call: u64,
+    /// Lets one partition start many calls in a row, while calls return at once.
     pub(super) long_turn: LongTurn,
 }
 
 impl Route {
+    /// Creates an idle route. The processor's `defaults` supply the batch size and the write
+    /// limits, unless the route has its own.
     pub(super) fn new(limits: RouteLimits, defaults: &Limits) -> Self {
         let batch_size = limits.batch_size.unwrap_or(defaults.batch_size);
         let writes = limits.writes.or(defaults.writes);
@@ -207,6 +218,7 @@ impl Route {
         let adaptive = |target| Box::new(Adaptive::new(target, limits.concurrency));
         Self {
             dispatch: match (writes, batch_size) {
+                // Only a sink has write limits.
                 (Some(_), _) => Dispatch::Sink,
                 (None, 1) => Dispatch::Single,
                 (None, _) => Dispatch::Batch,
@@ -228,6 +240,7 @@ impl Route {
             slot_claims: SlotClaims::default(),
             slot_time: Duration::ZERO,
             running: 0,
+            // `Scheduler::workers` requests twice this bound.
             running_bound: FIRST_WORKERS / 2,
             exempt: BTreeSet::new(),
             has_outputs: false,

@@ -10,6 +10,9 @@
 //!    [`Scheduler::refresh`] when its cause changes.
 //!
 //! A delay of single records needs no variant: put them into a [backoff](super::retries), which holds only their keys.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! *probe* is a call that tests whether an outage has ended.
 
 use std::time::Instant;
 

@@ -2,6 +2,8 @@
 //!
 //! The first few take all that a call has freed, so visiting the rest would cost each call in proportion to their number. The index
 //! is brought up to date before each use, and a call pays nothing for it.
+//!
+//! The *overdraft* is the one record that the processor may hold beyond its memory budget.
 
 use super::Scheduler;
 use super::changes::List;

@@ -1,4 +1,9 @@
 //! Takes one record out of the schedule, so that an operator can give it up.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! *slot* is the right to run one of a route's concurrent handler calls. A record is *deferred* if
+//! it was too large for the memory budget, has failed, and was dropped from memory to make room.
+//! Its partition reads it again after its backoff.
 
 use std::time::Instant;
 
@@ -40,6 +45,7 @@ impl<T> Scheduler<T> {
             return Withdrawal::NotUnfinished;
         };
         match stored.state() {
+            // The open transaction has selected the outputs, and may still commit them.
             State::Staged(outputs) if outputs.is_selected => return Withdrawal::InTransaction,
             // A skipped record has no outputs, and only waits for the next commit.
             State::Staged(outputs) if outputs.how == Finish::Skipped => {
@@ -47,6 +53,8 @@ impl<T> Scheduler<T> {
             }
             _ => {}
         }
+        // `recall` takes the record if it is staged. Any other record that can be taken is in a
+        // backoff or in the partition's queue.
         if let Some((work, _)) = self.recall(id, stored.receipt().number, now) {
             return Withdrawal::Taken(Box::new(work));
         }
@@ -58,19 +66,23 @@ impl<T> Scheduler<T> {
         let mut in_backoff =
             self.extract_backoffs(|other, _, batch| other == id && has_record(batch));
         let partition = &mut self.partitions[id];
-        // After a rewind, one offset can name several records.
+        // After a rewind, one offset can name several records. Only one is taken, and the other
+        // calls, whose backoffs have just been ended, become retries.
         let found = in_backoff.pop().map(|(_, batch)| batch);
         for (_, batch) in in_backoff {
             partition.queue.push_retry(batch);
         }
         let found = found.or_else(|| partition.queue.take_containing(offset));
         let Some((record, rest)) = found.and_then(|batch| batch.without(offset)) else {
+            // The record is in a call, or deferred. Ending a deferred record's backoff lets the
+            // partition read it again now, so that the caller's next attempt can find it.
             if let Some(deferred) = &mut partition.assigned.deferred {
                 deferred.retry_at = None;
             }
             self.refresh(id);
             return Withdrawal::Busy;
         };
+        // The other records of the same call still need their retry.
         if let Some(rest) = rest {
             partition.queue.push_retry(rest);
         }

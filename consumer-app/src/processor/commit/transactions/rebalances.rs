@@ -1,4 +1,6 @@
 //! What an assignment, a revocation and a shutdown need from the transactions' loop.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,6 @@
 //! Registers polled records with their partition's tracker, and queues them.
+//!
+//! The *overdraft* is the one record that the processor may hold beyond its memory budget.
 
 use std::sync::Arc;
 use std::time::Instant;

@@ -10,6 +10,8 @@
 //! retry ──────────▶ Line::Outage ──▶ Line::Share ──────────────▶ granted
 //!                                    its part of the slots
 //! ```
+//!
+//! A *probe* is a call that tests whether an outage has ended.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};

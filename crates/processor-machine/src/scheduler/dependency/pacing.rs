@@ -1,4 +1,9 @@
 //! The two clocks of the [retry budget](super::budget). One protects the healthy records, and the other a dependency that is down.
+//!
+//! The *dependency* is the service that a route's handler calls. A *slot* is the right to run one
+//! of a route's concurrent handler calls. A *probe* is a call that tests whether an outage has
+//! ended. [`RetryShare`] limits the slots that failing retries take, and [`Probes`] spaces the
+//! probes.
 
 use std::time::{Duration, Instant};
 
@@ -71,6 +76,8 @@ impl RetryShare {
 /// Times the probes of a route's outages.
 #[derive(Debug)]
 pub(super) struct Probes {
+    /// When the first outage began. The route keeps this value until none of its keys fails, so it
+    /// can span the outages of several topics.
     began: Instant,
     /// When the latest probe was allowed, and its records.
     latest: Option<(Instant, u32)>,
@@ -82,6 +89,8 @@ pub(super) struct Probes {
 }
 
 impl Probes {
+    /// Starts the clock at the route's first outage. Call [`outage_began`](Self::outage_began) for
+    /// that outage too.
     pub(super) const fn new(now: Instant) -> Self {
         Self {
             began: now,

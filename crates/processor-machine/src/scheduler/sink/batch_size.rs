@@ -6,6 +6,10 @@
 //!
 //! An ordinary error can also mean that a write was too large. A short outage looks the same, so the sink keeps a size
 //! only after two searches that find no bad record, with no larger write succeeding in between.
+//!
+//! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. A
+//! *search* repeats the records of a failed write in smaller writes, to find the one that caused
+//! the failure.
 
 use std::time::{Duration, Instant};
 
@@ -30,7 +34,9 @@ pub(in crate::scheduler) struct BatchSize {
     most: usize,
     /// After how long a write has last timed out.
     timeout: Option<Duration>,
-    /// The largest write that has succeeded since a write last timed out, or failed without a bad record.
+    /// The largest write that has succeeded since a write last timed out, or failed without a bad
+    /// record. It is `None` before the first such failure, and 0 until a write succeeds after a
+    /// timeout.
     largest: Option<usize>,
     /// The smallest write of the current search that has failed.
     doubt: Option<Doubt>,
@@ -61,16 +67,20 @@ impl BatchSize {
             .filter(|largest| (1..records).contains(largest))
     }
 
-    /// Halves the size. If that is the likely cause, the next attempt at it waits until `retry_at`.
+    /// Notes that a write of `records` has timed out after `time`, and lowers the size to at most
+    /// half of that write.
     pub(in crate::scheduler) fn timed_out(
         &mut self,
         records: usize,
         time: Duration,
         retry_at: Instant,
     ) {
+        // If only smaller writes have succeeded since the previous failure, the size is the likely
+        // cause, so it must not grow again before `retry_at`.
         self.kept_until = self.limit_below(records).map(|_| retry_at);
         self.records = self.records.min(records.div_ceil(2));
         self.timeout = Some(time);
+        // The next failure is judged only by the writes that follow this timeout.
         self.largest = Some(0);
         self.doubt = None;
     }

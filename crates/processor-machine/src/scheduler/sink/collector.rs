@@ -2,6 +2,9 @@
 //!
 //! Healthy partitions share their writes. A partition with trouble moves to another [`Track`], so that its records cannot make the
 //! others' writes fail. The tracks take turns at the sink's slots.
+//!
+//! A *search* repeats the records of a failed write in smaller writes, to find the one that caused
+//! the failure. A *probe* is a call that tests whether an outage has ended.
 
 use std::ops::Bound;
 use std::time::{Duration, Instant};

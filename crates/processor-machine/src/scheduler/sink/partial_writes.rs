@@ -2,6 +2,8 @@
 //!
 //! No record finishes while an earlier one of its key may still be written, whether by a retry or by the partition's next owner. An
 //! upsert would otherwise keep the older value.
+//!
+//! A *permit* is the retry budget's consent to one call that is likely to fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

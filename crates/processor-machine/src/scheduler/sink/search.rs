@@ -6,6 +6,8 @@
 //!
 //! A sink spaces its writes while they keep failing. The calls of `run_batches` run beside those of healthy partitions, so there only the
 //! failed records wait.
+//!
+//! A *probe* is a call that tests whether an outage has ended.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Assembles a sink's next write.
+//!
+//! A *search* repeats the records of a failed write in smaller writes, to find the one that caused
+//! the failure. A *probe* is a call that tests whether an outage has ended. The *overdraft* is the
+//! one record that the processor may hold beyond its memory budget.
 
 use std::time::Instant;
 

@@ -13,6 +13,8 @@
 //!
 //! Outputs that have overtaken many records keep the memory for many transactions, each of which would have only the needed record.
 //! Within the same bound, a few records [after it](super::Stage::next_in_line) may therefore start too, one at a time.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable.
 
 use super::EARLY_COMMIT;
 use crate::scheduler::changes::List;

@@ -5,6 +5,8 @@
 //!
 //! The wait pays only if the handlers can fill the whole memory in less time than a transaction takes. Slower ones lose more by it,
 //! because a larger transaction leaves them less room to work beside it.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable.
 
 use std::time::{Duration, Instant};
 

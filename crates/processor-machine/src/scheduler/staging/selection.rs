@@ -5,6 +5,8 @@
 //!
 //! The record at a partition's stored commit may have stopped the previous run with a rejected output. Each restart would write the
 //! later outputs with it and abort them, so a [resumed](Scheduler::resume_commits) partition commits one record before it takes more.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable.
 
 use std::collections::BTreeSet;
 
