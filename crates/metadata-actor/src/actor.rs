@@ -278,8 +278,10 @@ impl MetadataActor {
         let address = error.peer().map(|peer| peer.address.clone());
         let key = (address, discriminant(error));
         let is_new = !self.logged.contains_key(&key);
-        let node = self.logged.entry(key).or_default();
-        *node = error.peer().and_then(|peer| peer.node).or(*node);
+        let logged_node = self.logged.entry(key).or_default();
+        if let Some(node) = error.peer().and_then(|peer| peer.node) {
+            *logged_node = Some(node);
+        }
         if is_new {
             warn!(target: LOG, %error, "broker request failed; retrying with backoff");
         } else {

@@ -59,7 +59,8 @@ pub(super) fn metadata_request(
         }
         Topics::Ids(ids) if version >= METADATA_BY_ID => Some(ids.iter().map(with_id).collect()),
         // Version 0 has no null array, so an empty array selects all topics.
-        Topics::Names(_) | Topics::Ids(_) | Topics::All => (version == 0).then(Vec::new),
+        Topics::Names(_) | Topics::Ids(_) | Topics::All if version == 0 => Some(Vec::new()),
+        Topics::Names(_) | Topics::Ids(_) | Topics::All => None,
     };
     MetadataRequest::default()
         .with_topics(topics)
@@ -143,7 +144,9 @@ pub(super) fn view(
 /// Returns one entry of a Metadata response for each of `names`, and discards the other topics. A name that the
 /// response omits gets `UNKNOWN_TOPIC_OR_PARTITION`.
 fn select(topics: Vec<TopicView>, names: &[Arc<str>]) -> Vec<TopicView> {
-    if (topics.iter().map(|topic| &*topic.name)).eq(names.iter().map(|name| &**name)) {
+    let returned = topics.iter().map(|topic| &*topic.name);
+    let requested = names.iter().map(|name| &**name);
+    if returned.eq(requested) {
         return topics;
     }
     let mut by_name: BTreeMap<_, _> = topics
@@ -219,9 +222,8 @@ pub(super) fn offsets_request(
         }
         let partitions = topics.entry(requested.name.topic()).or_default();
         // Lookups of the same offset are adjacent, and a broker would reject the second entry.
-        if (partitions.last())
-            .is_some_and(|last| last.partition_index == requested.name.partition())
-        {
+        let previous = partitions.last().map(|last| last.partition_index);
+        if previous == Some(requested.name.partition()) {
             continue;
         }
         partitions.push(
@@ -332,7 +334,8 @@ pub(super) fn epochs(
     let mut results: BTreeMap<(&str, i32), End> = BTreeMap::new();
     for topic in &response.topics {
         for partition in &topic.partitions {
-            let (leader_epoch, offset) = (partition.leader_epoch, partition.end_offset);
+            let leader_epoch = partition.leader_epoch;
+            let offset = partition.end_offset;
             let result = if partition.error_code != 0 {
                 Err(ErrorCode(partition.error_code))
             } else if leader_epoch < 0 || offset < 0 {

@@ -76,7 +76,11 @@ impl Listings {
 
 pub(super) fn list(topics: &[TopicView]) -> Listing {
     let ids = topics.iter().map(|topic| {
-        let id = topic.error.is_ok().then_some(topic.id).ok_or(topic.error);
+        let id = if topic.error.is_ok() {
+            Ok(topic.id)
+        } else {
+            Err(topic.error)
+        };
         (topic.name.as_str().into(), id)
     });
     Listing {

@@ -42,7 +42,10 @@ impl<K> LookupQueue<K> {
 
     /// When the waiting lookups are sent even without a response.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        (!self.waiting.is_empty()).then(|| self.last_sent + MAX_DELAY)
+        if self.waiting.is_empty() {
+            return None;
+        }
+        Some(self.last_sent + MAX_DELAY)
     }
 
     /// Returns the next request, if one may be sent. `take` moves at least one of a partition's lookups out of its queue.
@@ -62,7 +65,8 @@ impl<K> LookupQueue<K> {
         if request.is_empty() {
             return None;
         }
-        (self.in_flight, self.last_sent) = (self.in_flight + 1, now);
+        self.in_flight += 1;
+        self.last_sent = now;
         Some(request)
     }
 

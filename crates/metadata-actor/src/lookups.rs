@@ -262,11 +262,10 @@ impl Lookups {
         now: Instant,
         snapshot: &ClusterSnapshot,
     ) -> (Vec<(Destination, Vec<PartitionLookup>)>, bool) {
-        while let Some(key) = self
-            .due
-            .pop_first()
-            .or_else(|| pop_due(&mut self.backoffs, now))
-        {
+        while let Some(key) = self.due.pop_first() {
+            self.route(now, key, snapshot);
+        }
+        while let Some(key) = pop_due(&mut self.backoffs, now) {
             self.route(now, key, snapshot);
         }
         let mut requests = Vec::new();
@@ -295,7 +294,8 @@ impl Lookups {
         };
         let to = (node, requested.wanted.api());
         *phase = Phase::Queued(to);
-        (requested.leader, requested.leader_epoch) = (Some(node), leader_epoch);
+        requested.leader = Some(node);
+        requested.leader_epoch = leader_epoch;
         let queue = self.queues.entry(to);
         let queue = queue.or_insert_with(|| LookupQueue::new(now));
         queue.push(requested.name.clone(), key);
@@ -381,13 +381,21 @@ impl Lookups {
         snapshot: &ClusterSnapshot,
     ) -> Vec<(PartitionLookup, Failure)> {
         let due = Vec::from_iter(std::iter::from_fn(|| pop_due(&mut self.stalls, now)));
-        let stalled = due.into_iter().filter_map(|key| {
-            let pending = self.pending.get_mut(&key)?;
-            let stall = pending.stall.as_mut()?;
+        let mut stalled = Vec::new();
+        for key in due {
+            let Some(pending) = self.pending.get_mut(&key) else {
+                continue;
+            };
+            let Some(stall) = &mut pending.stall else {
+                continue;
+            };
             stall.reported(now);
             self.stalls.insert((stall.next_report(), key));
+            let Some(peer) = leader_peer(snapshot, &pending.requested.name) else {
+                continue;
+            };
             let no_response = WireError::NoResponse {
-                peer: leader_peer(snapshot, &pending.requested.name)?,
+                peer,
                 api: pending.requested.wanted.api().key(),
                 after: stall.period(),
                 limit: "90 % of default.api.timeout.ms",
@@ -396,9 +404,9 @@ impl Lookups {
                 .last_failure
                 .clone()
                 .unwrap_or(Failure::Wire(no_response));
-            Some((pending.requested.clone(), failure))
-        });
-        stalled.collect()
+            stalled.push((pending.requested.clone(), failure));
+        }
+        stalled
     }
 
     /// Returns the lookups for fetch positions that have timed out or failed repeatedly, for the health report.
@@ -440,7 +448,10 @@ impl Lookups {
 }
 
 fn pop_due(deadlines: &mut BTreeSet<(Instant, Key)>, now: Instant) -> Option<Key> {
-    deadlines.first().filter(|(at, _)| *at <= now)?;
+    let (deadline, _) = deadlines.first()?;
+    if *deadline > now {
+        return None;
+    }
     deadlines.pop_first().map(|(_, key)| key)
 }
 
@@ -452,13 +463,14 @@ fn take_alike(
     keys: &mut VecDeque<Key>,
     request: &mut Vec<PartitionLookup>,
 ) {
+    let (_, api) = to;
     let mut taken = None;
     while let Some(key) = keys.front() {
         if let Some(pending) = all.get_mut(key)
             && pending.phase == Phase::Queued(to)
         {
             let wanted = pending.requested.wanted;
-            if taken.is_some_and(|taken| taken != wanted || to.1 == Api::OffsetForLeaderEpoch) {
+            if taken.is_some_and(|taken| taken != wanted || api == Api::OffsetForLeaderEpoch) {
                 return;
             }
             taken = Some(wanted);

@@ -224,11 +224,11 @@ impl MetadataMachine {
         for id in removed {
             self.lookups.remove_position(*id);
             if let Some(name) = self.assigned.remove(id) {
-                if let Some(partitions) = self.assigned_topics.get_mut(name.topic())
-                    && partitions.remove(id)
-                    && partitions.is_empty()
-                {
-                    self.assigned_topics.remove(name.topic());
+                if let Some(partitions) = self.assigned_topics.get_mut(name.topic()) {
+                    let was_assigned = partitions.remove(id);
+                    if was_assigned && partitions.is_empty() {
+                        self.assigned_topics.remove(name.topic());
+                    }
                 }
                 self.unavailable.remove(&name);
                 self.topic_ids.release(now, name.topic());
@@ -268,8 +268,8 @@ impl MetadataMachine {
     /// Replaces the set of topics that the consumer group needs metadata for.
     pub(super) fn watch(&mut self, now: Instant, topics: WatchTopics, effects: &mut Vec<Effect>) {
         let former = self.watch.topics();
-        let (starts_listing, stops_listing) =
-            (topics.all && !former.all, former.all && !topics.all);
+        let starts_listing = topics.all && !former.all;
+        let stops_listing = former.all && !topics.all;
         // Named topics go first, because a request that also has the topics of a pattern must not create any.
         let may_request_names = !starts_listing || !self.watch.named.is_empty();
         let has_new_names = !topics.names.is_subset(&former.names);
@@ -285,7 +285,8 @@ impl MetadataMachine {
         }
         self.watch.replace(topics);
         if stops_listing {
-            let (mut next, wanted) = (ClusterSnapshot::clone(&self.snapshot), self.names());
+            let mut next = ClusterSnapshot::clone(&self.snapshot);
+            let wanted = self.names();
             next.topics
                 .retain(|name, _| wanted.binary_search(name).is_ok());
             self.publish(next, effects);
@@ -302,12 +303,13 @@ impl MetadataMachine {
 
     /// Requests a topic's metadata without a backoff, unless it is cached or the latest request included it.
     fn request_if_new(&mut self, topic: &str) {
-        if !self.snapshot.topics.contains_key(topic)
-            && self
-                .requested_names
-                .binary_search_by(|name| (**name).cmp(topic))
-                .is_err()
-        {
+        if self.snapshot.topics.contains_key(topic) {
+            return;
+        }
+        let position = self
+            .requested_names
+            .binary_search_by(|name| (**name).cmp(topic));
+        if position.is_err() {
             self.requests.want(Kind::Names);
             self.requests.hurry();
         }
@@ -449,10 +451,12 @@ impl MetadataMachine {
 
     /// Returns when [`timeout`](Self::timeout) must be called next.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        let age = self
-            .refreshed
-            .filter(|_| !self.assigned.is_empty() || !self.watch.is_empty())
-            .map(|at| at + self.config.max_age);
+        let needs_metadata = !self.assigned.is_empty() || !self.watch.is_empty();
+        let age = if needs_metadata {
+            self.refreshed.map(|at| at + self.config.max_age)
+        } else {
+            None
+        };
         let silence = self.next_outage_report();
         let report = self.unavailable.next_report();
         [
@@ -585,7 +589,9 @@ impl MetadataMachine {
         let watched = self.watch.topics();
         let with_id = self.snapshot.topics.iter();
         let with_id = with_id.filter(|(_, known)| watched.ids.contains(&known.topic.id));
-        let mut names: Vec<Arc<str>> = (self.lookups.topics())
+        let mut names: Vec<Arc<str>> = self
+            .lookups
+            .topics()
             .chain(self.assigned_topics.keys().cloned())
             .chain(self.partition_counts.topics().cloned())
             .chain(watched.names.iter().cloned())

@@ -82,8 +82,11 @@ impl PartitionCounts {
                 let is_rejected =
                     error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION || !error.is_retried();
                 call.error = error;
-                call.rejected_until =
-                    is_rejected.then(|| call.rejected_until.unwrap_or(rejected_until));
+                if is_rejected {
+                    call.rejected_until.get_or_insert(rejected_until);
+                } else {
+                    call.rejected_until = None;
+                }
             }
             true
         });

@@ -153,7 +153,10 @@ impl Queries {
                 query.unknown.remove(&(until, partition.clone()));
             }
             query.found.insert(partition, offset);
-            (query.missing.is_empty()).then(|| Ok(std::mem::take(&mut query.found)))
+            if !query.missing.is_empty() {
+                return None;
+            }
+            Some(Ok(std::mem::take(&mut query.found)))
         })
     }
 
@@ -185,12 +188,17 @@ impl Queries {
             let mut fatal = None;
             for (name, missing) in &mut query.missing {
                 missing.metadata = error_of(name);
-                fatal = fatal.or(missing.review(name, unknown_until, &mut query.unknown));
+                let final_error = missing.review(name, unknown_until, &mut query.unknown);
+                fatal = fatal.or(final_error);
             }
             fatal.map(|code| Err(query.rejected(code)))
         };
-        let ids = Vec::from_iter(self.open.keys().copied()).into_iter();
-        ids.filter_map(|id| self.update(id, review)).collect()
+        let ids = Vec::from_iter(self.open.keys().copied());
+        let mut ended = Vec::new();
+        for id in ids {
+            ended.extend(self.update(id, review));
+        }
+        ended
     }
 
     /// Fails every pending `list_offsets` call, because no broker can be reached.
@@ -203,15 +211,19 @@ impl Queries {
     /// Ends and returns the `list_offsets` calls whose deadline has passed. A call whose partitions have no error of
     /// their own fails with the connection error `outage`, if there is one.
     pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<Ended> {
-        let over = self
-            .deadlines
-            .extract_if(..=(now, QueryId(u64::MAX)), |_| true);
-        let over = over.filter_map(|(_, id)| self.open.remove_entry(&id));
-        let end = |query: Query| match query.partial_at() {
-            Some(_) => Ok(query.found),
-            None => Err(query.reason(outage)),
-        };
-        over.map(|(id, query)| (id, end(query))).collect()
+        let until_now = ..=(now, QueryId(u64::MAX));
+        let mut ended = Vec::new();
+        for (_, id) in self.deadlines.extract_if(until_now, |_| true) {
+            let Some(query) = self.open.remove(&id) else {
+                continue;
+            };
+            let result = match query.partial_at() {
+                Some(_) => Ok(query.found),
+                None => Err(query.reason(outage)),
+            };
+            ended.push((id, result));
+        }
+        ended
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -221,7 +233,10 @@ impl Queries {
 
 impl Query {
     fn partial_at(&self) -> Option<Instant> {
-        self.partial_from.filter(|_| !self.found.is_empty())
+        if self.found.is_empty() {
+            return None;
+        }
+        self.partial_from
     }
 
     fn deadline(&self) -> Instant {

@@ -15,6 +15,9 @@ use kafka_types::{Address, ClusterSnapshot, Peer};
 /// `request.timeout.ms` applies instead.
 pub(crate) const FIRST_LIMIT: Duration = Duration::from_secs(2);
 
+/// Keeps the doubling of [`FIRST_LIMIT`] from overflowing.
+const MAX_DOUBLINGS: u32 = 10;
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Refresh {
     retry: Backoff,
@@ -135,7 +138,7 @@ impl Refresh {
                 address: address.clone(),
             })
             .collect();
-        let first = bootstrap.iter().map(|address| Peer {
+        let servers = bootstrap.iter().map(|address| Peer {
             node: None,
             address: address.clone(),
         });
@@ -146,7 +149,7 @@ impl Refresh {
             .iter()
             .chain(&known[..start])
             .cloned()
-            .chain(first)
+            .chain(servers)
             .filter(|peer| !self.tried.contains(&peer.address))
             .collect();
         // Addresses that may be down move to the end. The sort is stable, so the other addresses keep their round-robin
@@ -158,7 +161,7 @@ impl Refresh {
         let peer = candidates.into_iter().next()?;
         self.waiting_since.get_or_insert(now);
         let tries = u32::try_from(self.tried.len()).unwrap_or(u32::MAX);
-        let tries = tries.saturating_add(self.failed_rounds).min(10);
+        let doublings = tries.saturating_add(self.failed_rounds).min(MAX_DOUBLINGS);
         self.tried.insert(peer.address.clone());
         self.in_flight = true;
         self.wanted = false;
@@ -167,7 +170,9 @@ impl Refresh {
         let limit = if addresses.all(|address| *address == peer.address) {
             self.request_timeout
         } else {
-            (FIRST_LIMIT.max(self.latency * 2) * 2u32.pow(tries)).min(self.request_timeout)
+            let first_limit = FIRST_LIMIT.max(self.latency * 2);
+            let doubled = first_limit * 2u32.pow(doublings);
+            doubled.min(self.request_timeout)
         };
         Some(Attempt { peer, limit })
     }
@@ -241,6 +246,9 @@ impl Refresh {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.not_before.filter(|_| self.wanted && !self.in_flight)
+        if !self.wanted || self.in_flight {
+            return None;
+        }
+        self.not_before
     }
 }

@@ -101,17 +101,17 @@ impl TopicIds {
         let Some(ids) = self.0.get_mut(name).filter(|ids| !ids.current.is_nil()) else {
             return Assigned::Ready;
         };
-        match ids
-            .released
-            .filter(|(_, at)| by_group && now < *at + TOPIC_ID_RETENTION)
+        if by_group
+            && let Some((released_id, released_at)) = ids.released
+            && now < released_at + TOPIC_ID_RETENTION
         {
-            Some((id, _)) if id == ids.current => Assigned::Ready,
-            Some(_) => Assigned::Changed,
-            None => {
-                ids.is_unconfirmed = true;
-                Assigned::Unconfirmed
+            if released_id == ids.current {
+                return Assigned::Ready;
             }
+            return Assigned::Changed;
         }
+        ids.is_unconfirmed = true;
+        Assigned::Unconfirmed
     }
 
     /// Forgets the ids of the topics that the consumer has not needed for [`TOPIC_ID_RETENTION`], and returns the names of those
@@ -122,9 +122,12 @@ impl TopicIds {
         is_used: impl Fn(&Arc<str>) -> bool,
     ) -> Vec<Arc<str>> {
         let expired = self.0.extract_if(|name, ids| {
-            ids.unused_since = (!is_used(name)).then(|| ids.unused_since.unwrap_or(now));
-            ids.unused_since
-                .is_some_and(|since| since + TOPIC_ID_RETENTION <= now)
+            if is_used(name) {
+                ids.unused_since = None;
+                return false;
+            }
+            let unused_since = *ids.unused_since.get_or_insert(now);
+            unused_since + TOPIC_ID_RETENTION <= now
         });
         expired.map(|(name, _)| name).collect()
     }

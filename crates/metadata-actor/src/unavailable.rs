@@ -65,7 +65,10 @@ impl UnavailablePartitions {
 
     /// Returns the earliest time at which a partition's metadata error may have to be reported to the application.
     pub(super) fn next_report(&self) -> Option<Instant> {
-        self.next_report.filter(|_| !self.is_empty())
+        if self.is_empty() {
+            return None;
+        }
+        self.next_report
     }
 
     fn find_next_report(&mut self) {

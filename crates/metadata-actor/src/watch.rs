@@ -122,13 +122,13 @@ impl Watch {
     /// Returns the topics that brokers have reported as unknown, unauthorized or invalid for so long that they must now
     /// be removed from the snapshot.
     pub(super) fn gone(&mut self, now: Instant) -> Vec<Arc<str>> {
-        let failing = self.failing.iter_mut();
-        let gone: Vec<Arc<str>> = failing
-            .filter_map(|(name, failure)| {
-                let due = failure.gone_at.take_if(|at| *at <= now);
-                due.map(|_| Arc::clone(name))
-            })
-            .collect();
+        let mut gone = Vec::new();
+        for (name, failure) in &mut self.failing {
+            if failure.gone_at.is_some_and(|at| at <= now) {
+                failure.gone_at = None;
+                gone.push(Arc::clone(name));
+            }
+        }
         // Errors are recorded by topic name. If the group knows a topic only by id, removing the topic from the
         // snapshot loses the link between that id and the name, so the recorded error is removed too.
         let names = &self.topics.names;

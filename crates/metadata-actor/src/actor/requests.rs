@@ -232,14 +232,14 @@ async fn request_metadata(
     let response = client
         .call_version(version, &request, options.request_timeout)
         .await?;
-    let (api, cluster) = (ApiKey::Metadata, response.cluster_id.clone());
+    let cluster_id = response.cluster_id.clone();
     let view = codec::view(response, topics, version).map_err(|code| WireError::Rejected {
         peer,
-        api,
+        api: ApiKey::Metadata,
         code,
     })?;
     if let Some(check) = cluster_check(options) {
-        check.learn(cluster.as_deref());
+        check.learn(cluster_id.as_deref());
     }
     if view.topics.len() > MANY_TOPICS {
         tokio::task::yield_now().await;

@@ -103,7 +103,8 @@ struct Lookup<'a> {
 impl Drop for Lookup<'_> {
     fn drop(&mut self) {
         if now() - self.began >= self.client.patience() {
-            (self.client.peers.borrow_mut()).record_failure(self.peer.clone());
+            let mut peers = self.client.peers.borrow_mut();
+            peers.record_failure(self.peer.clone());
         }
     }
 }
@@ -210,21 +211,25 @@ impl ClusterClient {
         limit: Duration,
         mut attempt: impl AsyncFnMut() -> Result<T, RequestError>,
     ) -> Result<T, RequestError> {
-        let (mut result, mut in_use) = (Err(RequestError::TimedOut), None);
+        let mut result = Err(RequestError::TimedOut);
+        let mut in_use = None;
         let attempts = async {
             let mut missing_since = None;
             for failures in 0.. {
                 in_use = self.first();
                 result = attempt().await;
-                let Some(error) = result.as_ref().err().filter(|it| it.is_retriable()) else {
+                let Err(error) = &result else {
                     return;
                 };
-                // A new topic takes a moment to reach every broker, but a wrong name should not take the whole timeout.
-                if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-                    && now() - *missing_since.get_or_insert_with(now)
-                        >= report_after(self.api_timeout())
-                {
+                if !error.is_retriable() {
                     return;
+                }
+                // A new topic takes a moment to reach every broker, but a wrong name should not take the whole timeout.
+                if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
+                    let since = *missing_since.get_or_insert_with(now);
+                    if now() - since >= report_after(self.api_timeout()) {
+                        return;
+                    }
                 }
                 self.pass_over(in_use.take().as_ref());
                 sleep(self.config.retry.delay(failures, fastrand::u64(..))).await;
@@ -277,14 +282,16 @@ impl ClusterClient {
                 .borrow_mut()
                 .share(now(), peer.clone(), &self.options);
         // The calls that wait for a link try to open it one after another, so the setup timeout does not bound their wait.
-        let patience = self.config.request_timeout.max(self.options.setup_timeout);
+        let connect_limit = self.config.request_timeout.max(self.options.setup_timeout);
         let stalled = |_| WireError::NoResponse {
             peer: link.peer().clone(),
             api: ApiKey::ApiVersions,
-            after: patience,
+            after: connect_limit,
             limit: "request.timeout.ms",
         };
-        let client = timeout(patience, link.client()).await.map_err(stalled)??;
+        let client = timeout(connect_limit, link.client())
+            .await
+            .map_err(stalled)??;
         Ok(Connection {
             client: client.clone(),
             peer,
@@ -311,19 +318,16 @@ impl ClusterClient {
     }
 
     async fn connect_first(&self) -> Result<Connection, RequestError> {
-        self.connect(self.first().ok_or(RequestError::NO_BROKER)?)
-            .await
+        let first = self.first().ok_or(RequestError::NO_BROKER)?;
+        self.connect(first).await
     }
 
     /// Connects to a broker that has just responded, since a request to a silent one may take the call's whole timeout.
     pub async fn any_broker(&self) -> Result<Connection, RequestError> {
-        if self
-            .first()
-            .is_none_or(|peer| self.probe.is_needed(&peer.address))
-        {
-            self.probe
-                .share(async { self.describe().await.map(drop) })
-                .await?;
+        let first = self.first();
+        if first.is_none_or(|peer| self.probe.is_needed(&peer.address)) {
+            let request = async { self.describe().await.map(drop) };
+            self.probe.share(request).await?;
         }
         self.connect_first().await
     }
@@ -348,7 +352,8 @@ impl ClusterClient {
         let broker = self.any_broker().await?;
         let version = broker.client.version::<FindCoordinatorRequest>()?;
         let request = group_coordinator_request(group, version);
-        let found = found_coordinator(broker.call_version(version, request).await?, version);
+        let response = broker.call_version(version, request).await?;
+        let found = found_coordinator(response, version);
         let peer = found.map_err(|code| RequestError::rejected(ApiKey::FindCoordinator, code))?;
         self.connect(peer).await
     }
@@ -361,7 +366,8 @@ impl ClusterClient {
         RequestError,
     > {
         let list = move |peer: Peer| async move {
-            let (api, broker) = (ApiKey::ListGroups, self.connect(peer.clone()).await?);
+            let api = ApiKey::ListGroups;
+            let broker = self.connect(peer.clone()).await?;
             let response = broker.call(ListGroupsRequest::default()).await?;
             match ErrorCode(response.error_code) {
                 ErrorCode::NONE => Ok((broker, response.groups)),
@@ -396,9 +402,13 @@ impl ClusterClient {
                 let broker = self.connect_for_lookup(&peer).await?;
                 self.metadata_from(&broker, topics, auto_create).await
             };
-            let metadata = (response.await)
-                .inspect_err(|_| self.peers.borrow_mut().record_failure(peer.clone()))?;
-            Ok((peer.address.clone(), metadata))
+            match response.await {
+                Ok(metadata) => Ok((peer.address.clone(), metadata)),
+                Err(error) => {
+                    self.peers.borrow_mut().record_failure(peer.clone());
+                    Err(error)
+                }
+            }
         };
         self.review_connections();
         let round = self.peers.borrow_mut().round();
@@ -430,7 +440,8 @@ impl ClusterClient {
             .with_topics(Some(entries))
             .with_allow_auto_topic_creation(auto_create);
         let api = ApiKey::Metadata;
-        let response = (broker.call_version(broker.version(api, METADATA)?, request)).await?;
+        let version = broker.version(api, METADATA)?;
+        let response = broker.call_version(version, request).await?;
         if ErrorCode(response.error_code) == ErrorCode::REBOOTSTRAP_REQUIRED {
             self.peers.replace(Peers::new(&self.config.bootstrap));
         }
@@ -484,8 +495,8 @@ impl Connection {
         &self,
         request: R,
     ) -> Result<R::Response, RequestError> {
-        self.call_version(self.client.version::<R>()?, request)
-            .await
+        let version = self.client.version::<R>()?;
+        self.call_version(version, request).await
     }
 
     /// Sends a request. Its timeout counts neither a throttle nor the wait behind other requests that advance.
@@ -494,9 +505,10 @@ impl Connection {
         version: i16,
         request: R,
     ) -> Result<R::Response, RequestError> {
-        let response =
-            (self.client).pipeline_throttled(version, &request, self.limit, Throttled::throttle);
-        let response = response.await?;
+        let response = self
+            .client
+            .pipeline_throttled(version, &request, self.limit, Throttled::throttle)
+            .await?;
         self.last_response.set(now());
         self.probe.renew(&self.peer.address);
         Ok(response)

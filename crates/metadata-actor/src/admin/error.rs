@@ -177,7 +177,8 @@ impl RequestError {
     /// Takes the result for the one topic or group that a request has named.
     #[doc(hidden)]
     pub fn only<T>(api: ApiKey, mut results: Vec<T>) -> Result<T, Self> {
-        (results.pop()).ok_or(Self::rejected(api, ErrorCode::UNKNOWN_SERVER_ERROR))
+        let omitted = Self::rejected(api, ErrorCode::UNKNOWN_SERVER_ERROR);
+        results.pop().ok_or(omitted)
     }
 }
 

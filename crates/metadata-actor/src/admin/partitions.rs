@@ -60,8 +60,11 @@ impl<'a> PinnedTopic<'a> {
         let topic = metadata.topic(self.name)?;
         RequestError::check(ApiKey::Metadata, topic.error_code, None)?;
         // Brokers before Kafka 2.8 have no ids.
-        if !topic.topic_id.is_nil() && *self.id.get_or_init(|| topic.topic_id) != topic.topic_id {
-            return Err(RequestError::TopicRecreated);
+        if !topic.topic_id.is_nil() {
+            let first_id = *self.id.get_or_init(|| topic.topic_id);
+            if topic.topic_id != first_id {
+                return Err(RequestError::TopicRecreated);
+            }
         }
         Ok(&topic.partitions)
     }
@@ -74,15 +77,18 @@ impl ClusterClient {
             .with_name(TopicName(text(topic)?))
             .with_count(total)
             .with_assignments(None);
-        let (api, topic) = (ApiKey::CreatePartitions, PinnedTopic::new(topic));
+        let api = ApiKey::CreatePartitions;
+        let topic = PinnedTopic::new(topic);
         self.retry(async || {
-            let controller = self.controller(&self.metadata(&[], false).await?).await?;
+            let metadata = self.metadata(&[], false).await?;
+            let controller = self.controller(&metadata).await?;
             // This fails for a recreated topic, and leaves a stalled broker with no change to apply later.
             self.count_at(&controller, &topic).await?;
             let request = CreatePartitionsRequest::default()
                 .with_topics(vec![entry.clone()])
                 .with_timeout_ms(controller.timeout_ms());
-            let result = RequestError::only(api, controller.call(request).await?.results)?;
+            let response = controller.call(request).await?;
+            let result = RequestError::only(api, response.results)?;
             if ErrorCode(result.error_code) == ErrorCode::INVALID_PARTITIONS
                 && self.has_exactly(&controller, &topic, total).await?
             {

@@ -118,9 +118,10 @@ impl Peers {
 
     /// Gives the turn to the next peer of the same kind.
     pub(super) fn pass_over_first(&mut self) {
-        let mut lists = [&mut self.brokers, &mut self.bootstrap].into_iter();
-        if let Some(list) = lists.find(|list| !list.is_empty()) {
-            list.rotate_left(1);
+        if !self.brokers.is_empty() {
+            self.brokers.rotate_left(1);
+        } else if !self.bootstrap.is_empty() {
+            self.bootstrap.rotate_left(1);
         }
     }
 

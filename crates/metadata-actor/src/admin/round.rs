@@ -23,9 +23,12 @@ pub(super) async fn first_response<T, F: Future<Output = Result<T, RequestError>
 ) -> Result<T, RequestError> {
     let mut failure: Option<RequestError> = None;
     for peers in lists {
-        let (mut untried, mut pending) = (peers.into_iter(), Vec::new());
+        let mut untried = peers.into_iter();
+        let mut pending = Vec::new();
         loop {
-            pending.extend(untried.next().map(|peer| Box::pin(request(peer))));
+            if let Some(peer) = untried.next() {
+                pending.push(Box::pin(request(peer)));
+            }
             if pending.is_empty() {
                 break;
             }

@@ -81,18 +81,21 @@ impl ClusterClient {
             .with_configs(configs.collect::<Result<_, RequestError>>()?);
         let api = ApiKey::CreateTopics;
         self.retry(async || {
-            let controller = self.controller(&self.metadata(&[], false).await?).await?;
+            let metadata = self.metadata(&[], false).await?;
+            let controller = self.controller(&metadata).await?;
             let request = CreateTopicsRequest::default()
                 .with_topics(vec![entry.clone()])
                 .with_timeout_ms(controller.timeout_ms());
             let response = controller.call(request).await?;
             let result = RequestError::only(api, response.topics)?;
-            if ErrorCode(result.error_code) == ErrorCode::TOPIC_ALREADY_EXISTS
-                && !self
-                    .is_being_deleted(&controller, &topic.name, result.error_message.as_deref())
+            if ErrorCode(result.error_code) == ErrorCode::TOPIC_ALREADY_EXISTS {
+                let message = result.error_message.as_deref();
+                if !self
+                    .is_being_deleted(&controller, &topic.name, message)
                     .await?
-            {
-                return Ok(false);
+                {
+                    return Ok(false);
+                }
             }
             RequestError::check(api, result.error_code, result.error_message.as_ref())?;
             Ok(true)
@@ -127,12 +130,14 @@ impl ClusterClient {
         // The ids that the controller does not know, although the metadata has had them.
         let mut stale = Vec::new();
         self.retry(async || {
-            let controller = self.controller(&self.metadata(&[], false).await?).await?;
+            let metadata = self.metadata(&[], false).await?;
+            let controller = self.controller(&metadata).await?;
             loop {
                 // A broker that has stalled fails this lookup, and so is left with no deletion to apply later.
                 let metadata = self.metadata_from(&controller, &[topic], false).await?;
                 let found = metadata.topic(topic).ok().map(|topic| topic.topic_id);
-                let id = in_doubt.or(found.filter(|id| !id.is_nil() && !stale.contains(id)));
+                let usable = found.filter(|id| !id.is_nil() && !stale.contains(id));
+                let id = in_doubt.or(usable);
                 let Err(error) = request_deletion(&controller, &name, id).await else {
                     return Ok(true);
                 };

@@ -50,8 +50,11 @@ impl MetadataMachine {
                 end
             };
             match end {
-                Ok(end) if self.lookups.finish(requested) => found.push((id, epoch, end)),
-                Ok(_) => {}
+                Ok(end) => {
+                    if self.lookups.finish(requested) {
+                        found.push((id, epoch, end));
+                    }
+                }
                 Err(code) => {
                     let is_current = self.lookups.retry(now, requested, Failure::Code(code));
                     self.requests.want(Kind::Names);

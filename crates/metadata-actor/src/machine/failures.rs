@@ -105,8 +105,15 @@ impl MetadataMachine {
     /// An ambiguous error is final once it is reported, so its report waits for a failure that shows that it has lasted.
     pub(super) fn next_outage_report(&self) -> Option<Instant> {
         let due = self.silent_since? + self.config.api_timeout;
-        let is_ambiguous = (self.last_error.as_ref()).is_some_and(WireError::is_ambiguous);
-        (!is_ambiguous || self.refresh_failed >= Some(due)).then_some(due)
+        let is_ambiguous = self
+            .last_error
+            .as_ref()
+            .is_some_and(WireError::is_ambiguous);
+        let has_lasted = self.refresh_failed.is_some_and(|at| at >= due);
+        if is_ambiguous && !has_lasted {
+            return None;
+        }
+        Some(due)
     }
 
     /// Reports the cluster to `poll` as unreachable each time that `default.api.timeout.ms` passes without a Metadata
@@ -218,9 +225,12 @@ impl MetadataMachine {
     pub(super) fn expire_calls(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let cause = self.outage_cause();
         self.partition_counts.expire(now, cause.as_ref(), effects);
-        let overdue = self
-            .queries
-            .overdue(now, self.silent_since.and(cause.as_ref()));
+        let outage = if self.silent_since.is_some() {
+            cause.as_ref()
+        } else {
+            None
+        };
+        let overdue = self.queries.overdue(now, outage);
         self.end_queries(overdue, effects);
         end_listings(self.listings.overdue(now), cause, effects);
     }

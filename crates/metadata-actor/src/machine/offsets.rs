@@ -101,9 +101,8 @@ impl MetadataMachine {
         let unknown_until = now + self.report_after();
         for requested in requested {
             let failure = Failure::Wire(error.clone());
-            if self.lookups.retry(now, requested, failure.clone())
-                && let Requester::Query(query) = requested.requester
-            {
+            let is_current = self.lookups.retry(now, requested, failure.clone());
+            if is_current && let Requester::Query(query) = requested.requester {
                 let ended = self
                     .queries
                     .failed(query, &requested.name, failure, unknown_until);
@@ -120,7 +119,8 @@ impl MetadataMachine {
         offsets: Vec<Offset>,
         effects: &mut Vec<Effect>,
     ) {
-        let (mut found, mut epochs) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut epochs = Vec::new();
         let mut ended = Vec::new();
         let unknown_until = now + self.report_after();
         let missing = std::iter::repeat(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
@@ -129,7 +129,9 @@ impl MetadataMachine {
                 (Requester::Position(id, epoch), Ok(Some(listed))) => {
                     if self.lookups.finish(requested) {
                         found.push((id, epoch, listed.offset));
-                        epochs.extend(listed.leader_epoch.map(|known| (id, epoch, known)));
+                        if let Some(leader_epoch) = listed.leader_epoch {
+                            epochs.push((id, epoch, leader_epoch));
+                        }
                     }
                 }
                 // With `auto.offset.reset=by_duration`, no record was recent enough, so the end offset of the log is

@@ -36,10 +36,16 @@ impl MetadataMachine {
             outage: self.outage(now),
             partition_errors: self.unavailable.errors().collect(),
             lookup_errors: self.lookups.failing(&self.snapshot).collect(),
-            unresolved_topic: (self.subscription_stalls.get(&Kind::Ids))
-                .filter(|_| self.watch.is_waiting_for_ids(&self.snapshot.topics))
-                .map(|stall| stall.cause().clone()),
+            unresolved_topic: self.unresolved_topic(),
         }
+    }
+
+    fn unresolved_topic(&self) -> Option<(Arc<str>, ErrorCode)> {
+        let stall = self.subscription_stalls.get(&Kind::Ids)?;
+        if !self.watch.is_waiting_for_ids(&self.snapshot.topics) {
+            return None;
+        }
+        Some(stall.cause().clone())
     }
 
     fn outage(&self, now: Instant) -> Option<(WireError, Duration)> {
