@@ -428,10 +428,15 @@ impl Admin {
         F: AsyncFnOnce(&ClusterClient) -> Outcome<T> + Send + 'static,
     {
         let (reply, result) = oneshot::channel();
+        let queued: Call = Box::new(|client| {
+            Box::pin(async move {
+                let result = call(&client).await;
+                // The send fails only if the caller has dropped its future.
+                drop(reply.send(result));
+            })
+        });
         // If the client has stopped, the reply is dropped here.
-        drop(self.calls.send(Box::new(|client| {
-            Box::pin(async move { drop(reply.send(call(&client).await)) })
-        })));
+        drop(self.calls.send(queued));
         let running = self.clone();
         async move {
             let result = result.await;

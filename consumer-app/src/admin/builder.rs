@@ -29,7 +29,8 @@ impl ConsumerBuilder {
     /// # Errors
     /// The configuration is invalid, or the thread cannot be started.
     pub fn build_admin(self) -> Result<Admin> {
-        let (plan, (calls, received)) = (self.admin_plan()?, mpsc::unbounded_channel());
+        let plan = self.admin_plan()?;
+        let (calls, received) = mpsc::unbounded_channel();
         let (report, started) = std::sync::mpsc::channel();
         let run = move || match tokio::runtime::Builder::new_current_thread()
             .enable_all()
@@ -44,10 +45,14 @@ impl ConsumerBuilder {
             Err(error) => drop(report.send(error)),
         };
         let thread = std::thread::Builder::new().name("kafka-admin".to_owned());
-        match thread.spawn(run).err().or_else(|| started.recv().ok()) {
-            Some(error) => Err(Error::Start(error.to_string())),
-            None => Ok(Admin { calls }),
+        if let Err(error) = thread.spawn(run) {
+            return Err(Error::Start(error.to_string()));
         }
+        // The thread sends an error if it cannot build its runtime, and otherwise drops `report`.
+        if let Ok(error) = started.recv() {
+            return Err(Error::Start(error.to_string()));
+        }
+        Ok(Admin { calls })
     }
 
     /// Like [`build_admin`](Self::build_admin), in the current `LocalSet`. Tests on a paused clock use it.
@@ -55,7 +60,8 @@ impl ConsumerBuilder {
     /// # Errors
     /// The configuration is invalid, or there is no `LocalSet`.
     pub fn spawn_admin_local(self) -> Result<Admin> {
-        let (plan, (calls, received)) = (self.admin_plan()?, mpsc::unbounded_channel());
+        let plan = self.admin_plan()?;
+        let (calls, received) = mpsc::unbounded_channel();
         // Tokio reveals a missing `LocalSet` only by panicking.
         catch_unwind(|| drop(actix_rt::spawn(async {}))).map_err(|_| {
             Error::Start(

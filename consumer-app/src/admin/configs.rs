@@ -56,7 +56,8 @@ pub(super) async fn describe(
     let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
     let api = ApiKey::DescribeConfigs;
     let attempt = async || {
-        let response = client.any_broker().await?.call(request.clone()).await?;
+        let broker = client.any_broker().await?;
+        let response = broker.call(request.clone()).await?;
         let result = RequestError::only(api, response.results)?;
         RequestError::check(api, result.error_code, result.error_message.as_ref())?;
         Ok(result.configs.iter().map(entry).collect())
@@ -66,7 +67,11 @@ pub(super) async fn describe(
 
 fn entry(config: &DescribeConfigsResourceResult) -> (String, ConfigEntry) {
     // Kafka withholds a secret itself, but a compatible service might not, and applications log these entries.
-    let value = config.value.as_deref().filter(|_| !config.is_sensitive);
+    let value = if config.is_sensitive {
+        None
+    } else {
+        config.value.as_deref()
+    };
     let entry = ConfigEntry {
         value: value.map(str::to_owned),
         source: match config.config_source {
@@ -101,7 +106,8 @@ pub(super) async fn set(
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     let api = ApiKey::IncrementalAlterConfigs;
     let attempt = async || {
-        let response = client.any_broker().await?.call(request.clone()).await?;
+        let broker = client.any_broker().await?;
+        let response = broker.call(request.clone()).await?;
         let result = RequestError::only(api, response.responses)?;
         RequestError::check(api, result.error_code, result.error_message.as_ref())
     };

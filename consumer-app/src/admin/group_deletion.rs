@@ -34,9 +34,8 @@ pub(super) async fn delete(client: &ClusterClient, group: &str) -> Outcome<()> {
         in_doubt = true;
         let result = request_deletion(&coordinator, &id).await;
         // This precedes the deletion. NOT_COORDINATOR need not, since a coordinator can resign while its write replicates.
-        if result
-            .as_ref()
-            .is_err_and(|error| error.code() == Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS))
+        if let Err(error) = &result
+            && error.code() == Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
         {
             in_doubt = false;
         }
@@ -56,6 +55,7 @@ fn is_missing(error: &RequestError) -> bool {
 async fn request_deletion(coordinator: &Connection, id: &GroupId) -> Outcome<()> {
     let api = ApiKey::DeleteGroups;
     let request = DeleteGroupsRequest::default().with_groups_names(vec![id.clone()]);
-    let result = RequestError::only(api, coordinator.call(request).await?.results)?;
+    let response = coordinator.call(request).await?;
+    let result = RequestError::only(api, response.results)?;
     RequestError::check(api, result.error_code, None)
 }

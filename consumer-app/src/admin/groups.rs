@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use coordinator_actor::assign::Assignment;
 use futures_util::future::try_join_all;
+use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
 use kafka_protocol::messages::list_groups_response::ListedGroup;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupDescribeRequest, DescribeGroupsRequest, GroupId, ShareGroupDescribeRequest,
@@ -150,7 +151,9 @@ pub(super) async fn describe(client: &ClusterClient, group: &str) -> Outcome<Gro
     };
     let mut described = client.retry(attempt).await?;
     described.members.sort_by(|a, b| a.id.cmp(&b.id));
-    (described.members.iter_mut()).for_each(|member| member.partitions.sort_unstable());
+    for member in &mut described.members {
+        member.partitions.sort_unstable();
+    }
     Ok(described)
 }
 
@@ -165,10 +168,10 @@ pub(super) async fn describe_at(
     if is_other_type(&described) {
         described = share_group(coordinator, id).await;
     }
-    match is_other_type(&described) {
-        true => Err(not_found()),
-        false => described,
+    if is_other_type(&described) {
+        return Err(not_found());
     }
+    described
 }
 
 /// Whether the broker has no such group of this type, or has no groups of this type at all.
@@ -192,14 +195,18 @@ const fn not_found() -> RequestError {
 async fn consumer_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupDescription> {
     let api = ApiKey::ConsumerGroupDescribe;
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![id.clone()]);
-    let group = RequestError::only(api, coordinator.call(request).await?.groups)?;
+    let response = coordinator.call(request).await?;
+    let group = RequestError::only(api, response.groups)?;
     RequestError::check(api, group.error_code, group.error_message.as_ref())?;
     let members = group.members.iter().map(|member| GroupMember {
         id: member.member_id.to_string(),
         instance_id: member.instance_id.as_deref().map(str::to_owned),
         client_id: member.client_id.to_string(),
         host: member.client_host.to_string(),
-        partitions: (member.assignment.topic_partitions.iter())
+        partitions: member
+            .assignment
+            .topic_partitions
+            .iter()
             .flat_map(|topic| partitions(&topic.topic_name, &topic.partitions))
             .collect(),
     });
@@ -215,7 +222,8 @@ async fn consumer_group(coordinator: &Connection, id: &GroupId) -> Outcome<Group
 async fn classic_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupDescription> {
     let api = ApiKey::DescribeGroups;
     let request = DescribeGroupsRequest::default().with_groups(vec![id.clone()]);
-    let group = RequestError::only(api, coordinator.call(request).await?.groups)?;
+    let response = coordinator.call(request).await?;
+    let group = RequestError::only(api, response.groups)?;
     RequestError::check(api, group.error_code, group.error_message.as_ref())?;
     let state = state(&group.group_state);
     // Before Kafka 4.0, this is how a broker reports a missing group (KIP-1043).
@@ -225,18 +233,17 @@ async fn classic_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupD
     // The assignments of other protocol types have their own formats.
     let has_consumers = matches!(group.protocol_type.as_str(), CONSUMER | "");
     let members = group.members.iter().map(|member| {
-        let assignment = has_consumers.then(|| Assignment::decode(&member.member_assignment));
-        let assignment = assignment.transpose().unwrap_or_else(|error| {
-            let (group, member) = (id.as_str(), member.member_id.as_str());
-            warn!(?group, ?member, %error, "member described without its partitions");
-            None
-        });
+        let partitions = if has_consumers {
+            assigned_partitions(id, member)
+        } else {
+            Vec::new()
+        };
         GroupMember {
             id: member.member_id.to_string(),
             instance_id: member.group_instance_id.as_deref().map(str::to_owned),
             client_id: member.client_id.to_string(),
             host: member.client_host.to_string(),
-            partitions: assignment.unwrap_or_default().partitions,
+            partitions,
         }
     });
     Ok(GroupDescription {
@@ -248,17 +255,34 @@ async fn classic_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupD
     })
 }
 
+/// Decodes the assignment of a classic group's consumer. A malformed one counts as empty.
+fn assigned_partitions(group: &GroupId, member: &DescribedGroupMember) -> Vec<TopicPartition> {
+    match Assignment::decode(&member.member_assignment) {
+        Ok(assignment) => assignment.partitions,
+        Err(error) => {
+            let group = group.as_str();
+            let member = member.member_id.as_str();
+            warn!(?group, ?member, %error, "member described without its partitions");
+            Vec::new()
+        }
+    }
+}
+
 async fn share_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupDescription> {
     let api = ApiKey::ShareGroupDescribe;
     let request = ShareGroupDescribeRequest::default().with_group_ids(vec![id.clone()]);
-    let group = RequestError::only(api, coordinator.call(request).await?.groups)?;
+    let response = coordinator.call(request).await?;
+    let group = RequestError::only(api, response.groups)?;
     RequestError::check(api, group.error_code, group.error_message.as_ref())?;
     let members = group.members.iter().map(|member| GroupMember {
         id: member.member_id.to_string(),
         instance_id: None,
         client_id: member.client_id.to_string(),
         host: member.client_host.to_string(),
-        partitions: (member.assignment.topic_partitions.iter())
+        partitions: member
+            .assignment
+            .topic_partitions
+            .iter()
             .flat_map(|topic| partitions(&topic.topic_name, &topic.partitions))
             .collect(),
     });
@@ -272,10 +296,15 @@ async fn share_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupDes
 }
 
 fn assignor(name: &str) -> Option<String> {
-    (!name.is_empty()).then(|| name.to_owned())
+    if name.is_empty() {
+        return None;
+    }
+    Some(name.to_owned())
 }
 
 fn partitions(topic: &str, indexes: &[i32]) -> impl Iterator<Item = TopicPartition> {
     let topic = Arc::<str>::from(topic);
-    (indexes.iter()).map(move |index| TopicPartition::new(Arc::clone(&topic), *index))
+    indexes
+        .iter()
+        .map(move |index| TopicPartition::new(Arc::clone(&topic), *index))
 }
