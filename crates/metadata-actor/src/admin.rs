@@ -13,12 +13,12 @@ mod throttle;
 mod topics;
 
 pub use self::client::{
-    Broker, ClusterClient, ClusterConfig, ClusterDescription, Connection, Metadata,
+    Broker, ClusterClient, ClusterConfig, ClusterDescription, ClusterMetadata, Connection,
 };
 pub use self::error::RequestError;
 pub use self::offsets::offsets_of;
 pub use self::partitions::PinnedTopic;
-pub use self::throttle::Throttled;
+pub use self::throttle::ThrottledResponse;
 pub use self::topics::NewTopic;
 
 use kafka_protocol::protocol::StrBytes;

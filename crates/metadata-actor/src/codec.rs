@@ -19,10 +19,10 @@ use kafka_types::{Address, ErrorCode, NodeId};
 use kafka_wire::fetch::IsolationLevel;
 use uuid::Uuid;
 
-use super::lookups::{Api, PartitionLookup, Wanted};
-use super::machine::{End, Offset};
-use super::request_queue::Topics;
-use super::view::{PartitionView, TopicView, View};
+use super::lookups::{LookupApi, PartitionLookup, WantedOffset};
+use super::machine::{EpochEndResult, Offset};
+use super::request_queue::RequestedTopics;
+use super::view::{MetadataView, PartitionView, TopicView};
 use crate::model::{ListedOffset, OffsetSpec};
 
 /// The first version of ListOffsets with a timeout for lookups in tiered storage (KIP-1075).
@@ -42,7 +42,7 @@ const METADATA_WITHOUT_CREATION: i16 = 4;
 /// and `version` supports only names, or `auto_create` is false and `version` always auto-creates the topics that it
 /// names.
 pub(super) fn metadata_request(
-    topics: &Topics,
+    topics: &RequestedTopics,
     auto_create: bool,
     version: i16,
 ) -> MetadataRequest {
@@ -54,13 +54,19 @@ pub(super) fn metadata_request(
     };
     let always_creates = version < METADATA_WITHOUT_CREATION;
     let topics = match topics {
-        Topics::Names(names) if auto_create || !always_creates => {
+        RequestedTopics::Names(names) if auto_create || !always_creates => {
             Some(names.iter().map(named).collect())
         }
-        Topics::Ids(ids) if version >= METADATA_BY_ID => Some(ids.iter().map(with_id).collect()),
+        RequestedTopics::Ids(ids) if version >= METADATA_BY_ID => {
+            Some(ids.iter().map(with_id).collect())
+        }
         // Version 0 has no null array, so an empty array selects all topics.
-        Topics::Names(_) | Topics::Ids(_) | Topics::All if version == 0 => Some(Vec::new()),
-        Topics::Names(_) | Topics::Ids(_) | Topics::All => None,
+        RequestedTopics::Names(_) | RequestedTopics::Ids(_) | RequestedTopics::All
+            if version == 0 =>
+        {
+            Some(Vec::new())
+        }
+        RequestedTopics::Names(_) | RequestedTopics::Ids(_) | RequestedTopics::All => None,
     };
     MetadataRequest::default()
         .with_topics(topics)
@@ -71,13 +77,13 @@ pub(super) fn metadata_request(
 /// and then reject requests that carry it (KAFKA-9212).
 const RELIABLE_LEADER_EPOCHS: i16 = 9;
 
-/// Converts a Metadata response to the machine's `View`. `requested` is the topic selection of the request. Returns the
+/// Converts a Metadata response to the machine's `MetadataView`. `requested` is the topic selection of the request. Returns the
 /// response's top-level error code (KIP-1102) if the response is unusable.
 pub(super) fn view(
     response: MetadataResponse,
-    requested: &Topics,
+    requested: &RequestedTopics,
     version: i16,
-) -> Result<View, ErrorCode> {
+) -> Result<MetadataView, ErrorCode> {
     let error = ErrorCode(response.error_code);
     if error == ErrorCode::REBOOTSTRAP_REQUIRED || (!error.is_ok() && response.topics.is_empty()) {
         return Err(error);
@@ -131,10 +137,10 @@ pub(super) fn view(
         .collect();
     topics.sort_by(|one, other| one.name.cmp(&other.name));
     let topics = match requested {
-        Topics::Names(names) => select(topics, names),
-        Topics::Ids(_) | Topics::All => topics,
+        RequestedTopics::Names(names) => select(topics, names),
+        RequestedTopics::Ids(_) | RequestedTopics::All => topics,
     };
-    Ok(View {
+    Ok(MetadataView {
         brokers,
         racks,
         topics,
@@ -170,37 +176,37 @@ fn nodes(ids: &[BrokerId]) -> Vec<NodeId> {
 }
 
 /// Returns the first version of ListOffsets that supports this lookup.
-const fn first_version(wanted: Wanted) -> i16 {
+const fn first_version(wanted: WantedOffset) -> i16 {
     match wanted {
-        Wanted::Offset(
+        WantedOffset::Offset(
             OffsetSpec::Earliest
             | OffsetSpec::Latest
             | OffsetSpec::HighWatermark
             | OffsetSpec::Timestamp(_),
         )
-        | Wanted::Since(_) => 1,
-        Wanted::Offset(OffsetSpec::MaxTimestamp) => 7,
-        Wanted::Offset(OffsetSpec::EarliestLocal) => 8,
-        Wanted::Offset(OffsetSpec::LatestTiered) => 9,
+        | WantedOffset::Since(_) => 1,
+        WantedOffset::Offset(OffsetSpec::MaxTimestamp) => 7,
+        WantedOffset::Offset(OffsetSpec::EarliestLocal) => 8,
+        WantedOffset::Offset(OffsetSpec::LatestTiered) => 9,
         // The end of a leader epoch is looked up with OffsetForLeaderEpoch, so no ListOffsets version supports it.
-        Wanted::EpochEnd(_) => i16::MAX,
+        WantedOffset::EpochEnd(_) => i16::MAX,
     }
 }
 
 /// Returns the value of the ListOffsets `timestamp` field for a lookup. `now` is the Unix time in milliseconds.
-fn timestamp(wanted: Wanted, now: i64) -> Option<i64> {
+fn timestamp(wanted: WantedOffset, now: i64) -> Option<i64> {
     Some(match wanted {
-        Wanted::Offset(OffsetSpec::Latest | OffsetSpec::HighWatermark) => -1,
-        Wanted::Offset(OffsetSpec::Earliest) => -2,
-        Wanted::Offset(OffsetSpec::MaxTimestamp) => -3,
-        Wanted::Offset(OffsetSpec::EarliestLocal) => -4,
-        Wanted::Offset(OffsetSpec::LatestTiered) => -5,
-        Wanted::Offset(OffsetSpec::Timestamp(timestamp)) => timestamp,
-        Wanted::Since(age) => {
+        WantedOffset::Offset(OffsetSpec::Latest | OffsetSpec::HighWatermark) => -1,
+        WantedOffset::Offset(OffsetSpec::Earliest) => -2,
+        WantedOffset::Offset(OffsetSpec::MaxTimestamp) => -3,
+        WantedOffset::Offset(OffsetSpec::EarliestLocal) => -4,
+        WantedOffset::Offset(OffsetSpec::LatestTiered) => -5,
+        WantedOffset::Offset(OffsetSpec::Timestamp(timestamp)) => timestamp,
+        WantedOffset::Since(age) => {
             let age = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
             now.saturating_sub(age).max(0)
         }
-        Wanted::EpochEnd(_) => return None,
+        WantedOffset::EpochEnd(_) => return None,
     })
 }
 
@@ -242,7 +248,7 @@ pub(super) fn offsets_request(
         })
         .collect();
     let isolation = match requested.first().map(|first| first.wanted.api()) {
-        Some(Api::ListHighWatermarks) => IsolationLevel::ReadUncommitted,
+        Some(LookupApi::ListHighWatermarks) => IsolationLevel::ReadUncommitted,
         _ => isolation,
     };
     let request = ListOffsetsRequest::default()
@@ -303,7 +309,7 @@ pub(super) fn epochs_request(requested: &[PartitionLookup]) -> OffsetForLeaderEp
     let mut topics: BTreeMap<&str, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
     for requested in requested {
         let name = &requested.name;
-        let Wanted::EpochEnd(leader_epoch) = requested.wanted else {
+        let WantedOffset::EpochEnd(leader_epoch) = requested.wanted else {
             continue;
         };
         topics.entry(name.topic()).or_default().push(
@@ -330,8 +336,8 @@ pub(super) fn epochs_request(requested: &[PartitionLookup]) -> OffsetForLeaderEp
 pub(super) fn epochs(
     response: &OffsetForLeaderEpochResponse,
     requested: &[PartitionLookup],
-) -> Vec<End> {
-    let mut results: BTreeMap<(&str, i32), End> = BTreeMap::new();
+) -> Vec<EpochEndResult> {
+    let mut results: BTreeMap<(&str, i32), EpochEndResult> = BTreeMap::new();
     for topic in &response.topics {
         for partition in &topic.partitions {
             let leader_epoch = partition.leader_epoch;

@@ -7,14 +7,14 @@ use kafka_wire::WireError;
 
 /// Why the last offset lookup for a partition failed.
 #[derive(Debug, Clone)]
-pub(super) enum Failure {
+pub(super) enum OffsetLookupFailure {
     /// The response has an error code.
     Code(ErrorCode),
     /// The request got no usable response, for example because of a disconnect or a timeout.
     Wire(WireError),
 }
 
-impl Failure {
+impl OffsetLookupFailure {
     pub(super) const fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Code(code) => Some(*code),

@@ -16,7 +16,7 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::{ClusterSnapshot, NodeId, Peer, TopicPartition};
 use kafka_wire::WireError;
 
-use super::failure::{Failure, report_interval};
+use super::failure::{OffsetLookupFailure, report_interval};
 use super::lookup_queue::LookupQueue;
 use super::queries::QueryId;
 use crate::model::OffsetSpec;
@@ -30,41 +30,41 @@ const DEPOSED_RETRIES: u32 = 5;
 const LASTING_FAILURES: u32 = 4;
 
 #[derive(Debug)]
-pub(super) struct Lookups {
+pub(super) struct OffsetLookups {
     retry: Backoff,
     api_timeout: Duration,
     jitter: Jitter,
-    pending: BTreeMap<Key, Pending>,
-    due: BTreeSet<Key>,
-    leaderless: BTreeSet<Key>,
+    pending: BTreeMap<LookupKey, PendingLookup>,
+    due: BTreeSet<LookupKey>,
+    leaderless: BTreeSet<LookupKey>,
     /// A queue may still list lookups that were cancelled or replaced. Their phase shows that.
-    queues: BTreeMap<Destination, LookupQueue<Key>>,
-    backoffs: BTreeSet<(Instant, Key)>,
-    /// The next report of each [`Pending::stall`].
-    stalls: BTreeSet<(Instant, Key)>,
+    queues: BTreeMap<LookupDestination, LookupQueue<LookupKey>>,
+    backoffs: BTreeSet<(Instant, LookupKey)>,
+    /// The next report of each [`PendingLookup::stall`].
+    stalls: BTreeSet<(Instant, LookupKey)>,
 }
 
 /// What the lookups of one request have in common.
-pub(super) type Destination = (NodeId, Api);
+pub(super) type LookupDestination = (NodeId, LookupApi);
 
 #[derive(Debug)]
-struct Pending {
+struct PendingLookup {
     requested: PartitionLookup,
     failures: u32,
-    phase: Phase,
-    last_failure: Option<Failure>,
+    phase: LookupPhase,
+    last_failure: Option<OffsetLookupFailure>,
     /// The timer that reports an error to the application while this lookup keeps having no result. It is `None` if the
     /// lookup belongs to a `list_offsets` call, because such a call fails at its own deadline.
     stall: Option<Streak<()>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum LookupPhase {
     /// The next dispatch looks for the partition's leader.
     Due,
     /// The lookup waits for a snapshot that names the partition's leader.
     Leaderless,
-    Queued(Destination),
+    Queued(LookupDestination),
     InFlight,
     BackingOff(Instant),
 }
@@ -72,7 +72,7 @@ enum Phase {
 /// Identifies a pending lookup. Each partition has at most one lookup for its fetch position, and one for each
 /// application call that includes the partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
+enum LookupKey {
     Position(PartitionId),
     Query(QueryId, TopicPartition),
 }
@@ -80,9 +80,9 @@ enum Key {
 /// One partition of a ListOffsets or OffsetForLeaderEpoch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PartitionLookup {
-    pub(crate) requester: Requester,
+    pub(crate) requester: LookupRequester,
     pub(crate) name: TopicPartition,
-    pub(crate) wanted: Wanted,
+    pub(crate) wanted: WantedOffset,
     /// The broker that the lookup was last queued for.
     pub(crate) leader: Option<NodeId>,
     pub(crate) leader_epoch: i32,
@@ -90,7 +90,7 @@ pub(crate) struct PartitionLookup {
 
 /// The recipient of a lookup's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Requester {
+pub(crate) enum LookupRequester {
     /// The buffer, which needs the result to reset or validate a partition's fetch position. The buffer ignores the
     /// result if the partition's fetch epoch has changed meanwhile, so a late result cannot undo a seek.
     Position(PartitionId, FetchEpoch),
@@ -100,7 +100,7 @@ pub(crate) enum Requester {
 
 /// The offset that a lookup searches for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum WantedOffset {
     Offset(OffsetSpec),
     /// The offset of the first record that is at most this old when the request is sent.
     Since(Duration),
@@ -110,14 +110,14 @@ pub(crate) enum Wanted {
 
 /// The Kafka API that serves a lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Api {
+pub(super) enum LookupApi {
     ListOffsets,
     /// ListOffsets with `read_uncommitted`. The isolation level applies to a whole request, so these lookups need their own.
     ListHighWatermarks,
     OffsetForLeaderEpoch,
 }
 
-impl Api {
+impl LookupApi {
     const fn key(self) -> ApiKey {
         match self {
             Self::ListOffsets | Self::ListHighWatermarks => ApiKey::ListOffsets,
@@ -126,21 +126,21 @@ impl Api {
     }
 }
 
-impl Wanted {
-    pub(super) const fn api(self) -> Api {
+impl WantedOffset {
+    pub(super) const fn api(self) -> LookupApi {
         match self {
-            Self::Offset(OffsetSpec::HighWatermark) => Api::ListHighWatermarks,
-            Self::Offset(_) | Self::Since(_) => Api::ListOffsets,
-            Self::EpochEnd(_) => Api::OffsetForLeaderEpoch,
+            Self::Offset(OffsetSpec::HighWatermark) => LookupApi::ListHighWatermarks,
+            Self::Offset(_) | Self::Since(_) => LookupApi::ListOffsets,
+            Self::EpochEnd(_) => LookupApi::OffsetForLeaderEpoch,
         }
     }
 }
 
 impl PartitionLookup {
-    fn key(&self) -> Key {
+    fn key(&self) -> LookupKey {
         match self.requester {
-            Requester::Position(partition, _) => Key::Position(partition),
-            Requester::Query(query) => Key::Query(query, self.name.clone()),
+            LookupRequester::Position(partition, _) => LookupKey::Position(partition),
+            LookupRequester::Query(query) => LookupKey::Query(query, self.name.clone()),
         }
     }
 }
@@ -148,13 +148,13 @@ impl PartitionLookup {
 impl From<Lookup> for PartitionLookup {
     fn from(lookup: Lookup) -> Self {
         Self {
-            requester: Requester::Position(lookup.partition, lookup.epoch),
+            requester: LookupRequester::Position(lookup.partition, lookup.epoch),
             name: lookup.name,
             wanted: match lookup.sought {
-                Sought::End(ResetTo::Earliest) => Wanted::Offset(OffsetSpec::Earliest),
-                Sought::End(ResetTo::Latest) => Wanted::Offset(OffsetSpec::Latest),
-                Sought::End(ResetTo::Since(age)) => Wanted::Since(age),
-                Sought::EpochEnd(leader_epoch) => Wanted::EpochEnd(leader_epoch),
+                Sought::End(ResetTo::Earliest) => WantedOffset::Offset(OffsetSpec::Earliest),
+                Sought::End(ResetTo::Latest) => WantedOffset::Offset(OffsetSpec::Latest),
+                Sought::End(ResetTo::Since(age)) => WantedOffset::Since(age),
+                Sought::EpochEnd(leader_epoch) => WantedOffset::EpochEnd(leader_epoch),
             },
             leader: None,
             leader_epoch: -1,
@@ -162,7 +162,7 @@ impl From<Lookup> for PartitionLookup {
     }
 }
 
-impl Lookups {
+impl OffsetLookups {
     pub(super) const fn new(retry: Backoff, api_timeout: Duration, seed: u64) -> Self {
         Self {
             retry,
@@ -183,29 +183,29 @@ impl Lookups {
         // there is still no result. Otherwise repeated leader changes could postpone that error indefinitely.
         let (stall, last_failure) = match (self.remove(&requested.key()), requested.requester) {
             (Some(former), _) => (former.stall, former.last_failure),
-            (None, Requester::Position(..)) => (
+            (None, LookupRequester::Position(..)) => (
                 Some(Streak::new((), now, report_interval(self.api_timeout))),
                 None,
             ),
-            (None, Requester::Query(_)) => (None, None),
+            (None, LookupRequester::Query(_)) => (None, None),
         };
-        let pending = Pending {
+        let pending = PendingLookup {
             stall,
             last_failure,
             failures: 0,
-            phase: Phase::Due,
+            phase: LookupPhase::Due,
             requested,
         };
         self.add(pending);
     }
 
-    fn add(&mut self, pending: Pending) {
+    fn add(&mut self, pending: PendingLookup) {
         let key = pending.requested.key();
         match pending.phase {
-            Phase::Due => _ = self.due.insert(key.clone()),
-            Phase::Leaderless => _ = self.leaderless.insert(key.clone()),
-            Phase::BackingOff(until) => _ = self.backoffs.insert((until, key.clone())),
-            Phase::Queued(_) | Phase::InFlight => {}
+            LookupPhase::Due => _ = self.due.insert(key.clone()),
+            LookupPhase::Leaderless => _ = self.leaderless.insert(key.clone()),
+            LookupPhase::BackingOff(until) => _ = self.backoffs.insert((until, key.clone())),
+            LookupPhase::Queued(_) | LookupPhase::InFlight => {}
         }
         if let Some(stall) = &pending.stall {
             self.stalls.insert((stall.next_report(), key.clone()));
@@ -213,13 +213,13 @@ impl Lookups {
         self.pending.insert(key, pending);
     }
 
-    fn remove(&mut self, key: &Key) -> Option<Pending> {
+    fn remove(&mut self, key: &LookupKey) -> Option<PendingLookup> {
         let pending = self.pending.remove(key)?;
         match pending.phase {
-            Phase::Due => _ = self.due.remove(key),
-            Phase::Leaderless => _ = self.leaderless.remove(key),
-            Phase::BackingOff(until) => _ = self.backoffs.remove(&(until, key.clone())),
-            Phase::Queued(_) | Phase::InFlight => {}
+            LookupPhase::Due => _ = self.due.remove(key),
+            LookupPhase::Leaderless => _ = self.leaderless.remove(key),
+            LookupPhase::BackingOff(until) => _ = self.backoffs.remove(&(until, key.clone())),
+            LookupPhase::Queued(_) | LookupPhase::InFlight => {}
         }
         if let Some(stall) = &pending.stall {
             self.stalls.remove(&(stall.next_report(), key.clone()));
@@ -229,14 +229,14 @@ impl Lookups {
 
     /// Cancels the lookup that resets or validates the fetch position of a partition.
     pub(super) fn remove_position(&mut self, partition: PartitionId) {
-        self.remove(&Key::Position(partition));
+        self.remove(&LookupKey::Position(partition));
     }
 
     /// Cancels the remaining offset lookups of a `list_offsets` call that has ended.
     pub(super) fn remove_query(&mut self, query: QueryId) {
-        let first = Key::Query(query, TopicPartition::new("", i32::MIN));
+        let first = LookupKey::Query(query, TopicPartition::new("", i32::MIN));
         while let Some((key, pending)) = self.pending.range(&first..).next()
-            && pending.requested.requester == Requester::Query(query)
+            && pending.requested.requester == LookupRequester::Query(query)
         {
             self.remove(&key.clone());
         }
@@ -247,9 +247,12 @@ impl Lookups {
         let queued = self.queues.values_mut().flat_map(LookupQueue::drain);
         for key in queued.chain(std::mem::take(&mut self.leaderless)) {
             if let Some(pending) = self.pending.get_mut(&key)
-                && matches!(pending.phase, Phase::Queued(_) | Phase::Leaderless)
+                && matches!(
+                    pending.phase,
+                    LookupPhase::Queued(_) | LookupPhase::Leaderless
+                )
             {
-                pending.phase = Phase::Due;
+                pending.phase = LookupPhase::Due;
                 self.due.insert(key);
             }
         }
@@ -261,7 +264,7 @@ impl Lookups {
         &mut self,
         now: Instant,
         snapshot: &ClusterSnapshot,
-    ) -> (Vec<(Destination, Vec<PartitionLookup>)>, bool) {
+    ) -> (Vec<(LookupDestination, Vec<PartitionLookup>)>, bool) {
         while let Some(key) = self.due.pop_first() {
             self.route(now, key, snapshot);
         }
@@ -280,20 +283,20 @@ impl Lookups {
         (requests, !self.leaderless.is_empty())
     }
 
-    fn route(&mut self, now: Instant, key: Key, snapshot: &ClusterSnapshot) {
-        let Some(Pending {
+    fn route(&mut self, now: Instant, key: LookupKey, snapshot: &ClusterSnapshot) {
+        let Some(PendingLookup {
             requested, phase, ..
         }) = self.pending.get_mut(&key)
         else {
             return;
         };
         let Some((node, leader_epoch)) = leader(snapshot, &requested.name) else {
-            *phase = Phase::Leaderless;
+            *phase = LookupPhase::Leaderless;
             self.leaderless.insert(key);
             return;
         };
         let to = (node, requested.wanted.api());
-        *phase = Phase::Queued(to);
+        *phase = LookupPhase::Queued(to);
         requested.leader = Some(node);
         requested.leader_epoch = leader_epoch;
         let queue = self.queues.entry(to);
@@ -334,7 +337,7 @@ impl Lookups {
         &mut self,
         now: Instant,
         requested: &PartitionLookup,
-        failure: Failure,
+        failure: OffsetLookupFailure,
     ) -> bool {
         let random = self.jitter.next();
         let key = requested.key();
@@ -344,12 +347,12 @@ impl Lookups {
         if let Some(mut pending) = self.remove(&key) {
             let delay = |random| self.retry.delay(pending.failures, random);
             let until = shared_retry_time(now, delay, random, |from| {
-                let first = (from, Key::Position(PartitionId::new(0, 0)));
+                let first = (from, LookupKey::Position(PartitionId::new(0, 0)));
                 self.backoffs.range(first..).next().map(|(at, _)| *at)
             });
             pending.failures = pending.failures.saturating_add(1);
             pending.last_failure = Some(failure);
-            pending.phase = Phase::BackingOff(until);
+            pending.phase = LookupPhase::BackingOff(until);
             self.add(pending);
         }
         true
@@ -359,7 +362,7 @@ impl Lookups {
     /// consumer has read records of a newer epoch than the leader's own, that broker may have lost its leadership
     /// without knowing it. The lookup is then retried up to [`DEPOSED_RETRIES`] times before the position is reset.
     pub(super) fn awaits_a_newer_leader(&self, requested: &PartitionLookup) -> bool {
-        let Wanted::EpochEnd(sought) = requested.wanted else {
+        let WantedOffset::EpochEnd(sought) = requested.wanted else {
             return false;
         };
         let pending = self.pending.get(&requested.key());
@@ -367,7 +370,7 @@ impl Lookups {
         requested.leader_epoch >= 0 && sought > requested.leader_epoch && failures < DEPOSED_RETRIES
     }
 
-    fn is_current(&self, key: &Key, requested: &PartitionLookup) -> bool {
+    fn is_current(&self, key: &LookupKey, requested: &PartitionLookup) -> bool {
         let pending = self.pending.get(key);
         pending.is_some_and(|pending| pending.requested.requester == requested.requester)
     }
@@ -379,7 +382,7 @@ impl Lookups {
         &mut self,
         now: Instant,
         snapshot: &ClusterSnapshot,
-    ) -> Vec<(PartitionLookup, Failure)> {
+    ) -> Vec<(PartitionLookup, OffsetLookupFailure)> {
         let due = Vec::from_iter(std::iter::from_fn(|| pop_due(&mut self.stalls, now)));
         let mut stalled = Vec::new();
         for key in due {
@@ -403,7 +406,7 @@ impl Lookups {
             let failure = pending
                 .last_failure
                 .clone()
-                .unwrap_or(Failure::Wire(no_response));
+                .unwrap_or(OffsetLookupFailure::Wire(no_response));
             stalled.push((pending.requested.clone(), failure));
         }
         stalled
@@ -421,8 +424,8 @@ impl Lookups {
         positions.filter_map(|pending| {
             let PartitionLookup { name, wanted, .. } = &pending.requested;
             let error = match pending.last_failure.clone()? {
-                Failure::Wire(error) => error,
-                Failure::Code(code) => WireError::Rejected {
+                OffsetLookupFailure::Wire(error) => error,
+                OffsetLookupFailure::Code(code) => WireError::Rejected {
                     peer: leader_peer(snapshot, name)?,
                     api: wanted.api().key(),
                     code,
@@ -447,7 +450,7 @@ impl Lookups {
     }
 }
 
-fn pop_due(deadlines: &mut BTreeSet<(Instant, Key)>, now: Instant) -> Option<Key> {
+fn pop_due(deadlines: &mut BTreeSet<(Instant, LookupKey)>, now: Instant) -> Option<LookupKey> {
     let (deadline, _) = deadlines.first()?;
     if *deadline > now {
         return None;
@@ -458,23 +461,24 @@ fn pop_due(deadlines: &mut BTreeSet<(Instant, Key)>, now: Instant) -> Option<Key
 /// Moves the first of one partition's queued lookups into `request`, with the following ones that search for the same offset. A
 /// broker rejects a partition that appears twice in a request, so these share an entry, and the others wait for a later request.
 fn take_alike(
-    all: &mut BTreeMap<Key, Pending>,
-    to: Destination,
-    keys: &mut VecDeque<Key>,
+    all: &mut BTreeMap<LookupKey, PendingLookup>,
+    to: LookupDestination,
+    keys: &mut VecDeque<LookupKey>,
     request: &mut Vec<PartitionLookup>,
 ) {
     let (_, api) = to;
     let mut taken = None;
     while let Some(key) = keys.front() {
         if let Some(pending) = all.get_mut(key)
-            && pending.phase == Phase::Queued(to)
+            && pending.phase == LookupPhase::Queued(to)
         {
             let wanted = pending.requested.wanted;
-            if taken.is_some_and(|taken| taken != wanted || api == Api::OffsetForLeaderEpoch) {
+            if taken.is_some_and(|taken| taken != wanted || api == LookupApi::OffsetForLeaderEpoch)
+            {
                 return;
             }
             taken = Some(wanted);
-            pending.phase = Phase::InFlight;
+            pending.phase = LookupPhase::InFlight;
             request.push(pending.requested.clone());
         }
         keys.pop_front();

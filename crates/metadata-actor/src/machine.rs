@@ -40,15 +40,15 @@ use kafka_wire::WireError;
 
 pub use self::report::MetadataReport;
 use super::listing::{ListingResult, Listings};
-use super::lookups::{Api, Lookups, PartitionLookup};
+use super::lookups::{LookupApi, OffsetLookups, PartitionLookup};
 use super::partition_counts::{PartitionCounts, PartitionsUnknown};
-use super::queries::{Ended, Listed, OffsetsUnknown, Queries, QueryId};
-use super::refresh::Refresh;
-use super::request_queue::{Kind, RequestQueue, Topics};
-use super::topic_ids::{Assigned, TopicIds};
+use super::queries::{EndedQuery, Listed, OffsetsUnknown, Queries, QueryId};
+use super::refresh::RefreshSchedule;
+use super::request_queue::{RequestQueue, RequestedTopics, TopicSelector};
+use super::topic_ids::{AssignedTopicId, TopicIdHistory};
 use super::unavailable::{UnavailablePartitions, report_after};
-use super::view::View;
-use super::watch::Watch;
+use super::view::MetadataView;
+use super::watch::GroupTopics;
 use crate::messages::WatchTopics;
 use crate::model::ListedOffset;
 
@@ -77,7 +77,7 @@ pub struct MetadataConfig {
 pub(crate) type Offset = Result<Option<ListedOffset>, ErrorCode>;
 
 /// The result for one partition of an OffsetForLeaderEpoch request.
-pub(crate) type End = Result<EpochAnswer, ErrorCode>;
+pub(crate) type EpochEndResult = Result<EpochAnswer, ErrorCode>;
 
 /// An action that the shell must perform for the machine.
 #[derive(Debug, Clone)]
@@ -85,7 +85,7 @@ pub(super) enum Effect {
     /// Send a Metadata request for these topics, and fail it after `limit`.
     RequestMetadata {
         peer: Peer,
-        topics: Topics,
+        topics: RequestedTopics,
         /// Whether the broker may create missing topics, provided that `allow.auto.create.topics` is set.
         may_create: bool,
         limit: Duration,
@@ -145,16 +145,16 @@ pub(super) struct MetadataMachine {
     partition_counts: PartitionCounts,
     /// The assigned partitions that are missing from metadata or have no leader.
     unavailable: UnavailablePartitions,
-    topic_ids: TopicIds,
-    watch: Watch,
+    topic_ids: TopicIdHistory,
+    watch: GroupTopics,
     /// The timers for reporting that Metadata keeps returning an error for a subscribed topic, which therefore cannot
     /// be assigned. There is one timer per kind of request: by name, by id or for all topics.
-    subscription_stalls: BTreeMap<Kind, Streak<(Arc<str>, ErrorCode)>>,
+    subscription_stalls: BTreeMap<TopicSelector, Streak<(Arc<str>, ErrorCode)>>,
     requests: RequestQueue,
     /// The sorted topics of the latest request by name.
     requested_names: Vec<Arc<str>>,
-    refresh: Refresh,
-    lookups: Lookups,
+    refresh: RefreshSchedule,
+    lookups: OffsetLookups,
     queries: Queries,
     listings: Listings,
     refreshed: Option<Instant>,
@@ -177,8 +177,13 @@ pub(super) struct MetadataMachine {
 impl MetadataMachine {
     pub(super) fn new(config: MetadataConfig, seed: u64) -> Self {
         Self {
-            refresh: Refresh::new(config.retry, config.reconnect, config.request_timeout, seed),
-            lookups: Lookups::new(config.retry, config.api_timeout, seed),
+            refresh: RefreshSchedule::new(
+                config.retry,
+                config.reconnect,
+                config.request_timeout,
+                seed,
+            ),
+            lookups: OffsetLookups::new(config.retry, config.api_timeout, seed),
             queries: Queries::default(),
             listings: Listings::default(),
             config,
@@ -188,8 +193,8 @@ impl MetadataMachine {
             partition_counts: PartitionCounts::default(),
             subscription_stalls: BTreeMap::new(),
             unavailable: UnavailablePartitions::default(),
-            topic_ids: TopicIds::default(),
-            watch: Watch::default(),
+            topic_ids: TopicIdHistory::default(),
+            watch: GroupTopics::default(),
             requests: RequestQueue::default(),
             requested_names: Vec::new(),
             refreshed: None,
@@ -240,12 +245,12 @@ impl MetadataMachine {
             if !self.is_assigned(topic) {
                 self.request_if_new(topic);
                 match self.topic_ids.assign(now, topic, !self.watch.is_empty()) {
-                    Assigned::Ready => {}
-                    Assigned::Unconfirmed => {
-                        self.requests.want(Kind::Names);
+                    AssignedTopicId::Ready => {}
+                    AssignedTopicId::Unconfirmed => {
+                        self.requests.want(TopicSelector::Names);
                         self.requests.hurry();
                     }
-                    Assigned::Changed => changed.push(Arc::from(topic)),
+                    AssignedTopicId::Changed => changed.push(Arc::from(topic)),
                 }
             }
         }
@@ -253,7 +258,7 @@ impl MetadataMachine {
         for (id, name) in added {
             let known = topics.get(name.topic());
             if known.is_none_or(|known| known.leader(name.partition()).is_none()) {
-                self.requests.want(Kind::Names);
+                self.requests.want(TopicSelector::Names);
             }
             let topic = self.assigned_topics.entry(name.shared_topic());
             topic.or_default().insert(id);
@@ -275,10 +280,10 @@ impl MetadataMachine {
         let has_new_names = !topics.names.is_subset(&former.names);
         let grows = starts_listing || has_new_names || !topics.ids.is_subset(&former.ids);
         if may_request_names && has_new_names {
-            self.requests.want(Kind::Names);
+            self.requests.want(TopicSelector::Names);
         }
         if starts_listing {
-            self.requests.want(Kind::All);
+            self.requests.want(TopicSelector::All);
         }
         if *former != topics {
             self.subscription_stalls.clear();
@@ -310,7 +315,7 @@ impl MetadataMachine {
             .requested_names
             .binary_search_by(|name| (**name).cmp(topic));
         if position.is_err() {
-            self.requests.want(Kind::Names);
+            self.requests.want(TopicSelector::Names);
             self.requests.hurry();
         }
     }
@@ -322,7 +327,7 @@ impl MetadataMachine {
 
     /// Requests a metadata refresh, because leaders, broker addresses or topic ids may have changed.
     pub(super) fn stale(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        self.requests.want(Kind::Names);
+        self.requests.want(TopicSelector::Names);
         self.send_requests(now, effects);
     }
 
@@ -363,7 +368,7 @@ impl MetadataMachine {
         let until = now + self.config.api_timeout;
         self.request_if_new(&topic);
         self.partition_counts.begin(id, topic, until);
-        self.requests.want(Kind::Names);
+        self.requests.want(TopicSelector::Names);
         self.send_requests(now, effects);
     }
 
@@ -385,11 +390,15 @@ impl MetadataMachine {
     pub(super) fn list_topics(&mut self, now: Instant, id: QueryId, effects: &mut Vec<Effect>) {
         self.refresh.forget_equal_responses();
         self.listings.begin(id, now + self.config.api_timeout);
-        self.requests.want(Kind::All);
+        self.requests.want(TopicSelector::All);
         self.send_requests(now, effects);
     }
 
-    fn end_queries(&mut self, ended: impl IntoIterator<Item = Ended>, effects: &mut Vec<Effect>) {
+    fn end_queries(
+        &mut self,
+        ended: impl IntoIterator<Item = EndedQuery>,
+        effects: &mut Vec<Effect>,
+    ) {
         for (id, result) in ended {
             self.lookups.remove_query(id);
             effects.push(Effect::Listed(id, result));
@@ -400,7 +409,7 @@ impl MetadataMachine {
     pub(super) fn refreshed(
         &mut self,
         now: Instant,
-        result: Result<View, WireError>,
+        result: Result<MetadataView, WireError>,
         effects: &mut Vec<Effect>,
     ) {
         match result {
@@ -484,9 +493,9 @@ impl MetadataMachine {
             self.refreshed = Some(now);
             self.refresh.forget_equal_responses();
             self.requests.want(if self.watch.topics().all {
-                Kind::All
+                TopicSelector::All
             } else {
-                Kind::Names
+                TopicSelector::Names
             });
         }
         let mut gone = self.watch.gone(now);
@@ -510,7 +519,7 @@ impl MetadataMachine {
     fn send_requests(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let (requests, leaderless) = self.lookups.dispatch(now, &self.snapshot);
         if leaderless {
-            self.requests.want(Kind::Names);
+            self.requests.want(TopicSelector::Names);
         }
         for ((node, api), requested) in requests {
             if let Some(address) = self.snapshot.brokers.get(&node) {
@@ -519,10 +528,10 @@ impl MetadataMachine {
                     address: address.clone(),
                 };
                 effects.push(match api {
-                    Api::ListOffsets | Api::ListHighWatermarks => {
+                    LookupApi::ListOffsets | LookupApi::ListHighWatermarks => {
                         Effect::RequestOffsets { peer, requested }
                     }
-                    Api::OffsetForLeaderEpoch => Effect::RequestEpochs { peer, requested },
+                    LookupApi::OffsetForLeaderEpoch => Effect::RequestEpochs { peer, requested },
                 });
             }
         }
@@ -556,16 +565,18 @@ impl MetadataMachine {
     }
 
     /// Marks the next queued Metadata request as in flight, and returns the topics to request.
-    fn next_topics(&mut self) -> Topics {
+    fn next_topics(&mut self) -> RequestedTopics {
         match self.requests.begin() {
-            Kind::Names => {
+            TopicSelector::Names => {
                 self.requested_names = self.names();
-                Topics::Names(self.requested_names.clone())
+                RequestedTopics::Names(self.requested_names.clone())
             }
-            Kind::Ids => Topics::Ids(self.watch.topics().ids.iter().copied().collect()),
-            Kind::All => {
+            TopicSelector::Ids => {
+                RequestedTopics::Ids(self.watch.topics().ids.iter().copied().collect())
+            }
+            TopicSelector::All => {
                 self.listings.request_sent();
-                Topics::All
+                RequestedTopics::All
             }
         }
     }
@@ -573,12 +584,14 @@ impl MetadataMachine {
     /// Whether a Metadata request may auto-create `topics`. It may only if the application subscribed to or assigned
     /// all of them by name. A missing topic that a pattern had matched was deleted, and a request for its metadata must
     /// not recreate it.
-    fn may_create(&self, topics: &Topics) -> bool {
+    fn may_create(&self, topics: &RequestedTopics) -> bool {
         match topics {
             // A KIP-848 member with a pattern and no partitions watches nothing, but may look up the ends of the pattern's topics.
-            Topics::Names(_) if self.watch.is_empty() && self.queries.has_partial() => false,
-            Topics::Names(names) => names.iter().all(|name| self.watch.is_named(name)),
-            Topics::Ids(_) | Topics::All => false,
+            RequestedTopics::Names(_) if self.watch.is_empty() && self.queries.has_partial() => {
+                false
+            }
+            RequestedTopics::Names(names) => names.iter().all(|name| self.watch.is_named(name)),
+            RequestedTopics::Ids(_) | RequestedTopics::All => false,
         }
     }
 

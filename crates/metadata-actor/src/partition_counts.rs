@@ -21,13 +21,13 @@ pub enum PartitionsUnknown {
 
 #[derive(Debug, Default)]
 pub(super) struct PartitionCounts {
-    calls: BTreeMap<QueryId, Call>,
+    calls: BTreeMap<QueryId, PartitionCountCall>,
     /// The earliest deadline, which is read after every event.
     next_deadline: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Call {
+struct PartitionCountCall {
     topic: Arc<str>,
     until: Instant,
     /// An earlier deadline for this `partitions_for` call than `default.api.timeout.ms`. It is set while Metadata
@@ -37,7 +37,7 @@ struct Call {
     error: ErrorCode,
 }
 
-impl Call {
+impl PartitionCountCall {
     fn deadline(&self) -> Instant {
         self.rejected_until
             .map_or(self.until, |at| at.min(self.until))
@@ -46,7 +46,7 @@ impl Call {
 
 impl PartitionCounts {
     pub(super) fn begin(&mut self, id: QueryId, topic: Arc<str>, until: Instant) {
-        let call = Call {
+        let call = PartitionCountCall {
             topic,
             until,
             rejected_until: None,
@@ -121,7 +121,7 @@ impl PartitionCounts {
     }
 
     fn find_next_deadline(&mut self) {
-        self.next_deadline = self.calls.values().map(Call::deadline).min();
+        self.next_deadline = self.calls.values().map(PartitionCountCall::deadline).min();
     }
 
     pub(super) const fn poll_timeout(&self) -> Option<Instant> {

@@ -7,7 +7,7 @@ use std::time::Instant;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use super::failure::Failure;
+use super::failure::OffsetLookupFailure;
 use crate::model::ListedOffset;
 
 /// Identifies one `list_offsets`, `list_topics` or `partitions_for` call of the application.
@@ -53,16 +53,16 @@ struct Missing {
     /// The error for this partition in the last Metadata response, which explains why its leader is unknown.
     metadata: Option<ErrorCode>,
     /// Why the last ListOffsets request failed.
-    lookup: Option<Failure>,
+    lookup: Option<OffsetLookupFailure>,
     /// An earlier deadline for the `list_offsets` call than `default.api.timeout.ms`. It is set while brokers report
     /// that this partition does not exist, so that the call fails within seconds.
     unknown_until: Option<Instant>,
 }
 
 impl Missing {
-    fn failure(&self) -> Option<Failure> {
+    fn failure(&self) -> Option<OffsetLookupFailure> {
         self.metadata
-            .map(Failure::Code)
+            .map(OffsetLookupFailure::Code)
             .or_else(|| self.lookup.clone())
     }
 
@@ -92,7 +92,7 @@ impl Missing {
 }
 
 /// The id and the result of a finished `list_offsets` call.
-pub(super) type Ended = (QueryId, Result<Listed, OffsetsUnknown>);
+pub(super) type EndedQuery = (QueryId, Result<Listed, OffsetsUnknown>);
 
 impl Queries {
     pub(super) fn begin(
@@ -117,7 +117,7 @@ impl Queries {
         &mut self,
         id: QueryId,
         change: impl FnOnce(&mut Query) -> Option<Result<Listed, OffsetsUnknown>>,
-    ) -> Option<Ended> {
+    ) -> Option<EndedQuery> {
         let query = self.open.get_mut(&id)?;
         self.deadlines.remove(&(query.deadline(), id));
         let Some(result) = change(query) else {
@@ -146,7 +146,7 @@ impl Queries {
         id: QueryId,
         partition: &TopicPartition,
         offset: Option<ListedOffset>,
-    ) -> Option<Ended> {
+    ) -> Option<EndedQuery> {
         self.update(id, |query| {
             let (partition, missing) = query.missing.remove_entry(partition)?;
             if let Some(until) = missing.unknown_until {
@@ -166,9 +166,9 @@ impl Queries {
         &mut self,
         id: QueryId,
         partition: &TopicPartition,
-        failure: Failure,
+        failure: OffsetLookupFailure,
         unknown_until: Instant,
-    ) -> Option<Ended> {
+    ) -> Option<EndedQuery> {
         self.update(id, |query| {
             let missing = query.missing.get_mut(partition)?;
             missing.lookup = Some(failure);
@@ -183,7 +183,7 @@ impl Queries {
         &mut self,
         unknown_until: Instant,
         error_of: impl Fn(&TopicPartition) -> Option<ErrorCode>,
-    ) -> Vec<Ended> {
+    ) -> Vec<EndedQuery> {
         let review = |query: &mut Query| {
             let mut fatal = None;
             for (name, missing) in &mut query.missing {
@@ -202,7 +202,7 @@ impl Queries {
     }
 
     /// Fails every pending `list_offsets` call, because no broker can be reached.
-    pub(super) fn unreachable(&mut self, error: &WireError) -> Vec<Ended> {
+    pub(super) fn unreachable(&mut self, error: &WireError) -> Vec<EndedQuery> {
         let open = std::mem::take(self).open.into_keys();
         open.map(|id| (id, Err(OffsetsUnknown::Unreachable(error.clone()))))
             .collect()
@@ -210,7 +210,7 @@ impl Queries {
 
     /// Ends and returns the `list_offsets` calls whose deadline has passed. A call whose partitions have no error of
     /// their own fails with the connection error `outage`, if there is one.
-    pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<Ended> {
+    pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<EndedQuery> {
         let until_now = ..=(now, QueryId(u64::MAX));
         let mut ended = Vec::new();
         for (_, id) in self.deadlines.extract_if(until_now, |_| true) {
@@ -253,9 +253,9 @@ impl Query {
             return self.rejected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
         let failure = self.missing.values().find_map(Missing::failure);
-        match failure.or_else(|| outage.cloned().map(Failure::Wire)) {
-            Some(Failure::Wire(error)) => OffsetsUnknown::Unreachable(error),
-            Some(Failure::Code(code)) => self.rejected(code),
+        match failure.or_else(|| outage.cloned().map(OffsetLookupFailure::Wire)) {
+            Some(OffsetLookupFailure::Wire(error)) => OffsetsUnknown::Unreachable(error),
+            Some(OffsetLookupFailure::Code(code)) => self.rejected(code),
             None => self.rejected(ErrorCode::REQUEST_TIMED_OUT),
         }
     }

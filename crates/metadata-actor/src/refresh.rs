@@ -19,7 +19,7 @@ pub(crate) const FIRST_LIMIT: Duration = Duration::from_secs(2);
 const MAX_DOUBLINGS: u32 = 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Refresh {
+pub(super) struct RefreshSchedule {
     retry: Backoff,
     reconnect: Backoff,
     request_timeout: Duration,
@@ -57,12 +57,12 @@ pub(super) struct Refresh {
 
 /// The destination and timeout of one Metadata request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Attempt {
+pub(super) struct MetadataAttempt {
     pub(super) peer: Peer,
     pub(super) limit: Duration,
 }
 
-impl Refresh {
+impl RefreshSchedule {
     pub(super) fn new(
         retry: Backoff,
         reconnect: Backoff,
@@ -126,7 +126,7 @@ impl Refresh {
         snapshot: &ClusterSnapshot,
         bootstrap: &[Address],
         trigger: Duration,
-    ) -> Option<Attempt> {
+    ) -> Option<MetadataAttempt> {
         if !self.wanted || self.in_flight || self.not_before.is_some_and(|at| at > now) {
             return None;
         }
@@ -174,7 +174,7 @@ impl Refresh {
             let doubled = first_limit * 2u32.pow(doublings);
             doubled.min(self.request_timeout)
         };
-        Some(Attempt { peer, limit })
+        Some(MetadataAttempt { peer, limit })
     }
 
     /// Returns the destination of the latest request.

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 /// How a Metadata request selects its topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum TopicSelector {
     /// The request selects topics by name.
     Names,
     /// The request selects the topics that are known only by id (KIP-516).
@@ -19,7 +19,7 @@ pub(super) enum Kind {
 
 /// The topics of a Metadata request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Topics {
+pub(crate) enum RequestedTopics {
     /// The topics with these names. An empty list requests only the brokers.
     Names(Vec<Arc<str>>),
     /// The topics with these ids.
@@ -32,16 +32,16 @@ pub(crate) enum Topics {
 /// name, by id or all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct RequestQueue {
-    due: VecDeque<Kind>,
+    due: VecDeque<TopicSelector>,
     /// How many requests at the front of `due` skip the backoff that follows a response.
     urgent: usize,
-    in_flight: Option<Kind>,
+    in_flight: Option<TopicSelector>,
 }
 
 impl RequestQueue {
     /// Queues a Metadata request of this kind. It does so even if such a request is in flight, because the response to
     /// the earlier request may be stale.
-    pub(super) fn want(&mut self, kind: Kind) {
+    pub(super) fn want(&mut self, kind: TopicSelector) {
         if !self.due.contains(&kind) {
             self.due.push_back(kind);
         }
@@ -58,7 +58,7 @@ impl RequestQueue {
     }
 
     /// Removes a queued request that is no longer needed.
-    pub(super) fn drop(&mut self, kind: Kind) {
+    pub(super) fn drop(&mut self, kind: TopicSelector) {
         self.due.retain(|due| *due != kind);
         self.urgent = self.urgent.min(self.due.len());
     }
@@ -69,16 +69,16 @@ impl RequestQueue {
     }
 
     /// Marks the next request as in flight and returns its kind.
-    pub(super) fn begin(&mut self) -> Kind {
-        let kind = self.due.pop_front().unwrap_or(Kind::Names);
+    pub(super) fn begin(&mut self) -> TopicSelector {
+        let kind = self.due.pop_front().unwrap_or(TopicSelector::Names);
         self.urgent = self.urgent.saturating_sub(1);
         self.in_flight = Some(kind);
         kind
     }
 
     /// Completes the request in flight and returns its kind.
-    pub(super) fn succeeded(&mut self) -> Kind {
-        self.in_flight.take().unwrap_or(Kind::Names)
+    pub(super) fn succeeded(&mut self) -> TopicSelector {
+        self.in_flight.take().unwrap_or(TopicSelector::Names)
     }
 
     /// Puts the failed request back at the front of the queue.

@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::machine::{Effect, MetadataConfig, MetadataMachine, Offset};
 use super::partition_counts::PartitionsUnknown;
 use super::queries::QueryId;
-use super::view::{PartitionView, TopicView, View};
+use super::view::{MetadataView, PartitionView, TopicView};
 use crate::model::ListedOffset;
 
 struct World {
@@ -58,7 +58,7 @@ fn lost(port: u16) -> WireError {
 
 /// Builds a Metadata response with brokers 1 and 2, at ports 1 and 2, and one topic `t`. `leaders[i]` is the leader (0
 /// for none) and the leader epoch of partition `i`.
-fn view(leaders: &[(i32, i32)]) -> View {
+fn view(leaders: &[(i32, i32)]) -> MetadataView {
     let partitions = leaders
         .iter()
         .enumerate()
@@ -71,7 +71,7 @@ fn view(leaders: &[(i32, i32)]) -> View {
             offline: Vec::new(),
         })
         .collect();
-    View {
+    MetadataView {
         brokers: vec![(NodeId(1), address(1)), (NodeId(2), address(2))],
         racks: BTreeMap::new(),
         topics: vec![TopicView {
@@ -84,7 +84,7 @@ fn view(leaders: &[(i32, i32)]) -> View {
     }
 }
 
-fn failed_view(error: ErrorCode) -> View {
+fn failed_view(error: ErrorCode) -> MetadataView {
     let mut view = view(&[]);
     view.topics[0].error = error;
     view
@@ -145,7 +145,7 @@ impl World {
         self.run(|machine, now, effects| machine.assignment(now, added, &[], effects))
     }
 
-    fn respond(&mut self, view: View) -> Vec<Effect> {
+    fn respond(&mut self, view: MetadataView) -> Vec<Effect> {
         self.run(|machine, now, effects| machine.refreshed(now, Ok(view), effects))
     }
 

@@ -17,7 +17,7 @@ const RETURN_RESPONSES: u32 = 3;
 const RETURN_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct TopicIds(HashMap<Arc<str>, Ids>);
+pub(super) struct TopicIdHistory(HashMap<Arc<str>, Ids>);
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Ids {
@@ -49,7 +49,7 @@ pub(super) enum TopicId {
 
 /// The action that is needed when a topic becomes assigned, depending on whether its cached id can be trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Assigned {
+pub(super) enum AssignedTopicId {
     /// No action is needed: the topic has no cached id, or the id is the same as when the group recently revoked the
     /// topic's partitions.
     Ready,
@@ -60,7 +60,7 @@ pub(super) enum Assigned {
     Changed,
 }
 
-impl TopicIds {
+impl TopicIdHistory {
     pub(super) fn classify(&mut self, now: Instant, name: &Arc<str>, id: Uuid) -> TopicId {
         let ids = self.0.entry(Arc::clone(name)).or_default();
         if ids.current.is_nil() {
@@ -97,21 +97,21 @@ impl TopicIds {
     /// Records that a topic with no assigned partitions gets its first one, and returns whether its cached id can be
     /// trusted. If the group revoked the topic's partitions recently and the id has changed since, the topic counts as
     /// recreated while it was assigned.
-    pub(super) fn assign(&mut self, now: Instant, name: &str, by_group: bool) -> Assigned {
+    pub(super) fn assign(&mut self, now: Instant, name: &str, by_group: bool) -> AssignedTopicId {
         let Some(ids) = self.0.get_mut(name).filter(|ids| !ids.current.is_nil()) else {
-            return Assigned::Ready;
+            return AssignedTopicId::Ready;
         };
         if by_group
             && let Some((released_id, released_at)) = ids.released
             && now < released_at + TOPIC_ID_RETENTION
         {
             if released_id == ids.current {
-                return Assigned::Ready;
+                return AssignedTopicId::Ready;
             }
-            return Assigned::Changed;
+            return AssignedTopicId::Changed;
         }
         ids.is_unconfirmed = true;
-        Assigned::Unconfirmed
+        AssignedTopicId::Unconfirmed
     }
 
     /// Forgets the ids of the topics that the consumer has not needed for [`TOPIC_ID_RETENTION`], and returns the names of those
@@ -142,7 +142,7 @@ mod tests {
     /// Metadata responses carry it, and the first and last of them are at least one second apart.
     #[test]
     fn briefly_stale_metadata_does_not_bring_back_the_old_id_of_a_recreated_topic() {
-        let (mut ids, start) = (TopicIds::default(), start());
+        let (mut ids, start) = (TopicIdHistory::default(), start());
         let changed = TopicId::Changed(IdChange::WhileAssigned);
         for (second, id, expected) in [
             (0, 0, TopicId::Current),
@@ -173,21 +173,21 @@ mod tests {
     /// time, or with manual assignment, the cached id only needs to be confirmed by a metadata refresh.
     #[test]
     fn topic_recreated_between_its_revocation_and_its_reassignment_by_the_group_is_detected() {
-        let (mut ids, now) = (TopicIds::default(), start());
+        let (mut ids, now) = (TopicIdHistory::default(), start());
         ids.classify(now, &"t".into(), Uuid::from_u128(7));
         ids.release(now, "t");
         ids.classify(now, &"t".into(), Uuid::from_u128(8));
-        assert_eq!(ids.assign(now, "t", true), Assigned::Changed);
-        assert_eq!(ids.assign(now, "t", false), Assigned::Unconfirmed);
+        assert_eq!(ids.assign(now, "t", true), AssignedTopicId::Changed);
+        assert_eq!(ids.assign(now, "t", false), AssignedTopicId::Unconfirmed);
         assert_eq!(
             ids.assign(now + TOPIC_ID_RETENTION, "t", true),
-            Assigned::Unconfirmed
+            AssignedTopicId::Unconfirmed
         );
     }
 
     #[test]
     fn cached_id_of_a_topic_is_forgotten_after_five_minutes_without_use() {
-        let (mut ids, now) = (TopicIds::default(), start());
+        let (mut ids, now) = (TopicIdHistory::default(), start());
         for name in ["used", "unused"] {
             ids.classify(now, &name.into(), Uuid::nil());
         }

@@ -29,7 +29,7 @@ pub(super) struct ReportDelays {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Entry {
+struct UnavailablePartition {
     /// The partition's latest Metadata error code, with the timer for reporting errors that usually resolve by
     /// themselves, such as a missing leader. These are reported after 90 % of `default.api.timeout.ms`.
     streak: Streak<ErrorCode>,
@@ -42,7 +42,7 @@ struct Entry {
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct UnavailablePartitions {
-    entries: BTreeMap<TopicPartition, Entry>,
+    entries: BTreeMap<TopicPartition, UnavailablePartition>,
     /// No report is due before this time, which is read after every event.
     next_report: Option<Instant>,
 }
@@ -109,7 +109,7 @@ impl UnavailablePartitions {
                     if logged.insert(name.topic()) {
                         effects.push(Effect::Missing(name.topic().into(), error));
                     }
-                    let entry = Entry {
+                    let entry = UnavailablePartition {
                         streak: Streak::new(error, now, delays.other),
                         of_topic,
                         next_report: now + delays.missing,

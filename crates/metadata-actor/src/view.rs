@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 /// A decoded Metadata response.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct View {
+pub(crate) struct MetadataView {
     pub(crate) brokers: Vec<(NodeId, Address)>,
     pub(crate) racks: BTreeMap<NodeId, Arc<str>>,
     pub(crate) topics: Vec<TopicView>,

@@ -10,7 +10,7 @@ use kafka_types::{ErrorCode, TopicMetadata};
 use crate::messages::WatchTopics;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Watch {
+pub(super) struct GroupTopics {
     topics: WatchTopics,
     /// The topics that the application has named. Beside a pattern, `topics` does not distinguish them from the matching ones.
     pub(super) named: BTreeSet<Arc<str>>,
@@ -26,7 +26,7 @@ struct TopicFailure {
     gone_at: Option<Instant>,
 }
 
-impl Watch {
+impl GroupTopics {
     /// Replaces the set of topics that the group needs metadata for.
     pub(super) fn replace(&mut self, topics: WatchTopics) {
         self.failing.retain(|name, _| topics.names.contains(name));

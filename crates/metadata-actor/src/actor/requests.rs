@@ -18,8 +18,8 @@ use tracing::{info, warn};
 use super::{LOG, MetadataActor, Options};
 use crate::codec;
 use crate::lookups::PartitionLookup;
-use crate::request_queue::Topics;
-use crate::view::View;
+use crate::request_queue::RequestedTopics;
+use crate::view::MetadataView;
 
 /// How long a Metadata request may go without a response before a warning is logged. This applies only to requests
 /// whose timeout is the full `request.timeout.ms`, so that the long wait is not silent.
@@ -51,7 +51,7 @@ impl MetadataActor {
     pub(super) fn send_metadata(
         &mut self,
         peer: Peer,
-        topics: Topics,
+        topics: RequestedTopics,
         may_create: bool,
         limit: Duration,
         ctx: &mut Context<Self>,
@@ -175,7 +175,7 @@ impl MetadataActor {
 
     /// Keeps a bootstrap connection whose address is also a broker's, which saves the first lookup a connection setup. The cluster
     /// check needs a connection that has named its broker.
-    fn keep_bootstrap(&mut self, link: &Link, view: &View, ctx: &mut Context<Self>) {
+    fn keep_bootstrap(&mut self, link: &Link, view: &MetadataView, ctx: &mut Context<Self>) {
         let Peer { node, address } = link.peer();
         if node.is_none()
             && cluster_check(&self.options).is_none()
@@ -223,9 +223,9 @@ async fn request_metadata(
     link: Link,
     options: &Options,
     peer: Peer,
-    topics: &Topics,
+    topics: &RequestedTopics,
     auto_create: bool,
-) -> Result<(Link, View), WireError> {
+) -> Result<(Link, MetadataView), WireError> {
     let client = link.client().await?;
     let version = client.version::<MetadataRequest>()?;
     let request = codec::metadata_request(topics, auto_create, version);

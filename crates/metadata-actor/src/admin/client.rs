@@ -22,9 +22,9 @@ use tokio::time::{sleep, timeout};
 
 use super::connections::{Connections, LastResponse};
 use super::peers::Peers;
-use super::probe::Probe;
+use super::probe::LivenessProbe;
 use super::round::{any_response, first_response};
-use super::{RequestError, Throttled, text};
+use super::{RequestError, ThrottledResponse, text};
 use crate::refresh::FIRST_LIMIT;
 use crate::unavailable::report_after;
 
@@ -87,20 +87,20 @@ pub struct ClusterConfig {
 pub struct ClusterClient {
     pub(super) config: ClusterConfig,
     options: LinkOptions,
-    probe: Rc<Probe>,
+    probe: Rc<LivenessProbe>,
     connections: RefCell<Connections>,
     deletion_connections: RefCell<Connections>,
     peers: RefCell<Peers>,
 }
 
 /// A Metadata request. If its call ends while the peer has been silent for long, the next call continues with the other peers.
-struct Lookup<'a> {
+struct SilenceGuard<'a> {
     client: &'a ClusterClient,
     peer: &'a Peer,
     began: Instant,
 }
 
-impl Drop for Lookup<'_> {
+impl Drop for SilenceGuard<'_> {
     fn drop(&mut self) {
         if now() - self.began >= self.client.patience() {
             let mut peers = self.client.peers.borrow_mut();
@@ -114,7 +114,7 @@ impl Drop for Lookup<'_> {
 pub struct Connection {
     client: ControlClient,
     peer: Peer,
-    probe: Rc<Probe>,
+    probe: Rc<LivenessProbe>,
     last_response: LastResponse,
     limit: Duration,
     api_timeout: Duration,
@@ -122,13 +122,13 @@ pub struct Connection {
 
 /// The parts of a Metadata response.
 #[derive(Debug)]
-pub struct Metadata {
+pub struct ClusterMetadata {
     pub(super) cluster: ClusterDescription,
     controller: i32,
     topics: BTreeMap<String, MetadataResponseTopic>,
 }
 
-impl Metadata {
+impl ClusterMetadata {
     /// The entry of a requested topic, which may have an error code.
     pub(super) fn topic(&self, name: &str) -> Result<&MetadataResponseTopic, RequestError> {
         let omitted = RequestError::rejected(ApiKey::Metadata, ErrorCode::UNKNOWN_SERVER_ERROR);
@@ -333,7 +333,10 @@ impl ClusterClient {
     }
 
     /// Connects to the controller that `metadata` names. With ZooKeeper, no other broker creates or deletes a topic.
-    pub(super) async fn controller(&self, metadata: &Metadata) -> Result<Connection, RequestError> {
+    pub(super) async fn controller(
+        &self,
+        metadata: &ClusterMetadata,
+    ) -> Result<Connection, RequestError> {
         // The advertised addresses may be unreachable, and with KRaft every broker forwards to the
         // controller. After NOT_CONTROLLER, the retry passes over the bootstrap server.
         self.review_connections();
@@ -387,13 +390,13 @@ impl ClusterClient {
         &self,
         topics: &[&str],
         auto_create: bool,
-    ) -> Result<Metadata, RequestError> {
+    ) -> Result<ClusterMetadata, RequestError> {
         // A name that is too long fails without a connection.
         for topic in topics {
             text(topic)?;
         }
         let request = |peer: Peer| async move {
-            let _lookup = Lookup {
+            let _guard = SilenceGuard {
                 client: self,
                 peer: &peer,
                 began: now(),
@@ -430,7 +433,7 @@ impl ClusterClient {
         broker: &Connection,
         topics: &[&str],
         auto_create: bool,
-    ) -> Result<Metadata, RequestError> {
+    ) -> Result<ClusterMetadata, RequestError> {
         let mut entries = Vec::new();
         for topic in topics {
             let name = TopicName(text(topic)?);
@@ -470,7 +473,7 @@ impl ClusterClient {
             let name = topic.name.as_ref()?.to_string();
             Some((name, topic))
         });
-        Ok(Metadata {
+        Ok(ClusterMetadata {
             cluster,
             controller: response.controller_id.0,
             topics: named.collect(),
@@ -491,7 +494,7 @@ impl Connection {
     }
 
     /// Sends a request in the newest version that both sides support.
-    pub async fn call<R: Request<Response: Throttled>>(
+    pub async fn call<R: Request<Response: ThrottledResponse>>(
         &self,
         request: R,
     ) -> Result<R::Response, RequestError> {
@@ -500,14 +503,14 @@ impl Connection {
     }
 
     /// Sends a request. Its timeout counts neither a throttle nor the wait behind other requests that advance.
-    pub async fn call_version<R: Request<Response: Throttled>>(
+    pub async fn call_version<R: Request<Response: ThrottledResponse>>(
         &self,
         version: i16,
         request: R,
     ) -> Result<R::Response, RequestError> {
         let response = self
             .client
-            .pipeline_throttled(version, &request, self.limit, Throttled::throttle)
+            .pipeline_throttled(version, &request, self.limit, ThrottledResponse::throttle)
             .await?;
         self.last_response.set(now());
         self.probe.renew(&self.peer.address);

@@ -12,7 +12,7 @@ use kafka_types::{ErrorCode, Peer};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::client::Metadata;
+use super::client::ClusterMetadata;
 use super::{ClusterClient, Connection, RequestError, text};
 use crate::unavailable::report_after;
 
@@ -39,7 +39,7 @@ impl<'a> PinnedTopic<'a> {
     /// The topic's partitions, each with its leader if it has one.
     pub fn leaders(
         &self,
-        metadata: &Metadata,
+        metadata: &ClusterMetadata,
     ) -> Result<BTreeMap<i32, Option<Peer>>, RequestError> {
         let leaders = self.partitions(metadata)?.iter().map(|partition| {
             let leader = metadata.cluster.peer(partition.leader_id.0);
@@ -49,13 +49,13 @@ impl<'a> PinnedTopic<'a> {
     }
 
     /// Fails if the response has another topic by this name, or none.
-    pub fn confirm(&self, metadata: &Metadata) -> Result<(), RequestError> {
+    pub fn confirm(&self, metadata: &ClusterMetadata) -> Result<(), RequestError> {
         self.partitions(metadata).map(drop)
     }
 
     fn partitions<'m>(
         &self,
-        metadata: &'m Metadata,
+        metadata: &'m ClusterMetadata,
     ) -> Result<&'m [MetadataResponsePartition], RequestError> {
         let topic = metadata.topic(self.name)?;
         RequestError::check(ApiKey::Metadata, topic.error_code, None)?;

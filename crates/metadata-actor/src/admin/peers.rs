@@ -136,14 +136,14 @@ impl Peers {
     }
 
     /// Begins a new round if all peers have failed.
-    pub(super) fn round(&mut self) -> Round {
+    pub(super) fn round(&mut self) -> PeerRound {
         if self.all().all(|peer| self.failed.contains(peer)) {
             self.end_round();
         }
         let is_untried = |peer: &Peer| !self.failed.contains(peer);
         let (brokers, failed_brokers) = self.brokers.iter().cloned().partition(is_untried);
         let bootstrap = self.bootstrap.iter().filter(|peer| is_untried(peer));
-        Round {
+        PeerRound {
             failed_brokers,
             untried: [brokers, bootstrap.cloned().collect()],
         }
@@ -151,7 +151,7 @@ impl Peers {
 }
 
 /// The state of the current round.
-pub(super) struct Round {
+pub(super) struct PeerRound {
     /// They may have recovered since an earlier call, so they get another short attempt first.
     pub(super) failed_brokers: Vec<Peer>,
     /// The other brokers, and the bootstrap servers.

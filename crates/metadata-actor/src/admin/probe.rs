@@ -13,15 +13,15 @@ use super::RequestError;
 /// For how long a response makes a probe unnecessary.
 const RECENT: Duration = Duration::from_secs(1);
 
-type Outcome = Result<(), RequestError>;
+type ProbeResult = Result<(), RequestError>;
 
 #[derive(Debug, Default)]
-pub(super) struct Probe {
+pub(super) struct LivenessProbe {
     last_response: RefCell<Option<(Address, Instant)>>,
-    next: RefCell<Rc<OnceCell<Outcome>>>,
+    next: RefCell<Rc<OnceCell<ProbeResult>>>,
 }
 
-impl Probe {
+impl LivenessProbe {
     pub(super) fn record_response(&self, address: Address) {
         self.last_response.replace(Some((address, Instant::now())));
     }
@@ -46,7 +46,7 @@ impl Probe {
     }
 
     /// Runs one request for all concurrent callers. If its caller is cancelled, another takes over.
-    pub(super) async fn share(&self, request: impl Future<Output = Outcome>) -> Outcome {
+    pub(super) async fn share(&self, request: impl Future<Output = ProbeResult>) -> ProbeResult {
         let shared = Rc::clone(&self.next.borrow());
         let run = || async {
             let outcome = request.await;

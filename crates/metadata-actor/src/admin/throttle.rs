@@ -5,14 +5,14 @@ use std::time::Duration;
 use kafka_protocol::messages;
 
 /// A response with a `throttle_time_ms`.
-pub trait Throttled: Send + 'static {
+pub trait ThrottledResponse: Send + 'static {
     /// For how long the broker reads no further request on the connection (KIP-219).
     fn throttle(&self) -> Duration;
 }
 
 macro_rules! throttled {
     ($($response:ident,)*) => {$(
-        impl Throttled for messages::$response {
+        impl ThrottledResponse for messages::$response {
             fn throttle(&self) -> Duration {
                 Duration::from_millis(self.throttle_time_ms.try_into().unwrap_or(0))
             }

@@ -15,7 +15,7 @@ use super::client::METADATA;
 use super::{ClusterClient, Connection, RequestError, text};
 use crate::codec;
 use crate::listing::{self, TopicList};
-use crate::request_queue::Topics;
+use crate::request_queue::RequestedTopics;
 
 /// The first version of DeleteTopics that accepts topic ids (KIP-516).
 const DELETE_BY_ID: i16 = 6;
@@ -173,7 +173,7 @@ impl ClusterClient {
                 .with_topics(None)
                 .with_allow_auto_topic_creation(false);
             let response = broker.call_version(version, request).await?;
-            let view = codec::view(response, &Topics::All, version)
+            let view = codec::view(response, &RequestedTopics::All, version)
                 .map_err(|code| RequestError::rejected(api, code))?;
             // A broker that is starting knows no topics yet.
             if view.brokers.is_empty() {

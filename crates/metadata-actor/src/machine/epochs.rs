@@ -6,11 +6,11 @@ use buffer_actor::EpochAnswer;
 use kafka_types::{ClusterSnapshot, ErrorCode, PartitionLeader};
 use kafka_wire::WireError;
 
-use super::super::failure::Failure;
-use super::super::lookups::{PartitionLookup, Requester};
-use super::super::request_queue::Kind;
+use super::super::failure::OffsetLookupFailure;
+use super::super::lookups::{LookupRequester, PartitionLookup};
+use super::super::request_queue::TopicSelector;
 use super::super::view::lookup_error;
-use super::{Effect, End, MetadataMachine};
+use super::{Effect, EpochEndResult, MetadataMachine};
 use crate::messages::NewLeader;
 
 impl MetadataMachine {
@@ -20,7 +20,7 @@ impl MetadataMachine {
         &mut self,
         now: Instant,
         requested: &[PartitionLookup],
-        result: Result<Vec<End>, WireError>,
+        result: Result<Vec<EpochEndResult>, WireError>,
         effects: &mut Vec<Effect>,
     ) {
         self.lookups.request_ended(requested);
@@ -39,7 +39,7 @@ impl MetadataMachine {
         let mut found = Vec::new();
         let missing = std::iter::repeat(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
         for (requested, end) in requested.iter().zip(ends.into_iter().chain(missing)) {
-            let Requester::Position(id, epoch) = requested.requester else {
+            let LookupRequester::Position(id, epoch) = requested.requester else {
                 continue;
             };
             let deposed = matches!(end, Ok(EpochAnswer::Undefined))
@@ -56,8 +56,10 @@ impl MetadataMachine {
                     }
                 }
                 Err(code) => {
-                    let is_current = self.lookups.retry(now, requested, Failure::Code(code));
-                    self.requests.want(Kind::Names);
+                    let is_current =
+                        self.lookups
+                            .retry(now, requested, OffsetLookupFailure::Code(code));
+                    self.requests.want(TopicSelector::Names);
                     if is_current && let Some(error) = lookup_error(&requested.name, code) {
                         effects.push(Effect::Report(requested.name.clone(), error));
                     }

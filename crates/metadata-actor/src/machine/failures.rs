@@ -11,9 +11,9 @@ use kafka_protocol::messages::ApiKey;
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 
-use super::super::failure::{Failure, report_interval};
+use super::super::failure::{OffsetLookupFailure, report_interval};
 use super::super::queries::QueryId;
-use super::super::request_queue::Kind;
+use super::super::request_queue::TopicSelector;
 use super::super::unavailable::partition_error;
 use super::super::watch::is_lasting;
 use super::{Effect, MetadataMachine};
@@ -130,7 +130,7 @@ impl MetadataMachine {
     pub(super) fn report_stalled_lookups(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         for (requested, failure) in self.lookups.stalled(now, &self.snapshot) {
             match failure {
-                Failure::Code(code) => {
+                OffsetLookupFailure::Code(code) => {
                     let error = PartitionError::LookupFailed {
                         partition: requested.name.clone(),
                         error_code: code.0,
@@ -138,7 +138,7 @@ impl MetadataMachine {
                     };
                     effects.push(Effect::Report(requested.name, error));
                 }
-                Failure::Wire(error) => self.report_stalled_broker(now, error, effects),
+                OffsetLookupFailure::Wire(error) => self.report_stalled_broker(now, error, effects),
             }
         }
     }
@@ -187,16 +187,16 @@ impl MetadataMachine {
     pub(super) fn retry_subscription(
         &mut self,
         now: Instant,
-        kind: Kind,
+        kind: TopicSelector,
         errors: &BTreeMap<Arc<str>, ErrorCode>,
         effects: &mut Vec<Effect>,
     ) -> bool {
         let watched = self.watch.topics();
         let failed = errors.iter().find(|&(name, &error)| {
             let blocks = match kind {
-                Kind::Names => watched.names.contains(name) && !is_lasting(error),
-                Kind::All => watched.all && !is_lasting(error),
-                Kind::Ids => {
+                TopicSelector::Names => watched.names.contains(name) && !is_lasting(error),
+                TopicSelector::All => watched.all && !is_lasting(error),
+                TopicSelector::Ids => {
                     error != ErrorCode::UNKNOWN_TOPIC_ID
                         && error != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
                 }
@@ -215,7 +215,7 @@ impl MetadataMachine {
         stall.record(cause(), now);
         // In a response that lists all topics, the failing topic may not match the subscription pattern at all. Its
         // error is therefore reported only if the consumer has no assigned partitions.
-        if stall.take_due(now) && (kind != Kind::All || self.assigned.is_empty()) {
+        if stall.take_due(now) && (kind != TopicSelector::All || self.assigned.is_empty()) {
             effects.push(Effect::SubscriptionStalled(Arc::clone(name), error));
         }
         true

@@ -11,23 +11,28 @@ use kafka_types::{ClusterSnapshot, ErrorCode};
 
 use super::super::failure::report_interval;
 use super::super::listing::list;
-use super::super::request_queue::Kind;
+use super::super::request_queue::TopicSelector;
 use super::super::topic_ids::TopicId;
 use super::super::unavailable::{ReportDelays, partition_error};
-use super::super::view::{TopicView, View, merge_topic};
+use super::super::view::{MetadataView, TopicView, merge_topic};
 use super::{Effect, MetadataMachine};
 
 impl MetadataMachine {
     /// Merges a Metadata response into the snapshot, and queues further requests if a needed topic or leader is still
     /// missing. Returns true if nothing is missing.
-    pub(super) fn merge(&mut self, now: Instant, view: View, effects: &mut Vec<Effect>) -> bool {
+    pub(super) fn merge(
+        &mut self,
+        now: Instant,
+        view: MetadataView,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
         let kind = self.requests.succeeded();
         // A pattern subscription discovers new topics only when all topics are requested, every `metadata.max.age.ms`.
         // While there is such a subscription, a response for only some topics must not restart that timer.
-        if kind == Kind::All || !self.watch.topics().all {
+        if kind == TopicSelector::All || !self.watch.topics().all {
             self.refreshed = Some(now);
         }
-        if kind == Kind::All {
+        if kind == TopicSelector::All {
             let calls = self.listings.take_completed();
             if !calls.is_empty() {
                 let list = Arc::new(list(&view.topics));
@@ -81,7 +86,7 @@ impl MetadataMachine {
                 errors.insert(name, topic.error);
             }
         }
-        if kind == Kind::All {
+        if kind == TopicSelector::All {
             // A response for all topics omits both nonexistent and unauthorized topics. An omitted topic that the
             // consumer uses gets `UNKNOWN_TOPIC_OR_PARTITION` for now; a later request by name returns its actual
             // error.
@@ -96,7 +101,9 @@ impl MetadataMachine {
         let mut merged = Cursor::new(&next.topics);
         let kept = self.snapshot.topics.iter().filter(|(name, _)| {
             merged.get(name).is_none()
-                && (kind != Kind::All || described.contains(*name) || errors.contains_key(*name))
+                && (kind != TopicSelector::All
+                    || described.contains(*name)
+                    || errors.contains_key(*name))
         });
         let mut kept = kept
             .map(|(name, topic)| (Arc::clone(name), topic.clone()))
@@ -128,7 +135,7 @@ impl MetadataMachine {
         let retries_subscription = self.retry_subscription(now, kind, &errors, effects);
         // A request by topic id covers only the ids of a KIP-848 assignment. The remaining steps concern topics that
         // are requested by name, so they are skipped.
-        if kind == Kind::Ids {
+        if kind == TopicSelector::Ids {
             return !self.watch.is_waiting_for_ids(&self.snapshot.topics);
         }
         self.partition_counts
@@ -159,7 +166,7 @@ impl MetadataMachine {
             && !self.lookups.is_leaderless(&self.snapshot)
             && !self.watch.is_waiting_for_names();
         if !complete {
-            self.requests.want(Kind::Names);
+            self.requests.want(TopicSelector::Names);
         }
         complete && !retries_subscription && !has_previous_id
     }
@@ -173,9 +180,9 @@ impl MetadataMachine {
 
     /// Whether a topic of a Metadata response is one that the consumer uses, and so belongs in the snapshot. A response
     /// for all topics can contain others, for example if the pattern subscription has ended since the request was sent.
-    fn is_needed(&self, kind: Kind, wanted: &[Arc<str>], topic: &TopicView) -> bool {
+    fn is_needed(&self, kind: TopicSelector, wanted: &[Arc<str>], topic: &TopicView) -> bool {
         let watched = self.watch.topics();
-        kind == Kind::Names
+        kind == TopicSelector::Names
             || watched.all
             || watched.ids.contains(&topic.id)
             || wanted
@@ -201,9 +208,9 @@ impl MetadataMachine {
 
     pub(super) fn request_unknown_ids(&mut self) {
         if self.watch.is_waiting_for_ids(&self.snapshot.topics) {
-            self.requests.want(Kind::Ids);
+            self.requests.want(TopicSelector::Ids);
         } else {
-            self.requests.drop(Kind::Ids);
+            self.requests.drop(TopicSelector::Ids);
         }
     }
 

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
-use super::super::failure::Failure;
-use super::super::lookups::{PartitionLookup, Requester, Wanted};
+use super::super::failure::OffsetLookupFailure;
+use super::super::lookups::{LookupRequester, PartitionLookup, WantedOffset};
 use super::super::queries::QueryId;
-use super::super::request_queue::Kind;
+use super::super::request_queue::TopicSelector;
 use super::super::view::lookup_error;
 use super::{Effect, MetadataMachine, Offset};
 use crate::model::OffsetSpec;
@@ -57,9 +57,9 @@ impl MetadataMachine {
             self.lookups.insert(
                 now,
                 PartitionLookup {
-                    requester: Requester::Query(id),
+                    requester: LookupRequester::Query(id),
                     name,
-                    wanted: Wanted::Offset(spec),
+                    wanted: WantedOffset::Offset(spec),
                     leader: None,
                     leader_epoch: -1,
                 },
@@ -97,12 +97,12 @@ impl MetadataMachine {
     ) {
         self.failed_lookups = self.failed_lookups.saturating_add(1);
         self.unusable(now, &error, self.failed_lookups, effects);
-        self.requests.want(Kind::Names);
+        self.requests.want(TopicSelector::Names);
         let unknown_until = now + self.report_after();
         for requested in requested {
-            let failure = Failure::Wire(error.clone());
+            let failure = OffsetLookupFailure::Wire(error.clone());
             let is_current = self.lookups.retry(now, requested, failure.clone());
-            if is_current && let Requester::Query(query) = requested.requester {
+            if is_current && let LookupRequester::Query(query) = requested.requester {
                 let ended = self
                     .queries
                     .failed(query, &requested.name, failure, unknown_until);
@@ -126,7 +126,7 @@ impl MetadataMachine {
         let missing = std::iter::repeat(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
         for (requested, offset) in requested.iter().zip(offsets.into_iter().chain(missing)) {
             match (requested.requester, offset) {
-                (Requester::Position(id, epoch), Ok(Some(listed))) => {
+                (LookupRequester::Position(id, epoch), Ok(Some(listed))) => {
                     if self.lookups.finish(requested) {
                         found.push((id, epoch, listed.offset));
                         if let Some(leader_epoch) = listed.leader_epoch {
@@ -136,14 +136,14 @@ impl MetadataMachine {
                 }
                 // With `auto.offset.reset=by_duration`, no record was recent enough, so the end offset of the log is
                 // looked up instead.
-                (Requester::Position(..), Ok(None))
-                    if matches!(requested.wanted, Wanted::Since(_)) =>
+                (LookupRequester::Position(..), Ok(None))
+                    if matches!(requested.wanted, WantedOffset::Since(_)) =>
                 {
                     if self.lookups.finish(requested) {
                         self.lookups.insert(
                             now,
                             PartitionLookup {
-                                wanted: Wanted::Offset(OffsetSpec::Latest),
+                                wanted: WantedOffset::Offset(OffsetSpec::Latest),
                                 ..requested.clone()
                             },
                         );
@@ -151,39 +151,44 @@ impl MetadataMachine {
                 }
                 // The broker returned neither an offset nor an error. It does not know the offset yet, so the lookup is
                 // retried.
-                (Requester::Position(..), Ok(None)) => {
+                (LookupRequester::Position(..), Ok(None)) => {
                     self.lookups.retry(
                         now,
                         requested,
-                        Failure::Code(ErrorCode::OFFSET_NOT_AVAILABLE),
+                        OffsetLookupFailure::Code(ErrorCode::OFFSET_NOT_AVAILABLE),
                     );
                 }
-                (Requester::Position(..), Err(code)) => {
-                    let is_current = self.lookups.retry(now, requested, Failure::Code(code));
-                    self.requests.want(Kind::Names);
+                (LookupRequester::Position(..), Err(code)) => {
+                    let is_current =
+                        self.lookups
+                            .retry(now, requested, OffsetLookupFailure::Code(code));
+                    self.requests.want(TopicSelector::Names);
                     if is_current && let Some(error) = lookup_error(&requested.name, code) {
                         effects.push(Effect::Report(requested.name.clone(), error));
                     }
                 }
-                (Requester::Query(query), Ok(listed)) => {
+                (LookupRequester::Query(query), Ok(listed)) => {
                     if self.lookups.finish(requested) {
                         ended.extend(self.queries.found(query, &requested.name, listed));
                     }
                 }
                 // The topic's message format has no timestamps. The result of a lookup by time is then "no offset" and
                 // not an error, as in the Java client.
-                (Requester::Query(query), Err(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT)) => {
+                (LookupRequester::Query(query), Err(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT)) => {
                     if self.lookups.finish(requested) {
                         ended.extend(self.queries.found(query, &requested.name, None));
                     }
                 }
-                (Requester::Query(query), Err(code)) => {
-                    if self.lookups.retry(now, requested, Failure::Code(code)) {
-                        self.requests.want(Kind::Names);
+                (LookupRequester::Query(query), Err(code)) => {
+                    if self
+                        .lookups
+                        .retry(now, requested, OffsetLookupFailure::Code(code))
+                    {
+                        self.requests.want(TopicSelector::Names);
                         let rejected = self.queries.failed(
                             query,
                             &requested.name,
-                            Failure::Code(code),
+                            OffsetLookupFailure::Code(code),
                             unknown_until,
                         );
                         ended.extend(rejected);

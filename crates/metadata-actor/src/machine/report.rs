@@ -9,7 +9,7 @@ use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
 use super::MetadataMachine;
-use crate::request_queue::Kind;
+use crate::request_queue::TopicSelector;
 
 /// The state of the metadata actor.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl MetadataMachine {
     }
 
     fn unresolved_topic(&self) -> Option<(Arc<str>, ErrorCode)> {
-        let stall = self.subscription_stalls.get(&Kind::Ids)?;
+        let stall = self.subscription_stalls.get(&TopicSelector::Ids)?;
         if !self.watch.is_waiting_for_ids(&self.snapshot.topics) {
             return None;
         }

@@ -3,7 +3,7 @@
 use buffer_actor::{EpochAnswer, EpochEnd};
 
 use super::super::lookups::PartitionLookup;
-use super::super::machine::End;
+use super::super::machine::EpochEndResult;
 use super::*;
 use crate::messages::NewLeader;
 
@@ -44,7 +44,7 @@ fn first_request(effects: Vec<Effect>) -> Vec<PartitionLookup> {
 fn respond_with(
     world: &mut World,
     requested: &[PartitionLookup],
-    results: Vec<End>,
+    results: Vec<EpochEndResult>,
 ) -> Vec<Effect> {
     world.run(|machine, now, effects| machine.epochs(now, requested, Ok(results), effects))
 }

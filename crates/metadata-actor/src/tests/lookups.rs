@@ -1,6 +1,6 @@
 //! Tests of the ListOffsets lookups that reset fetch positions.
 
-use super::super::lookups::Wanted;
+use super::super::lookups::WantedOffset;
 use super::*;
 use crate::model::OffsetSpec;
 
@@ -103,14 +103,17 @@ fn reset_by_duration_uses_the_end_offset_if_no_record_is_recent_enough() {
     };
     assert_eq!(
         requested[0].wanted,
-        Wanted::Since(Duration::from_secs(3_600))
+        WantedOffset::Since(Duration::from_secs(3_600))
     );
     let none = Ok(vec![Ok(None)]);
     let effects = world.run(|machine, now, effects| machine.offsets(now, requested, none, effects));
     let [Effect::RequestOffsets { requested, .. }] = &effects[..] else {
         panic!("{effects:?}");
     };
-    assert_eq!(requested[0].wanted, Wanted::Offset(OffsetSpec::Latest));
+    assert_eq!(
+        requested[0].wanted,
+        WantedOffset::Offset(OffsetSpec::Latest)
+    );
     let effects = world.run(|machine, now, effects| {
         machine.offsets(now, requested, Ok(vec![at(7)]), effects);
     });

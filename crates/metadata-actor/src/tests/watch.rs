@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kafka_types::{ClusterSnapshot, NodeId};
 
-use super::super::request_queue::Topics;
+use super::super::request_queue::RequestedTopics;
 use super::*;
 use crate::messages::WatchTopics;
 
@@ -34,7 +34,7 @@ fn everything() -> WatchTopics {
 /// The name of a topic with one partition, and its id or the error that the broker returns for it.
 type TopicResult = (&'static str, Result<u128, ErrorCode>);
 
-fn response<const N: usize>(topics: [TopicResult; N]) -> View {
+fn response<const N: usize>(topics: [TopicResult; N]) -> MetadataView {
     let mut response = view(&[(1, 0)]);
     let described = response.topics.remove(0);
     response.topics = topics
@@ -55,7 +55,7 @@ impl World {
     }
 
     /// Advances the clock, by at most `limit` per step, and returns the topics of the next Metadata request.
-    fn next_request(&mut self, limit: Duration) -> Topics {
+    fn next_request(&mut self, limit: Duration) -> RequestedTopics {
         loop {
             let effects = self.wait(limit);
             if let Some(topics) = requested_topics(&effects) {
@@ -65,25 +65,25 @@ impl World {
     }
 
     /// Passes a Metadata response to the machine and returns the resulting snapshot.
-    fn after(&mut self, view: View) -> Arc<ClusterSnapshot> {
+    fn after(&mut self, view: MetadataView) -> Arc<ClusterSnapshot> {
         self.respond(view);
         self.machine.snapshot()
     }
 }
 
-fn requested_topics(effects: &[Effect]) -> Option<Topics> {
+fn requested_topics(effects: &[Effect]) -> Option<RequestedTopics> {
     effects.iter().find_map(|effect| match effect {
         Effect::RequestMetadata { topics, .. } => Some(topics.clone()),
         _ => None,
     })
 }
 
-fn named<const N: usize>(names: [&str; N]) -> Topics {
-    Topics::Names(names.into_iter().map(Arc::from).collect())
+fn named<const N: usize>(names: [&str; N]) -> RequestedTopics {
+    RequestedTopics::Names(names.into_iter().map(Arc::from).collect())
 }
 
-fn with_id(id: u128) -> Topics {
-    Topics::Ids(vec![Uuid::from_u128(id)])
+fn with_id(id: u128) -> RequestedTopics {
+    RequestedTopics::Ids(vec![Uuid::from_u128(id)])
 }
 
 fn topics(snapshot: &ClusterSnapshot) -> Vec<&str> {
@@ -241,7 +241,7 @@ fn missing_topics_known_by_name_and_those_known_by_id_are_requested_in_alternati
     for _ in 0..3 {
         let request = world.next_request(SOON);
         world.respond(match request {
-            Topics::Names(_) => response([("t", Err(UNKNOWN))]),
+            RequestedTopics::Names(_) => response([("t", Err(UNKNOWN))]),
             _ => response([]),
         });
         requested.push(request);
@@ -291,7 +291,7 @@ fn pattern_subscription_requests_all_topics_immediately_and_every_metadata_max_a
     world.respond(response([("t", Ok(7))]));
     assert_eq!(
         requested_topics(&world.watch(everything())),
-        Some(Topics::All)
+        Some(RequestedTopics::All)
     );
     let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8)), ("v", Ok(9))]));
     assert_eq!(topics(&snapshot), ["t", "u", "v"]);
@@ -302,7 +302,7 @@ fn pattern_subscription_requests_all_topics_immediately_and_every_metadata_max_a
     assert_eq!(world.next_request(SOON), named(["t"]));
     let snapshot = world.after(response([("t", Ok(7))]));
     assert_eq!(topics(&snapshot), ["t", "u", "v"]);
-    assert_eq!(world.next_request(MAX_AGE), Topics::All);
+    assert_eq!(world.next_request(MAX_AGE), RequestedTopics::All);
     assert_eq!(world.now - begin, MAX_AGE);
     // Topic `u` was deleted, `v` is electing a leader, and `w` was created.
     let unled = Err(ErrorCode::LEADER_NOT_AVAILABLE);
@@ -335,7 +335,7 @@ fn after_a_pattern_subscription_ends_a_late_metadata_response_caches_only_subscr
     let mut world = World::new();
     assert_eq!(
         requested_topics(&world.watch(everything())),
-        Some(Topics::All)
+        Some(RequestedTopics::All)
     );
     world.watch(names(["t"]));
     let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8))]));
@@ -348,7 +348,7 @@ fn assigned_topic_missing_from_the_list_of_all_topics_stays_cached_and_is_reques
     world.respond(response([("t", Ok(7))]));
     assert_eq!(
         requested_topics(&world.watch(everything())),
-        Some(Topics::All)
+        Some(RequestedTopics::All)
     );
     let snapshot = world.after(response([]));
     assert_eq!(topics(&snapshot), ["t"]);
@@ -379,7 +379,7 @@ fn deleted_topic_matched_by_a_pattern_is_removed_from_the_snapshot_without_an_er
                         may_create: creates,
                         ..
                     } => {
-                        let by_name = matches!(topics, Topics::Names(_));
+                        let by_name = matches!(topics, RequestedTopics::Names(_));
                         assert_eq!(creates, may_create && by_name, "{watched:?}");
                         effects.extend(world.respond(response([("t", Err(UNKNOWN))])));
                     }
@@ -412,7 +412,7 @@ fn snapshot_includes_racks_and_replicas_and_is_published_again_when_replicas_cha
         }
         view
     };
-    let again = |world: &mut World, view: View| {
+    let again = |world: &mut World, view: MetadataView| {
         let effects = world.respond(view);
         world.stale();
         world.next_request(SOON);
@@ -436,7 +436,7 @@ fn request_for_all_topics_is_repeated_after_a_transient_topic_error() {
     let mut world = World::new();
     world.watch(everything());
     world.respond(response([("t", Err(ErrorCode::LEADER_NOT_AVAILABLE))]));
-    assert_eq!(world.next_request(SOON), Topics::All);
+    assert_eq!(world.next_request(SOON), RequestedTopics::All);
     assert_eq!(topics(&world.after(response([("t", Ok(7))]))), ["t"]);
     assert_eq!(world.machine.poll_timeout(), Some(world.now + MAX_AGE));
 }
