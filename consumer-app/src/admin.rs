@@ -41,7 +41,7 @@ use crate::topic_name::check_subscribed_name;
 use crate::{Error, Result, TopicInfo, TopicPartition};
 
 /// A call, which runs where the client's connections are.
-type Call = Box<dyn FnOnce(Rc<ClusterClient>) -> LocalBoxFuture<'static, ()> + Send>;
+type AdminCall = Box<dyn FnOnce(Rc<ClusterClient>) -> LocalBoxFuture<'static, ()> + Send>;
 
 /// The admin client, from [`build_admin`](crate::ConsumerBuilder::build_admin). Clones share the connections, and work on any thread
 /// and executor. The client ends when its last clone and the last future of a call are dropped.
@@ -51,7 +51,7 @@ type Call = Box<dyn FnOnce(Rc<ClusterClient>) -> LocalBoxFuture<'static, ()> + S
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Admin {
-    calls: mpsc::UnboundedSender<Call>,
+    calls: mpsc::UnboundedSender<AdminCall>,
 }
 
 impl Admin {
@@ -396,7 +396,7 @@ impl Admin {
     ) -> impl Future<Output = Result<T>> + Send + 'static + use<T, F>
     where
         T: Send + 'static,
-        F: AsyncFnOnce(&ClusterClient, &str) -> Outcome<T> + Send + 'static,
+        F: AsyncFnOnce(&ClusterClient, &str) -> AdminResult<T> + Send + 'static,
     {
         let result = check_subscribed_name(topic).map(|()| {
             let topic = Arc::<str>::from(topic);
@@ -413,7 +413,7 @@ impl Admin {
     ) -> impl Future<Output = Result<T>> + Send + 'static + use<T, F>
     where
         T: Send + 'static,
-        F: AsyncFnOnce(&ClusterClient) -> Outcome<T> + Send + 'static,
+        F: AsyncFnOnce(&ClusterClient) -> AdminResult<T> + Send + 'static,
     {
         let result = self.start(call);
         async {
@@ -422,13 +422,16 @@ impl Admin {
         }
     }
 
-    fn start<T, F>(&self, call: F) -> impl Future<Output = Outcome<T>> + Send + 'static + use<T, F>
+    fn start<T, F>(
+        &self,
+        call: F,
+    ) -> impl Future<Output = AdminResult<T>> + Send + 'static + use<T, F>
     where
         T: Send + 'static,
-        F: AsyncFnOnce(&ClusterClient) -> Outcome<T> + Send + 'static,
+        F: AsyncFnOnce(&ClusterClient) -> AdminResult<T> + Send + 'static,
     {
         let (reply, result) = oneshot::channel();
-        let queued: Call = Box::new(|client| {
+        let queued: AdminCall = Box::new(|client| {
             Box::pin(async move {
                 let result = call(&client).await;
                 // The send fails only if the caller has dropped its future.
@@ -446,7 +449,7 @@ impl Admin {
     }
 }
 
-type Outcome<T> = std::result::Result<T, RequestError>;
+type AdminResult<T> = std::result::Result<T, RequestError>;
 
 impl fmt::Debug for Admin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

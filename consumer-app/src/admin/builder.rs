@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinSet, LocalSet};
 use tracing::warn;
 
-use super::{Admin, Call};
+use super::{Admin, AdminCall};
 use crate::config::ConfigWarning;
 use crate::facade::Plan;
 use crate::{ConsumerBuilder, Error, Result};
@@ -89,7 +89,7 @@ impl ConsumerBuilder {
 }
 
 /// Runs the calls until the last handle is dropped, which cancels those that no caller awaits.
-async fn serve(plan: Plan, mut calls: mpsc::UnboundedReceiver<Call>) {
+async fn serve(plan: Plan, mut calls: mpsc::UnboundedReceiver<AdminCall>) {
     let mut config = plan.cluster_config();
     // As in Java's admin client, the default does not cut a longer request short.
     if !is_set(&plan.config, "default.api.timeout.ms") {

@@ -9,10 +9,10 @@ use kafka_protocol::messages::{ApiKey, DeleteGroupsRequest, GroupId};
 use kafka_types::ErrorCode;
 use metadata_actor::admin::{ClusterClient, Connection, RequestError, offsets_of, text};
 
-use super::Outcome;
+use super::AdminResult;
 use super::groups::describe_at;
 
-pub(super) async fn delete(client: &ClusterClient, group: &str) -> Outcome<()> {
+pub(super) async fn delete(client: &ClusterClient, group: &str) -> AdminResult<()> {
     let id = GroupId(text(group)?);
     // Whether a request may have deleted the group.
     let mut in_doubt = false;
@@ -52,7 +52,7 @@ fn is_missing(error: &RequestError) -> bool {
     error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND)
 }
 
-async fn request_deletion(coordinator: &Connection, id: &GroupId) -> Outcome<()> {
+async fn request_deletion(coordinator: &Connection, id: &GroupId) -> AdminResult<()> {
     let api = ApiKey::DeleteGroups;
     let request = DeleteGroupsRequest::default().with_groups_names(vec![id.clone()]);
     let response = coordinator.call(request).await?;

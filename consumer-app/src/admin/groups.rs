@@ -15,7 +15,7 @@ use kafka_wire::WireError;
 use metadata_actor::admin::{ClusterClient, Connection, RequestError, text};
 use tracing::warn;
 
-use super::Outcome;
+use super::AdminResult;
 
 /// The protocol types of consumers and of share consumers.
 const CONSUMER: &str = "consumer";
@@ -120,7 +120,7 @@ fn state(name: &str) -> GroupState {
     }
 }
 
-pub(super) async fn list(client: &ClusterClient) -> Outcome<BTreeMap<String, GroupListing>> {
+pub(super) async fn list(client: &ClusterClient) -> AdminResult<BTreeMap<String, GroupListing>> {
     let attempt = async || try_join_all(client.groups_by_broker().await?).await;
     let listed = client.retry(attempt).await?;
     let groups = listed.iter().flat_map(|(_, groups)| groups);
@@ -143,7 +143,7 @@ fn listing(group: &ListedGroup) -> (String, GroupListing) {
     (group.group_id.to_string(), listing)
 }
 
-pub(super) async fn describe(client: &ClusterClient, group: &str) -> Outcome<GroupDescription> {
+pub(super) async fn describe(client: &ClusterClient, group: &str) -> AdminResult<GroupDescription> {
     let id = GroupId(text(group)?);
     let attempt = async || {
         let coordinator = client.coordinator(group).await?;
@@ -160,7 +160,7 @@ pub(super) async fn describe(client: &ClusterClient, group: &str) -> Outcome<Gro
 pub(super) async fn describe_at(
     coordinator: &Connection,
     id: &GroupId,
-) -> Outcome<GroupDescription> {
+) -> AdminResult<GroupDescription> {
     let mut described = consumer_group(coordinator, id).await;
     if is_other_type(&described) {
         described = classic_group(coordinator, id).await;
@@ -175,7 +175,7 @@ pub(super) async fn describe_at(
 }
 
 /// Whether the broker has no such group of this type, or has no groups of this type at all.
-fn is_other_type(described: &Outcome<GroupDescription>) -> bool {
+fn is_other_type(described: &AdminResult<GroupDescription>) -> bool {
     matches!(
         described,
         Err(RequestError::Connection(WireError::UnsupportedVersion {
@@ -192,7 +192,7 @@ const fn not_found() -> RequestError {
     RequestError::rejected(ApiKey::DescribeGroups, ErrorCode::GROUP_ID_NOT_FOUND)
 }
 
-async fn consumer_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupDescription> {
+async fn consumer_group(coordinator: &Connection, id: &GroupId) -> AdminResult<GroupDescription> {
     let api = ApiKey::ConsumerGroupDescribe;
     let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![id.clone()]);
     let response = coordinator.call(request).await?;
@@ -219,7 +219,7 @@ async fn consumer_group(coordinator: &Connection, id: &GroupId) -> Outcome<Group
     })
 }
 
-async fn classic_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupDescription> {
+async fn classic_group(coordinator: &Connection, id: &GroupId) -> AdminResult<GroupDescription> {
     let api = ApiKey::DescribeGroups;
     let request = DescribeGroupsRequest::default().with_groups(vec![id.clone()]);
     let response = coordinator.call(request).await?;
@@ -268,7 +268,7 @@ fn assigned_partitions(group: &GroupId, member: &DescribedGroupMember) -> Vec<To
     }
 }
 
-async fn share_group(coordinator: &Connection, id: &GroupId) -> Outcome<GroupDescription> {
+async fn share_group(coordinator: &Connection, id: &GroupId) -> AdminResult<GroupDescription> {
     let api = ApiKey::ShareGroupDescribe;
     let request = ShareGroupDescribeRequest::default().with_group_ids(vec![id.clone()]);
     let response = coordinator.call(request).await?;

@@ -73,13 +73,13 @@ impl From<RequestError> for DeletionError {
     }
 }
 
-type Result<T> = std::result::Result<T, DeletionError>;
+type DeletionResult<T> = Result<T, DeletionError>;
 
 /// Returns the first offset that each listed partition has after the deletion.
 pub(super) async fn delete(
     client: &ClusterClient,
     offsets: &OffsetsByTopic,
-) -> Result<BTreeMap<TopicPartition, i64>> {
+) -> DeletionResult<BTreeMap<TopicPartition, i64>> {
     if offsets.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -113,7 +113,7 @@ impl Deletion {
         DeletionError::of_partition(&self.name, RequestError::rejected(api, code))
     }
 
-    fn record_end(&self, result: &ListOffsetsPartitionResponse) -> Result<()> {
+    fn record_end(&self, result: &ListOffsetsPartitionResponse) -> DeletionResult<()> {
         let code = ErrorCode(result.error_code);
         if code != ErrorCode::NONE {
             return Err(self.error(ApiKey::ListOffsets, code));
@@ -124,7 +124,7 @@ impl Deletion {
         Ok(())
     }
 
-    fn record_start(&self, result: &DeleteRecordsPartitionResult) -> Result<()> {
+    fn record_start(&self, result: &DeleteRecordsPartitionResult) -> DeletionResult<()> {
         match ErrorCode(result.error_code) {
             ErrorCode::NONE => {
                 self.start.set(Some(result.low_watermark));
@@ -154,7 +154,7 @@ struct LeaderPartitions<'a> {
 }
 
 impl LeaderPartitions<'_> {
-    fn leader(&self) -> Result<Peer> {
+    fn leader(&self) -> DeletionResult<Peer> {
         if let Some(leader) = &self.leader {
             return Ok(leader.clone());
         }
@@ -179,7 +179,7 @@ struct DeletionCall<'a> {
 }
 
 impl<'a> DeletionCall<'a> {
-    fn new(client: &'a ClusterClient, offsets: &'a OffsetsByTopic) -> Result<Self> {
+    fn new(client: &'a ClusterClient, offsets: &'a OffsetsByTopic) -> DeletionResult<Self> {
         let mut topics = BTreeMap::new();
         for (topic, offsets) in offsets {
             let deletions = TopicDeletions {
@@ -210,7 +210,11 @@ impl<'a> DeletionCall<'a> {
 
     /// Retries for at most `limit`. A failure that concerns no single topic, such as a timeout, is
     /// reported for the first unfinished one.
-    async fn retry<T>(&self, limit: Duration, attempt: impl AsyncFn() -> Result<T>) -> Result<T> {
+    async fn retry<T>(
+        &self,
+        limit: Duration,
+        attempt: impl AsyncFn() -> DeletionResult<T>,
+    ) -> DeletionResult<T> {
         let mut failed_topic = None;
         let attempt = async || match attempt().await {
             Ok(value) => Ok(value),
@@ -230,7 +234,7 @@ impl<'a> DeletionCall<'a> {
 
     /// Finds the offset of each `End`. Kafka could do that itself, but a request that is retried
     /// or arrives late would then delete newer records.
-    async fn resolve_ends(&self) -> Result<()> {
+    async fn resolve_ends(&self) -> DeletionResult<()> {
         if !self.deletions().any(Deletion::lacks_end) {
             return Ok(());
         }
@@ -253,7 +257,7 @@ impl<'a> DeletionCall<'a> {
     }
 
     /// One attempt to look up the ends that are still unknown.
-    async fn look_up_once(&self) -> Result<()> {
+    async fn look_up_once(&self) -> DeletionResult<()> {
         let groups = self.group_by_leader(Deletion::lacks_end).await?;
         worst(join_all(groups.iter().map(|group| self.look_up_at(group))).await)?;
         match self.deletions().find(|it| it.lacks_end()) {
@@ -265,7 +269,7 @@ impl<'a> DeletionCall<'a> {
     }
 
     /// One attempt to delete the records of the unfinished partitions.
-    async fn delete_once(&self) -> Result<BTreeMap<TopicPartition, i64>> {
+    async fn delete_once(&self) -> DeletionResult<BTreeMap<TopicPartition, i64>> {
         let groups = self.group_by_leader(Deletion::is_unfinished).await?;
         worst(join_all(groups.iter().map(|group| self.delete_at(group))).await)?;
         let mut starts = BTreeMap::new();
@@ -284,7 +288,7 @@ impl<'a> DeletionCall<'a> {
     async fn group_by_leader(
         &self,
         is_wanted: fn(&Deletion) -> bool,
-    ) -> Result<Vec<LeaderPartitions<'_>>> {
+    ) -> DeletionResult<Vec<LeaderPartitions<'_>>> {
         let names = Vec::from_iter(self.topics.keys().copied());
         let metadata = self.client.metadata(&names, false).await?;
         let mut groups = BTreeMap::new();
@@ -319,7 +323,7 @@ impl<'a> DeletionCall<'a> {
         &self,
         leader: &Connection,
         group: &LeaderPartitions<'_>,
-    ) -> Result<()> {
+    ) -> DeletionResult<()> {
         let names = Vec::from_iter(group.topics.keys().copied());
         let metadata = self.client.metadata_from(leader, &names, false).await?;
         for name in names {
@@ -329,7 +333,7 @@ impl<'a> DeletionCall<'a> {
         Ok(())
     }
 
-    async fn look_up_at(&self, group: &LeaderPartitions<'_>) -> Result<()> {
+    async fn look_up_at(&self, group: &LeaderPartitions<'_>) -> DeletionResult<()> {
         let leader = self.client.connect(group.leader()?).await?;
         // A leader that has yet to learn of a recreation would return the end of the deleted topic.
         self.confirm_topics(&leader, group).await?;
@@ -357,7 +361,7 @@ impl<'a> DeletionCall<'a> {
         worst(results)
     }
 
-    async fn delete_at(&self, group: &LeaderPartitions<'_>) -> Result<()> {
+    async fn delete_at(&self, group: &LeaderPartitions<'_>) -> DeletionResult<()> {
         let leader = self.client.connect_for_deletion(group.leader()?).await?;
         // A topic may have been recreated while the connection was being opened.
         self.confirm_topics(&leader, group).await?;
@@ -393,7 +397,10 @@ impl<'a> DeletionCall<'a> {
     }
 }
 
-fn validate(topic: &Arc<str>, offsets: &[(i32, DeleteBefore)]) -> Result<BTreeMap<i32, Deletion>> {
+fn validate(
+    topic: &Arc<str>,
+    offsets: &[(i32, DeleteBefore)],
+) -> DeletionResult<BTreeMap<i32, Deletion>> {
     let mut deletions = BTreeMap::new();
     for &(index, requested) in offsets {
         let name = TopicPartition::new(Arc::clone(topic), index);
@@ -427,7 +434,7 @@ fn validate(topic: &Arc<str>, offsets: &[(i32, DeleteBefore)]) -> Result<BTreeMa
 }
 
 /// Returns the first final error, or else the first retriable one.
-fn worst(results: Vec<Result<()>>) -> Result<()> {
+fn worst(results: Vec<DeletionResult<()>>) -> DeletionResult<()> {
     let errors = results.into_iter().filter_map(Result::err);
     match errors.min_by_key(|error| error.cause.is_retriable()) {
         Some(error) => Err(error),
