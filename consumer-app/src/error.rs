@@ -147,8 +147,7 @@ pub enum Error {
     },
     /// An offset lookup (ListOffsets) failed. The consumer's state is unchanged.
     ///
-    /// A lookup retries a missing topic for four seconds, because the topic may be new. Once one has failed, the
-    /// following ones fail after about 0.3 s, until the topic exists.
+    /// A lookup retries a missing topic for four seconds, because the topic may be new.
     #[error("{}: ListOffsets failed: {error}{}", abridged(partitions, 3), offsets_advice(*error))]
     #[doc(alias("ListOffsets", "OffsetLookupFailed"))]
     OffsetsUnknown {

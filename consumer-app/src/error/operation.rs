@@ -23,7 +23,7 @@ pub enum Operation {
     ListTopics,
     /// `create_partitions`.
     CreatePartitions(Arc<str>),
-    /// `delete_records`.
+    /// `delete_records` or `delete_records_of_topics`, with a topic for which it has failed.
     DeleteRecords(Arc<str>),
     /// `delete_group`.
     DeleteGroup(Arc<str>),
