@@ -218,7 +218,7 @@ fn a_commit_beyond_the_log_end_follows_the_reset_policy_although_its_owner_had_r
         let broker = with_unfinished_records().await;
         let metadata = broker.committed("g", "t", 0).unwrap().metadata;
         let translated = OffsetAndMetadata {
-            metadata: metadata.into(),
+            metadata,
             ..2.into()
         };
         let tool = member(&broker).spawn_local().unwrap();
