@@ -7,6 +7,26 @@
 //! time. A partition with slow calls therefore gets no more of the handlers than one with fast calls. Within a partition the oldest
 //! ready record goes first, which advances the committed offset and keeps a busy key running. A [sink]'s writes span partitions.
 //! While calls return at once, a [turn](turns::current) lasts for many of them.
+//!
+//! The terms of this module:
+//!
+//! - A *call* is one invocation of a handler.
+//! - A *route* is a set of partitions that share a handler and its limits.
+//! - A *slot* is the right to run one of a route's concurrent handler calls.
+//! - A *sink* is a handler that stores batches with records of any partitions, and its calls are
+//!   *writes*.
+//! - A record is *fresh* if it waits for its first attempt, and no earlier record of its key blocks
+//!   it.
+//! - A record is *staged* from the end of its last handler call until its outputs are durable.
+//! - A partition's *gate* limits which of its records may start while outputs fill the memory.
+//! - A *permit* is the retry budget's consent to one call that is likely to fail.
+//! - An *intake round* is one pass in which the processor takes records from the consumer.
+//! - A *review* is the periodic check of which partitions to pause.
+//!
+//! Each partition has a *share* of the memory budget, and the *pool* is the memory that any
+//! partition may use beyond its share. The *overdraft* is the one record that the processor may
+//! hold beyond its memory budget. A parameter `id: usize` is a partition's index in
+//! `Scheduler::partitions`, here and in the submodules.
 
 mod acquisition;
 mod adaptive;
@@ -177,7 +197,7 @@ pub struct Scheduler<T> {
     /// The memory for unfinished records. `staging` also charges their outputs to it.
     budget: Budget,
     overdraft: Option<Overdraft>,
-    /// Makes the `T` of a packed record.
+    /// Makes the `T` of a *packed* record, which is a small one whose bytes the scheduler stores.
     blank: Option<fn() -> T>,
     /// Rises with each admitted record and each claim to the overdraft, and so orders them across
     /// partitions.
@@ -192,8 +212,9 @@ pub struct Scheduler<T> {
     waiters: Waiters,
     /// The pending pauses, and what the latest review has found. `pauses` owns them.
     reviews: Reviews,
-    /// The partitions with deferred leases that need a turn, each with when it was last served.
-    /// `rounds` owns them.
+    /// The partitions whose records the consumer has stopped offering, and must offer again in the
+    /// next intake round. Each has the `sequence` at which it last took records. `rounds` owns
+    /// them.
     recalled: Vec<(u64, TopicPartition)>,
 
     // The failed calls in backoff, which `retries` owns.
@@ -269,10 +290,12 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Adds partitions that are not assigned.
+    /// Adds partitions that are not assigned at present, each with its route and with the tracker
+    /// of its finished records.
     pub fn assign(&mut self, added: impl IntoIterator<Item = (TopicPartition, RouteId, Tracker)>) {
         let mut has_gained = vec![false; self.routes.len()];
         for (name, route, mut tracker) in added {
+            // A partition that returns in the same rebalance keeps its records' retry deadlines.
             if let Some(failures) = self.revoked_failures.remove(&name) {
                 tracker.inherit(failures);
             }
@@ -282,6 +305,7 @@ impl<T> Scheduler<T> {
                 self.routes[route.0].slot_claims.has_new_partitions = true;
             }
             has_gained[route.0] = true;
+            // The state still exists if a call or a transaction has outlasted the revocation.
             let id = match self.by_name.get(&name) {
                 Some(id) => *id,
                 None => self.insert(name, route),
@@ -289,6 +313,8 @@ impl<T> Scheduler<T> {
             self.partitions[id].assigned.tracker = Some(tracker);
             self.partitions[id].assigned.is_open = !self.is_halted();
             self.partitions[id].assigned.is_draining = false;
+            // With `is_bounded`, the partition's end must be looked up. With a delay, the wait of
+            // its previous assignment continues.
             self.reset_end(id);
             self.delays.resume(&mut self.partitions[id]);
             self.changes.add(id);
@@ -306,6 +332,7 @@ impl<T> Scheduler<T> {
     /// Adds the state of a new partition, and returns its id. The partitions of a topic share one
     /// topic id.
     fn insert(&mut self, name: TopicPartition, route: RouteId) -> usize {
+        // The names are sorted by topic, so this finds another partition of the topic, if any.
         let first = TopicPartition::new(name.topic(), i32::MIN);
         let sibling = self.by_name.range(first..).next();
         let sibling = sibling.filter(|(other, _)| other.topic() == name.topic());
@@ -337,6 +364,8 @@ impl<T> Scheduler<T> {
                 if let Some(closing) = self.partitions[id].closing.take() {
                     self.closing.remove(&(closing, id));
                 }
+                // The partition no longer waits for the consumer's records, or for one to become
+                // due.
                 self.set_backlog(id, Backlog::None);
                 self.delays.suspend(id, &mut self.partitions[id]);
                 let failures = self.partitions[id].tracker().map(Tracker::first_failures);
@@ -367,6 +396,7 @@ impl<T> Scheduler<T> {
                 acquisition.forget(id);
             }
         }
+        // The pending pauses and resumes of the revoked partitions are dropped.
         self.reviews.commands.retain(|(name, _)| {
             let id = self.by_name.get(name);
             id.is_some_and(|id| self.partitions[*id].assigned.tracker.is_some())
@@ -375,6 +405,7 @@ impl<T> Scheduler<T> {
         self.budget = self.divide_budget();
     }
 
+    /// Computes the shares and the pool for the current partitions and the memory that they hold.
     fn divide_budget(&self) -> Budget {
         let held = self.partitions.iter().map(|(_, partition)| partition.bytes);
         self.budget.divided(&Vec::from_iter(held))
@@ -410,12 +441,16 @@ impl<T> Scheduler<T> {
 
     /// Takes a slot and the records of the route's next call, if one may start.
     pub fn start(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
+        // While calls return at once, one partition starts many in a row, which is a *long turn*.
         if let Some(work) = self.continue_turn(route, now) {
             return Some(work);
         }
         self.routes[route.0].end_waits(self.limiter.as_mut(), now);
         self.grant_permits(route, now);
+        // Another partition's outputs may have closed the gate of the one that is next.
         self.check_next_gate(route);
+        // A draining partition starts no call that might not end by its deadline. The last
+        // deliveries of a stopping share group are exempt, because the broker would drop them.
         if !self.closing.is_empty() && !self.routes[route.0].is_exempt() {
             self.close_late_partitions(now);
         }
@@ -459,6 +494,7 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
         partition.running += 1;
+        // `HEAD_START` is measured from the route's slot time.
         route.slot_time = route.slot_time.max(partition.slot_time);
         // A start changes no commit and no pause, but a partition that runs low may now use the pool.
         if partition.assigned.needed.is_some() {
@@ -479,6 +515,8 @@ impl<T> Scheduler<T> {
         self.end_handler(&mut work.call, now);
     }
 
+    /// Records the end of the handler's own time. This also ends the call's long turn, unless
+    /// `keep_turn` has kept that open.
     #[inline]
     fn end_handler(&mut self, call: &mut Call, now: Instant) {
         let route = &mut self.routes[call.route.0];
@@ -488,7 +526,8 @@ impl<T> Scheduler<T> {
         self.routes[call.route.0].returned(call, &mut self.handler_time, now);
     }
 
-    /// Returns the call's slot, and lets its outcome pace the route.
+    /// Returns the call's slot, and reports its outcome to the route's failure policy and adaptive
+    /// limit. It reports nothing for a call that has already ended, or never had a slot.
     fn end_call(&mut self, call: &mut Call, outcome: Outcome, now: Instant) {
         self.end_handler(call, now);
         let route = &mut self.routes[call.route.0];
@@ -496,6 +535,7 @@ impl<T> Scheduler<T> {
         call.stage = CallStage::WithoutSlot;
         match stage {
             CallStage::InHandler | CallStage::Returned => route.running -= 1,
+            // `detach` has already returned the slot.
             CallStage::Detached => {}
             CallStage::WithoutSlot => return,
         }
@@ -503,11 +543,14 @@ impl<T> Scheduler<T> {
             self.write_ended(CallEnd { call, outcome, now });
         }
         if outcome == Outcome::Succeeded {
+            // If the success has ended a long outage, the records that failed in it skip their
+            // backoffs.
             if self.routes[call.route.0].dependency.succeeded(call, now) {
                 self.retry_all(call.route);
             }
             self.routes[call.route.0].adapt_to_success(call, now);
         } else {
+            // A failure suspends the route's long turns, as a call that waits does.
             self.waited(call.route);
             self.routes[call.route.0].adapt(|adaptive| adaptive.failed(call));
         }
@@ -522,10 +565,12 @@ impl<T> Scheduler<T> {
         let rest = work.rest;
         let end = CallEnd { call, outcome, now };
         self.settle_part(work.owner, Batch { first, rest }, end);
+        // `detach` counts a call as detached only in the partition of its first record.
         call.is_detached = false;
         for (owner, batch) in work.others {
             self.settle_part(owner, batch, CallEnd { call, outcome, now });
         }
+        // A partition that is no longer full must not make the sink's next write due.
         if had_slot && self.routes[call.route.0].is_sink() {
             self.review_full(call.route);
         }
@@ -551,14 +596,18 @@ impl<T> Scheduler<T> {
                 self.partitions[id].finish(record.receipt, now);
                 self.remove(id, record);
             }
+            // An open breaker closes if these were the route's last records.
             if outcome == Outcome::GivenUp {
                 self.close_unfounded_breaker(call.route);
             }
+            // A *suspect* was in a failed batch, which is retried in parts to find the bad record.
             if outcome == Outcome::Succeeded && batch.first.is_suspect() {
                 self.suspects_succeeded(id, &batch);
             }
             self.finished(id, end);
         } else if self.is_displaced(id, &batch) {
+            // A stopping share group retries only its last deliveries. The broker delivers the
+            // other records again.
             for record in batch.records_mut() {
                 self.remove(id, record);
             }
@@ -574,6 +623,7 @@ impl<T> Scheduler<T> {
         self.revision += 1;
         self.running_records -= batch.len();
         let duration = now.saturating_duration_since(call.started);
+        // A detached call has returned its slot early, and was charged for it then.
         if call.is_detached {
             self.partitions[id].detached -= 1;
         } else {
@@ -604,6 +654,7 @@ impl<T> Scheduler<T> {
 
     /// Stops counting a record that needs no further call. It may still hold its key, and be the overdraft.
     fn uncount(&mut self, id: usize, record: &mut PendingRecord<T>) {
+        // The retry budget may still count the record's key as failing.
         self.record_left(id, record);
         if let Some(acquisition) = &mut self.acquisition {
             acquisition.removed(&mut self.partitions[id].acquired, record);
@@ -651,8 +702,8 @@ impl<T> Scheduler<T> {
         // its share, so those bytes must be current before them.
         partition.charge_waste(&mut self.budget);
 
-        // The request for room can end the partition's wait for a success, which decides how much
-        // room `request_records` requires.
+        // A partition that failed records have nearly filled requests an early retry. That request
+        // can end its wait for a success, which decides how much room `request_records` requires.
         if !partition.assigned.failures.is_empty() {
             self.request_room(id);
         }

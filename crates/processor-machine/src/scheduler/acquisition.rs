@@ -7,6 +7,12 @@
 //! - A partition is *held back* after a run of failing records, until one of them finishes.
 //! - Each record that begins to fail lowers the number of untried ones that may be acquired, and each success raises it. An outage
 //!   of everything thus holds one set of calls, and one more record of each partition.
+//!
+//! A *slot* is the right to run one of a route's concurrent handler calls. A *route* is a set of
+//! partitions that share a handler and its limits. A *sink* is a handler that stores batches with
+//! records of any partitions, and its calls are *writes*. A record is *untried* until its first
+//! call starts, *on trial* during that call, and *failing* once a call has ended without finishing
+//! it. A partition's *allowance* is the number of slots that it may use.
 
 mod exemption;
 pub(super) mod last_deliveries;
@@ -77,8 +83,10 @@ impl<T> Partition<T> {
         self.pending - self.acquired.failing.records - self.acquired.on_trial
     }
 
-    /// Whether the partition's untried records wait for something other than a slot. Its due retries start before them, so after an
-    /// outage they can wait for many calls, in which another partition's records would have had their turn.
+    /// Whether the partition's untried records wait for something other than a slot. Its due
+    /// retries start before them, so after an outage they can wait for many calls, in which another
+    /// partition's records would have had their turn. The other causes are unacknowledged outputs
+    /// that fill its memory, and failed writes of a sink.
     fn waits_apart(&self, route: &Route) -> bool {
         self.wait == Some(Wait::SideWrites)
             || self.has_failed_writes()
@@ -90,6 +98,8 @@ impl<T> Partition<T> {
         if self.permits.allows_retry() {
             self.queue.len().saturating_sub(self.untried())
         } else {
+            // Without the retry budget's consent, only the failing records that are queued like
+            // first attempts can start.
             self.queue.fresh().saturating_sub(self.untried())
         }
     }
@@ -103,6 +113,7 @@ impl<T> Partition<T> {
     fn is_at_allowance(&self, route: &Route) -> bool {
         let slots = route.concurrency();
         let allowance = route.allowance(self.acquired.id, slots);
+        // A detached call has returned its slot.
         let used = self.running - self.detached;
         allowance <= used && used < slots
     }
@@ -123,7 +134,9 @@ fn tolerance(route: &Route) -> usize {
     route.capacity().max(RUN)
 }
 
-/// The calls that the route's pauses and the rate limits allow.
+/// The calls that the route's pauses and the rate limits allow. `shared` is the limit of the whole
+/// processor. A route that is *exempt* only finishes the last deliveries of a stop, so it takes no
+/// records.
 fn allowed_calls(route: &Route, shared: Option<&Limiter>) -> usize {
     if route.is_stopped() || route.is_exempt() {
         return 0;
@@ -133,7 +146,8 @@ fn allowed_calls(route: &Route, shared: Option<&Limiter>) -> usize {
 }
 
 impl Acquisition {
-    /// The untried records that the recent failures allow.
+    /// How many records the recent failures allow to be untried or on trial; `usize::MAX` if they
+    /// set no limit.
     fn window(&self, route: &Route) -> usize {
         let failing = self.failing;
         let latest_outcome = self.latest_outcome;
@@ -168,6 +182,7 @@ impl Acquisition {
         }
         if outcome == Outcome::Succeeded {
             acquired.failing.run = 0;
+            // The cap lets a success widen the window at once, however long the run has been.
             let run = self.failing.run.min(tolerance(route));
             self.failing.run = run.saturating_sub(GROWTH * batch.len());
         }
@@ -183,6 +198,7 @@ impl Acquisition {
         }
     }
 
+    /// Stops counting a record that has finished or was discarded as failing.
     pub(super) fn removed<T>(&mut self, acquired: &mut Acquired, record: &mut PendingRecord<T>) {
         if std::mem::take(&mut record.is_failing) {
             for failing in [&mut acquired.failing, &mut self.failing] {
@@ -192,6 +208,7 @@ impl Acquisition {
         }
     }
 
+    /// Updates the partition's entries in both indexes.
     pub(super) fn changed<T>(&mut self, id: usize, partition: &mut Partition<T>) {
         partition.acquired.id = id;
         self.occupied
@@ -227,6 +244,8 @@ impl<T> Scheduler<T> {
         let mut due_retries = 0;
         for partition in self.occupied() {
             on_trial += partition.acquired.on_trial;
+            // The records beyond a partition's allowance cannot take a free slot, so they do not
+            // count.
             if partition.is_at_allowance(route) {
                 continue;
             }
@@ -243,16 +262,19 @@ impl<T> Scheduler<T> {
         let retries = (route.running - first_calls + due_retries).min(route.concurrency() / 2);
         let slots = route.concurrency().saturating_sub(first_calls + retries);
         let calls = slots.min(allowed_calls(route, self.limiter.as_ref()));
+        // The records that wait for something other than a slot likewise count for at most half.
         let room = calls
             .saturating_mul(batch_size)
             .saturating_sub(apart.min(route.capacity() / 2));
         let running = on_trial.min(route.first_attempts.saturating_mul(batch_size));
         let window = acquisition.map_or(usize::MAX, |acquisition| acquisition.window(route));
+        // The records on trial and the waiting ones are already acquired.
         room.min(window.saturating_sub(running))
             .saturating_sub(waiting)
     }
 
-    /// Notes how many records a share group's poll requests from a backlog, or 0 when the poll has ended.
+    /// Notes how many records a share group's poll requests from a backlog, or 0 when the poll has
+    /// ended. An adaptive limit counts their slots as in use.
     #[doc(hidden)]
     pub fn set_requested(&mut self, records: usize) {
         self.routes[RouteId::ONLY.0].requested = records;
@@ -269,6 +291,7 @@ impl<T> Scheduler<T> {
     /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
     pub fn stream_vacancies(&self) -> usize {
         let route = &self.routes[RouteId::ONLY.0];
+        // A partition with a claim to a slot already has a record for the stream.
         if route.slot_claims.is_empty() {
             self.vacancies().min(route.running.max(1))
         } else {
@@ -282,7 +305,9 @@ impl<T> Scheduler<T> {
         held.map(|partition| &partition.name)
     }
 
-    /// The partitions that should have more than half of the slots only while the others have no records.
+    /// The partitions that should have more than half of the slots only while the others have no
+    /// records. Returns `None` if there are none, or if the route keeps no slots free: it has too
+    /// few, or its adaptive limit is below the maximum.
     pub fn slow_partitions(&self) -> Option<SlowPartitions> {
         let route = &self.routes[RouteId::ONLY.0];
         let times = &self.acquisition.as_ref()?.call_times;
@@ -323,6 +348,8 @@ impl<T> Scheduler<T> {
         let route = &self.routes[partition.route.0];
         let budget = &self.budget;
         let failing = partition.acquired.failing;
+        // In an outage of everything, one failing record holds its partition back. Otherwise the
+        // run may reach the partition's part of the records that can be in calls.
         let longest_run = if acquisition.failing.run >= tolerance(route) {
             1
         } else {
@@ -333,6 +360,7 @@ impl<T> Scheduler<T> {
         let is_hoarding = (failing.records > 0 || partition.detached + partition.stage.count > 0)
             && partition.bytes >= budget.share()
             && budget.used() >= budget.free();
+        // The partition's writes keep failing, and its first attempts depend on the retry budget.
         let has_failing_writes =
             failing.records > 0 && partition.has_failed_writes() && partition.permits.is_failing();
         failing.run >= longest_run

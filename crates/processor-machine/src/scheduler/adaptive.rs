@@ -3,6 +3,11 @@
 //! Each [`Round`] measures the median call time at the present limit, and the [`Target`] decides whether the limit rises or falls.
 //! Rejections and timeouts lower it without a round. While calls are rejected or hang, no round can end, so a [`TemporaryLimit`] sets the
 //! slots until a later call succeeds. `tests/adaptive` simulates the dependencies that these rules are for.
+//!
+//! A *route* is a set of partitions that share a handler and its limits. A *slot* is the right to
+//! run one of a route's concurrent handler calls. The *dependency* is the service that a route's
+//! handler calls. It has *served* a successful call that has used it. A call's *number* gives the
+//! order of its start.
 
 mod round;
 mod target;
@@ -53,6 +58,7 @@ pub struct Floor {
     pub since: Instant,
     /// How the overload shows.
     pub cause: OverloadSignal,
+    /// When the report ends, unless the overload is observed again.
     until: Instant,
 }
 
@@ -66,16 +72,22 @@ struct TemporaryLimit {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Cause {
+    /// The dependency rejects calls, so the slots of those calls stay empty.
     Rejections,
+    /// Hanging calls have all slots, so one is added.
     HangingCalls,
 }
 
+/// The adaptive limit of one route.
 #[derive(Debug, Default)]
 pub(super) struct Adaptive {
     target: Target,
     round: Round,
+    /// Replaces `limit` while calls are rejected or hang.
     overload: Option<TemporaryLimit>,
+    /// The latest overload that no lower limit has relieved, for the health report.
     floor: Option<Floor>,
+    /// The concurrency that the application has set.
     maximum: usize,
     limit: usize,
     /// The most calls that the limit has allowed so far.
@@ -104,6 +116,7 @@ pub(super) struct Adaptive {
 }
 
 impl Adaptive {
+    /// Starts at the initial limit. `target` is the highest acceptable median call time.
     pub(super) fn new(target: Duration, maximum: usize) -> Self {
         let mut adaptive = Self {
             target: Target::new(target),
@@ -133,6 +146,7 @@ impl Adaptive {
         }
     }
 
+    /// The overload to report at `now`. With a maximum of 1 there is none.
     pub(super) fn floor(&self, now: Instant) -> Option<Floor> {
         self.floor
             .filter(|floor| self.maximum > 1 && now < floor.until)
@@ -152,6 +166,7 @@ impl Adaptive {
         }
         self.check_at = self.after_stall(self.active_at.unwrap_or(now));
         let has_stalled = self.check_at.is_some_and(|due| due <= now);
+        // If a call has started or ended recently enough, the check is only postponed.
         if !has_stalled {
             return;
         }
@@ -195,6 +210,8 @@ impl Adaptive {
         let target = self.target.stated();
         let is_served = match call.contact {
             Contact::Likely => true,
+            // A call that has not waited may have blocked its thread on the dependency. It counts
+            // as served if it took more than a hundredth of the target.
             Contact::Unlikely => time > target / 100,
             Contact::None => false,
         };
@@ -203,6 +220,7 @@ impl Adaptive {
             self.round.measure(call.number, target, running);
             self.served(call.number, time, now);
         } else {
+            // A call without the dependency, such as a cache hit, says nothing about its load.
             self.round.bypass(call.number, running);
         }
         if self.overload.is_none()
@@ -231,6 +249,7 @@ impl Adaptive {
                 self.median = self.median.max(time);
             }
         }
+        // The target is unreachable if halving the limit has not shortened the calls.
         if !self.target.is_unreachable() {
             self.floor = None;
         } else if time > target {
@@ -242,6 +261,7 @@ impl Adaptive {
     fn end_round(&mut self, median: Median, now: Instant) {
         let limit = self.limit;
         let used = self.round.busiest().min(self.limit);
+        // `calm` is the time since the latest decrease.
         let calm = self.decrease.map_or(Duration::MAX, |(at, _)| now - at);
         self.median = median.time;
         if calm >= QUOTA_PERIOD {
@@ -254,11 +274,15 @@ impl Adaptive {
         match self.target.judge(used, used == limit, median) {
             Change::Lower(lower) => self.lower(lower, now),
             Change::Restore(earlier) => self.search_from(earlier),
+            // The limit rises only if it was filled. Up to the ceiling, it rises by 2 %, rounded
+            // up.
             Change::RaiseBy(most) if used == limit && self.owed == 0 => {
                 let step = limit.saturating_sub(self.ceiling).min(most);
                 self.set_limit(limit + step.max(limit.div_ceil(50)));
             }
+            // The limit was not filled, and its latest decrease is old enough to be forgotten.
             Change::RaiseBy(_) if calm >= MEMORY => self.search_from(limit.max(INITIAL)),
+            // Setting the same limit begins the next round.
             Change::RaiseBy(_) | Change::Keep => self.set_limit(limit),
         }
     }
@@ -282,6 +306,8 @@ impl Adaptive {
                 5
             };
             self.lower(self.limit * tenths / 10, now);
+            // A limit of 1 can fall no further, so the overload is reported and the capacity
+            // forgotten.
             if self.limit == 1 {
                 self.ceiling = 0;
                 self.report(OverloadSignal::TimedOut, FAILURE_REPORT, now);
@@ -306,6 +332,7 @@ impl Adaptive {
                 // Rejections whose successes are still owed show that the previous decrease was too
                 // small.
                 let excess = (self.owed / SUCCESSES_PER_REJECTION).min(self.limit / 2);
+                // The limit falls by a tenth or by the excess, and at least by one slot.
                 let tenths = self.limit + self.tenths;
                 self.lower(self.limit - (tenths / 10).max(excess).max(1), now);
                 self.owed = 0;
@@ -328,6 +355,8 @@ impl Adaptive {
         self.report(OverloadSignal::Overloaded, FAILURE_REPORT, now);
     }
 
+    /// Lowers the limit, and expects the next overload a little above the new one, but no higher
+    /// than the old one.
     fn lower(&mut self, limit: usize, now: Instant) {
         self.ceiling = self.limit.min(limit + limit / 8 + 2);
         self.decrease = Some((now, self.round.latest()));
@@ -341,6 +370,7 @@ impl Adaptive {
         self.set_limit(limit);
     }
 
+    /// Sets the limit, between 1 and the maximum, and begins a new round.
     fn set_limit(&mut self, limit: usize) {
         self.limit = limit.min(self.maximum).max(1);
         self.peak = self.peak.max(self.limit);

@@ -6,6 +6,19 @@
 //! A record that fits neither its partition's share nor the pool becomes the *overdraft*, of which there is one at a time. The
 //! consumer's position stays before it. If it fails while another partition needs the overdraft, its copy can therefore be dropped and
 //! made again later. Stuck partitions thus cannot stop a healthy one, however large the records are.
+//!
+//! The terms of this module:
+//!
+//! - Each partition has a *share* of the memory budget, and the *pool* is the memory that any
+//!   partition may use beyond its share.
+//! - A partition's *lease* is its fetched records that the consumer has ready to deliver.
+//! - A *route* is a set of partitions that share a handler and its limits.
+//! - A *slot* is the right to run one of a route's concurrent handler calls.
+//! - A record is *fresh* if it waits for its first attempt, and no earlier record of its key blocks
+//!   it.
+//! - A *probe* is a call that tests whether an outage has ended.
+//! - A route is *stopped* while it is paused or must wait.
+//! - A *job* is a processor that stops at the end of its topics.
 
 mod arrivals;
 
@@ -64,8 +77,11 @@ struct MemoryRoom {
 /// The one record beyond the budget. Its partition has no other pending record.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Overdraft {
+    /// The id of the record's partition.
     pub(super) partition: usize,
+    /// The number of the record's receipt.
     pub(super) number: u64,
+    /// The record's size, which the budget does not count.
     pub(super) bytes: u64,
     /// The end of the record's latest backoff.
     pub(super) retry_at: Option<Instant>,
@@ -74,7 +90,8 @@ pub(super) struct Overdraft {
     is_passed: bool,
 }
 
-/// A failed overdraft whose copy was dropped.
+/// A failed overdraft whose copy was dropped. The consumer offers the record again, and it then
+/// continues with these counters of its `PendingRecord`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DeferredRecord {
     receipt: Receipt,
@@ -94,7 +111,9 @@ impl Route {
 }
 
 impl<T> Partition<T> {
-    /// Whether the partition has less than its part of the records that are [enough](Route::enough) for its route.
+    /// Whether the partition has less than its part of the records that are [enough](Route::enough)
+    /// for its route. The partitions that claim a slot have equal parts, and a part is at least one
+    /// batch.
     pub(super) fn is_running_low(&self, routes: &[Route]) -> bool {
         let fresh = self.queue.fresh();
         let route = &routes[self.route.0];
@@ -102,8 +121,9 @@ impl<T> Partition<T> {
             || fresh.saturating_mul(route.slot_claims.len().max(1)) < route.enough()
     }
 
-    /// The room that the partition waits for. It continues only with room for more than one record, so that each finished record does
-    /// not cause a round.
+    /// The room that the partition waits for. It continues only with room for more than one record,
+    /// so that each finished record does not cause a round. Returns `None` if no record has failed
+    /// to fit.
     #[inline]
     pub(super) fn awaited_bytes(&self, budget: &Budget) -> Option<u64> {
         let needed = self.assigned.needed?;
@@ -155,6 +175,7 @@ impl<T> Scheduler<T> {
         };
         MemoryRoom {
             total: reserved + budget.pool_free().saturating_sub(left),
+            // One round takes at most half of what the partition may use of the pool.
             round: reserved + budget.pool_free().saturating_sub(left_by_round) / 2,
         }
     }
@@ -166,7 +187,8 @@ impl<T> Scheduler<T> {
     pub(super) fn pool_left_by(&self, id: usize) -> u64 {
         let partition = &self.partitions[id];
         let route = self.route_of(id);
-        // A batch can be larger than the memory, so only a route without neighbours may use everything to fill one.
+        // A batch can be larger than the memory, so only a route without neighbours may use
+        // everything to fill one. `needed` is the number of records that keep the slots busy.
         let needed = if self.routes.len() == 1 {
             route.enough()
         } else {
@@ -189,6 +211,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Whether the partition has room for a record of this size.
     pub(super) fn fits(&self, id: usize, bytes: u64) -> bool {
         bytes <= self.room(id).total
     }
@@ -207,7 +230,9 @@ impl<T> Scheduler<T> {
         ended.map_or(0, |overdraft| overdraft.bytes)
     }
 
-    /// Whether there is no overdraft, or one that is in backoff or whose route is stopped.
+    /// Whether a record may become the overdraft. That requires that there is none, or that the
+    /// present one can be dropped: it is in no call or write, and it waits for a retry or for its
+    /// stopped route.
     pub(super) fn can_overdraw(&self) -> bool {
         self.overdraft.is_none_or(|overdraft| {
             let partition = &self.partitions[overdraft.partition];
@@ -225,6 +250,7 @@ impl<T> Scheduler<T> {
         {
             return true;
         }
+        // A record that does not fit can still become the overdraft of an empty partition.
         partition.awaited_bytes(&self.budget).is_some_and(|bytes| {
             !self.fits(id, bytes)
                 && (partition.records() > 0
@@ -247,11 +273,14 @@ impl<T> Scheduler<T> {
     /// has run out of records and expects more from the next round.
     pub(super) fn request_records(&mut self, id: usize) -> bool {
         let partition = &self.partitions[id];
+        // A round is of no use if the consumer has no records of the partition. A paused partition
+        // may need a resume even then.
         if (partition.assigned.backlog == Backlog::None && !partition.assigned.is_paused)
             || !self.wants_records(id)
         {
             return false;
         }
+        // `park` may have stopped the consumer from offering the partition's records.
         self.recall_lease(id);
         let partition = &self.partitions[id];
         if partition.assigned.is_paused {
@@ -265,6 +294,8 @@ impl<T> Scheduler<T> {
         // periodic round.
         self.is_intake_due |=
             is_empty || self.route_of(id).fresh < self.route_of(id).low_water(&self.limits);
+        // New records could not start during an outage, or while unacknowledged writes fill the
+        // memory.
         is_empty && !partition.permits.is_probing() && partition.wait != Some(Wait::SideWrites)
     }
 
@@ -273,7 +304,8 @@ impl<T> Scheduler<T> {
         self.is_intake_due
     }
 
-    /// Whether the handlers have more records than they can start.
+    /// Whether the handlers have more records than they can start. In a consumer group, one such
+    /// route suffices, and a paused route counts too.
     pub fn is_saturated(&self) -> bool {
         match self.limits.source {
             Source::Log => self
@@ -304,6 +336,7 @@ impl<T> Scheduler<T> {
             self.derive(id);
             return None;
         }
+        // If the next record still does not fit, `oversized` notes its size again.
         self.partitions[id].assigned.needed = None;
         let route = self.route_of(id);
         let limits = &self.limits;
@@ -327,7 +360,8 @@ impl<T> Scheduler<T> {
         tracker.is_some_and(|tracker| tracker.check_log_end(end))
     }
 
-    /// Applies a jump of the consumer's position.
+    /// Applies a jump of the consumer's position. A jump is a change that no record explains, such
+    /// as a seek, a reset or a truncation.
     pub fn follow(&mut self, name: &TopicPartition, to: Position, cause: JumpCause) {
         let Some(&id) = self.by_name.get(name) else {
             return;
@@ -346,6 +380,7 @@ impl<T> Scheduler<T> {
         {
             return tracker.follow(Position::new(bound, to.leader_epoch), cause);
         }
+        // After a rewind, offsets that were already read are read again, possibly from another log.
         let is_rewind = tracker.next_offset() > Some(to.offset)
             || matches!(cause, JumpCause::NewTopic | JumpCause::TopicIdChange);
         tracker.follow(to, cause);
@@ -354,11 +389,14 @@ impl<T> Scheduler<T> {
             tracker.finish(deferred.receipt);
         }
         let assigned = &mut partition.assigned;
+        // These values describe records from before the jump.
         assigned.needed = None;
         assigned.claim = None;
         assigned.last_finish = None;
         assigned.last_error = None;
         self.revision += 1;
+        // No commit depends on the records from before a rewind, so those that wait for a
+        // transaction are dropped.
         self.prune_stage(id);
         self.delays.reset(id, &mut self.partitions[id], is_rewind);
         if is_rewind {
@@ -406,12 +444,15 @@ impl<T> Scheduler<T> {
         let Some(&id) = self.by_name.get(name) else {
             return Oversized::Wait;
         };
+        // Freeing the memory of finished records may make room.
         self.partitions[id].compact(&mut self.budget);
         let partition = &self.partitions[id];
         let deferred = partition.assigned.deferred;
         let tracker = partition.tracker();
         let is_deferred = deferred.is_some_and(|record| record.receipt.offset == offset);
         let is_known = tracker.is_some_and(|tracker| tracker.is_known(offset, leader_epoch, key));
+        // A record that needs no call, or is beyond a job's end, is dropped and takes no memory.
+        // The quota is only a part of the room, so the record may also fit after all.
         if (is_known && !is_deferred) || offset >= partition.bound() || self.fits(id, bytes) {
             return Oversized::Deliver;
         }
@@ -427,11 +468,13 @@ impl<T> Scheduler<T> {
                     self.defer_overdraft();
                     return Oversized::Overdraw;
                 };
+                // An earlier claim goes first, so its partition gets a turn in the next round.
                 self.recall_lease(earlier);
             }
         }
         let partition = &mut self.partitions[id];
         partition.assigned.needed = Some(bytes);
+        // A partition that has never started a record counts as stalling from now on.
         partition.advanced_at.get_or_insert(now);
         self.refresh(id);
         Oversized::Wait
@@ -447,6 +490,7 @@ impl<T> Scheduler<T> {
             return;
         }
         let id = overdraft.partition;
+        // The record is in backoff, or else it is the only one in its partition's queue.
         let in_backoff = overdraft
             .retry_at
             .and_then(|due| self.backoffs.remove(&(due, overdraft.number)));

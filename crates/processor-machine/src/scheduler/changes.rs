@@ -1,6 +1,9 @@
 //! Lists the partitions that have changed, so that a periodic task need not visit the others.
 //!
-//! A record is *staged* from the end of its last handler call until its outputs are durable.
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! *review* is the periodic check of which partitions to pause. An *intake round* is one pass in
+//! which the processor takes records from the consumer. A partition's *gate* limits which of its
+//! records may start while outputs fill the memory.
 
 use kafka_types::TopicPartition;
 
@@ -13,6 +16,7 @@ pub(super) const SWEPT: usize = 500;
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Sweep {
+    /// The visits that the runs since the latest pass have saved up.
     credit: usize,
 }
 
@@ -43,6 +47,7 @@ pub(super) enum List {
     Gated,
 }
 
+/// The number of variants of [`List`].
 const LISTS: usize = 5;
 
 /// The lists that every change of a partition concerns.

@@ -13,6 +13,11 @@
 //! A *permit* is the retry budget's consent to one call that is likely to fail. The *overdraft* is
 //! the one record that the processor may hold beyond its memory budget. A key's *onset* is the time
 //! of its first failure since its last success.
+//!
+//! A partition's *share* is its own part of the memory budget. A record is *staged* from the end of
+//! its last handler call until its outputs are durable. A partition's *gate* limits which of its
+//! records may start while outputs fill the memory. A *slot* is the right to run one of a route's
+//! concurrent handler calls.
 
 mod failures;
 mod relief;
@@ -65,6 +70,7 @@ pub enum WhenFull {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Setback<'a> {
     pub(super) fault: Fault<'a>,
+    /// Whether the failure counts as the record's fault or as an outage.
     pub(super) blame: Blame,
     pub(super) attempts_left: u32,
     /// The rest of the record's retry deadline.
@@ -87,11 +93,13 @@ struct Hurried<T> {
 }
 
 impl<T> Partition<T> {
+    /// The failed records that are not sacrificed, and the records that wait for a failing key.
     fn stuck_records(&self) -> usize {
         self.assigned.failures.staying() + self.queue.behind_failures()
     }
 
-    /// Whether the holes of the stuck records crowd commit metadata of this length.
+    /// Whether the holes of the stuck records crowd commit metadata of this length. A *hole* is a
+    /// gap between the ranges of finished offsets that the metadata lists.
     fn is_metadata_crowded(&self, limit: usize) -> bool {
         let span = self.tracker().map_or(0, Tracker::span);
         let part = limit * METADATA_PART.0 / METADATA_PART.1;
@@ -167,12 +175,15 @@ impl<T> Scheduler<T> {
         let free = if self.is_full(id) {
             0
         } else {
+            // Beyond its share, the partition counts on memory only while all partitions together
+            // use less than a third of the budget.
             let unused = (self.limits.bytes / 3).saturating_sub(budget.used());
             budget.reserved(partition.bytes).max(unused)
         };
         let stuck = (partition.stuck_records() + staged) as u64;
         // The overdraft has no size in the budget.
         let bytes = partition.bytes.max(1);
+        // Each stuck record is taken to have the partition's average size.
         let stuck_bytes = bytes.saturating_mul(stuck) / partition.records().max(1) as u64;
         stuck_bytes.saturating_mul(MEMORY_PART.1) >= (bytes + free).saturating_mul(MEMORY_PART.0)
     }
@@ -190,6 +201,7 @@ impl<T> Scheduler<T> {
         let route = *route;
         // A partition that awaits a success is content with less room, which must not make it seem less crowded.
         let awaits_success = std::mem::take(&mut failures.awaits_success);
+        // A partition hurries one retry at a time.
         if queue.hurried_retry().is_none()
             && (queue.has_retry() || failures.has_candidates())
             && self.is_crowded(id)
@@ -203,6 +215,7 @@ impl<T> Scheduler<T> {
     #[inline]
     pub(super) fn make_room(&mut self, route: RouteId, now: Instant) {
         while let Some(id) = self.routes[route.0].relief.take_turn(now) {
+            // The partition may have been removed since it joined the line, and its id reused.
             if self
                 .partitions
                 .get(id)
@@ -223,6 +236,7 @@ impl<T> Scheduler<T> {
         if partition.queue.hurried_retry().is_some() || !self.is_crowded(id) {
             return;
         }
+        // If neither way finds a record, `NoSuccess` prevails, because a success would then help.
         let found = match self.take_ending(id, now) {
             Ok(hurried) => Ok(hurried),
             Err(obstacle) => self.sacrifice(id, now).map_err(|other| other.max(obstacle)),
@@ -238,6 +252,8 @@ impl<T> Scheduler<T> {
             }
             Err(Obstacle::NoSuccess) => {
                 self.partitions[id].assigned.failures.awaits_success = true;
+                // While it awaits a success, the partition is content with less room, so it may now
+                // take records.
                 if !has_awaited_success {
                     self.refresh(id);
                 }
@@ -283,6 +299,7 @@ impl<T> Scheduler<T> {
         let candidate = assigned.failures.oldest_candidate(is_waiting);
         let (number, due) = candidate.ok_or(Obstacle::NoRecord)?;
         let mut failed = assigned.failures.get(number).ok_or(Obstacle::NoRecord)?;
+        // A record is paid for only once.
         if failed.status != GiveUpStatus::Sacrificed {
             self.pay_for_sacrifice(id, failed.onset, now)?;
             failed.status = GiveUpStatus::Sacrificed;
@@ -307,6 +324,8 @@ impl<T> Scheduler<T> {
             return Err(Obstacle::NoRecord);
         }
         let route = &mut self.routes[self.partitions[id].route.0];
+        // Without a later success, the failures may be an outage. Only the long grace overrules
+        // that, and only while the circuit breaker is closed.
         let may_be_bad = route.relief.has_overtaken(onset)
             || (now >= onset.at + LONG_GRACE && !route.is_breaker_open());
         if !may_be_bad {

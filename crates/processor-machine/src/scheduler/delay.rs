@@ -5,6 +5,10 @@
 //! A record's age counts from its timestamp, or from when a member first saw the log end beyond it, if that is earlier or the
 //! timestamp is missing. Counting from when it becomes the first in line would let one wrong clock cost a delay for each record. Only
 //! such records make commits carry those [observed log ends], without which each new owner would begin the wait again.
+//!
+//! A *route* is a set of partitions that share a handler and its limits. A *slot* is the right to
+//! run one of a route's concurrent handler calls. A *job* is a processor that stops at the end of
+//! its topics.
 
 mod observed_ends;
 
@@ -34,7 +38,7 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogId {
-    /// The CRC-32 of the topic's id.
+    /// The CRC-32 of the topic's id; 0 if that is unknown.
     pub(crate) topic: u32,
     pub(crate) leader_epoch: Option<i32>,
 }
@@ -75,6 +79,8 @@ impl LogView {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Due {
+    /// The records with a timestamp up to this one are due. It is -1 if the delay reaches back
+    /// before 1970.
     latest_timestamp: i64,
     /// The records before this offset were seen at least one delay ago.
     seen_end: i64,
@@ -97,7 +103,8 @@ impl Due {
         self
     }
 
-    /// Whether the record is due. A negative timestamp is a missing one.
+    /// Whether the record is due: its timestamp is old enough, it was seen long enough ago, or it
+    /// is beyond a job's end. A negative timestamp is a missing one.
     #[inline]
     pub fn includes(self, offset: i64, timestamp: i64) -> bool {
         (0..=self.latest_timestamp).contains(&timestamp)
@@ -143,6 +150,7 @@ impl Delays {
         }
     }
 
+    /// Returns the observed log ends that `suspend` has kept to a partition that is assigned again.
     pub(super) fn resume<T>(&mut self, partition: &mut Partition<T>) {
         if let Some((observed_ends, _)) = self.departed.remove(&partition.name) {
             partition.assigned.delay.observed_ends = observed_ends;
@@ -202,6 +210,7 @@ impl<T> Scheduler<T> {
         if let Some(delay) = self.route_of(id).limits.delay {
             self.delays.now = Some(view.now);
             let observed_ends = &mut self.partitions[id].assigned.delay.observed_ends;
+            // The partition's commit metadata may change, even if its offset does not.
             if observed_ends.are_stored() {
                 self.changes.add_to(List::Commit, id);
             }
@@ -250,7 +259,9 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Notes the leader epoch of the record that is passed to [`delay`](Self::delay) next.
+    /// Notes the leader epoch of the record that is passed to [`delay`](Self::delay) next. A later
+    /// epoch than that of an observed log end shows that the log was truncated, so the record's
+    /// wait begins now.
     #[doc(hidden)]
     pub fn see_epoch(&mut self, name: &TopicPartition, offset: i64, epoch: i32, mut view: LogView) {
         let Some(id) = self.assigned_id(name) else {
@@ -274,8 +285,11 @@ impl<T> Scheduler<T> {
         self.see(id, view);
         let delay = self.route_of(id).limits.delay.unwrap_or_default();
         let observed_ends = &mut self.partitions[id].assigned.delay.observed_ends;
+        // The record itself shows that the log has reached the next offset, even if `view` has no
+        // end.
         observed_ends.add(offset.saturating_add(1), view, delay);
         observed_ends.wait_for(offset, timestamp, delay);
+        // A negative timestamp is a missing one, and counts as the present.
         let since_stamped = u64::try_from(timestamp).map_or(Duration::ZERO, |millis| {
             wall.since(WallTime::from_nanos(millis.saturating_mul(1_000_000)))
         });
@@ -297,6 +311,7 @@ impl<T> Scheduler<T> {
             && wall.since(wall_then) > now - then + CLOCK_STEP
             && let Some(&(last, _)) = self.delays.waiting.last()
         {
+            // `last` is the latest due time, so this ends every wait.
             self.end_delays(last);
         }
     }

@@ -10,6 +10,12 @@
 //!
 //! "The failure policy" in `docs/design/processor.md` gives the reasons, and `tests/dependency.rs` simulates the failures that the
 //! rules are for.
+//!
+//! The *dependency* is the service that a route's handler calls. A *route* is a set of partitions
+//! that share a handler and its limits. A *slot* is the right to run one of a route's concurrent
+//! handler calls. A *sink* is a handler that stores batches with records of any partitions, and its
+//! calls are *writes*. A *probe* is a call that tests whether an outage has ended. An error is
+//! *ordinary* if the handler has not marked its cause.
 
 mod breaker;
 mod budget;
@@ -49,7 +55,8 @@ pub(super) struct FailedWrites {
 }
 
 impl FailedWrites {
-    /// Counts a write. If the whole store may be failing, this returns the step of the backoff for which all writes wait.
+    /// Counts a write. If the whole store may be failing, this returns the step of the backoff for
+    /// which all writes wait. Step 0 is the shortest backoff.
     pub(super) fn ended(&mut self, call: &Call, outcome: Outcome) -> Option<u32> {
         match outcome {
             Outcome::Succeeded => {
@@ -68,16 +75,19 @@ impl FailedWrites {
             Outcome::Failed if call.records > 1 => {
                 self.errors = self.errors.saturating_add(1);
                 self.is_recovery_awaited |= self.do_errors_suggest_outage();
+                // The first error delays nothing, and each later one causes the shortest backoff.
                 (self.errors > 1).then_some(0)
             }
             _ => None,
         }
     }
 
+    /// Whether a write has met an outage, and none has succeeded since.
     pub(super) const fn is_down(&self) -> bool {
         self.outages > 0
     }
 
+    /// Like `is_down`, but two ordinary errors suffice too.
     pub(super) const fn may_be_down(&self) -> bool {
         self.is_down() || self.errors > 1
     }
@@ -97,9 +107,12 @@ impl FailedWrites {
 #[derive(Debug, Clone, Copy)]
 struct Rejections {
     since: Instant,
+    /// The number of the call that was rejected last. Only a later call's success ends the
+    /// rejections.
     latest_call: u64,
 }
 
+/// The failure policy's state for one route.
 #[derive(Debug, Default)]
 pub(super) struct Dependency {
     breaker: Option<Breaker>,
@@ -156,6 +169,7 @@ impl Dependency {
         // The failed calls are laid end to end, as if they shared half of the slots. If they then
         // reach beyond the present, they have used more than that half.
         let end = from + time.mul_f64(2.0 / slots as f64);
+        // The period continues if this call began within it. Otherwise a new one begins.
         let start = earlier
             .filter(|time| time.end >= call.started)
             .map_or(now, |time| time.start);

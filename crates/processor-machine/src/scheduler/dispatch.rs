@@ -2,7 +2,10 @@
 //!
 //! A failed batch is narrowed down by the sink's search.
 //!
-//! A *permit* is the retry budget's consent to one call that is likely to fail.
+//! A *permit* is the retry budget's consent to one call that is likely to fail. A *slot* is the
+//! right to run one of a route's concurrent handler calls. A *route* is a set of partitions that
+//! share a handler and its limits. In a *long turn*, one partition has its route to itself while
+//! its calls return at once. A batch's *search* retries it in parts, to find the bad record.
 
 use std::time::Instant;
 
@@ -23,6 +26,8 @@ impl<T> Scheduler<T> {
         let state = &self.routes[route.0];
         let has_rate = state.limiter.is_some() || self.limiter.is_some();
         let (batch, purpose) = partition.pop(state.batch_size, has_rate)?;
+        // A retry, or a first attempt that follows a failed one, is no sign that the partition
+        // advances.
         if batch.first.retries == 0 && !partition.permits.is_failing() {
             partition.advanced_at = Some(now);
         }
@@ -43,11 +48,15 @@ impl<T> Scheduler<T> {
     pub(super) fn finished(&mut self, id: usize, end: CallEnd<'_>) {
         match self.routes[end.call.route.0].dispatch {
             Dispatch::Single => {}
+            // The records may be a part of a search. The rest of this function limits a partition's
+            // slots, which does not apply to a sink's shared writes.
             Dispatch::Batch => self.write_finished(id, end),
             Dispatch::Sink => return self.write_finished(id, end),
         }
         let partition = &self.partitions[id];
         let route = &mut self.routes[end.call.route.0];
+        // While others have traffic, a partition may use more than half of the slots only after a
+        // success at that load. The `+ 1` is the call that has just ended.
         if end.outcome != Outcome::Succeeded {
             route.slot_claims.failed(id);
         } else if partition.running - partition.detached + 1 >= half(route.limits.concurrency) {
@@ -63,6 +72,7 @@ impl<T> Scheduler<T> {
         }
         let route = &mut self.routes[end.call.route.0];
         route.slot_claims.failed(id);
+        // A divided call is one whose records have had different results.
         let may_have_bad_record = end.outcome == Outcome::Failed || end.call.is_divided();
         if route.dispatch == Dispatch::Batch && may_have_bad_record {
             return self.write_again(id, batch, end);

@@ -4,7 +4,10 @@
 //! starts no call that might not end in time, and waits for none that cannot start.
 //!
 //! A *drain* is the time in which a partition's calls may end before it is released. A *slot* is
-//! the right to run one of a route's concurrent handler calls.
+//! the right to run one of a route's concurrent handler calls. A *route* is a set of partitions
+//! that share a handler and its limits. A *sink* is a handler that stores batches with records of
+//! any partitions, and its calls are *writes*. A *job* is a processor that stops at the end of its
+//! topics. A partition is *open* while it may start calls.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -113,6 +116,8 @@ impl<T> Scheduler<T> {
 
     /// Ends a call that has no result. Its records are retried, unless a share group is stopping, whose close releases them.
     pub fn abandon(&mut self, work: Work<T>, now: Instant) {
+        // A record that was taken back after its handler had returned is not called again, because
+        // later records of its key may have run.
         if let Some(work) = self.abandon_recalled(work, now) {
             self.settle(work, self.abandonment(), now);
         }
@@ -159,6 +164,7 @@ impl<T> Scheduler<T> {
 
         let half = (period.end - period.start) / 2;
         let write_time = self.partitions[id].stage.write_time.expected(now);
+        // No call starts within `margin` of the deadline. With `None`, no call starts at all.
         let margin = match drain {
             Drain::Running => None,
             // The intake of all partitions waits for a revocation, and the next owner reads a backlog just as well.
@@ -197,6 +203,7 @@ impl<T> Scheduler<T> {
         self.partitions[id].assigned.is_open = last_start.is_some();
         self.refresh(id);
         let will_start = last_start.is_some_and(|last| match self.wait_of(id) {
+            // `Drain::All` includes the retries, so it also waits through backoffs and outages.
             Some(Wait::Backoff | Wait::Outage | Wait::StoreDown(_)) if drain == Drain::All => true,
             wait => wait.is_none_or(|wait| wait.ends_by(last)),
         });

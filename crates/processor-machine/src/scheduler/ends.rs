@@ -1,4 +1,7 @@
 //! Stops each partition at the end offset that it had when it was assigned, for `until_end`.
+//!
+//! A processor with that setting is a *job*. A *rewind* is a jump of the consumer's position to
+//! offsets that it has already read, or into a recreated topic.
 
 use kafka_types::TopicPartition;
 
@@ -14,10 +17,12 @@ pub struct Lookup(u64);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum End {
+    /// The processor is not a job.
     #[default]
     Unbounded,
     /// The partition takes no records yet.
     Unknown(Lookup),
+    /// The end offset, and the lookup that has found it.
     At(i64, Lookup, Cut),
 }
 
@@ -50,6 +55,8 @@ impl<T> Partition<T> {
         self.tracker().and_then(Tracker::next_offset)
     }
 
+    /// Whether all records before the end have been admitted, and none was dropped from memory to
+    /// be read again.
     pub(super) fn has_ended(&self) -> bool {
         let End::At(end, ..) = self.assigned.end else {
             return false;

@@ -6,6 +6,7 @@ use std::ops::Deref;
 /// The keys and ids of the partitions that have a key. With the key `()`, it is a set of partitions.
 #[derive(Debug)]
 pub(super) struct Index<K> {
+    /// The key of each partition, by its id.
     keys: Vec<Option<K>>,
     sorted: BTreeSet<(K, usize)>,
 }
@@ -24,7 +25,7 @@ impl<K: Ord + Copy> Index<K> {
         *self.keys.get(id)?
     }
 
-    /// `None` removes the partition.
+    /// Replaces the partition's key. `None` removes the partition.
     pub(super) fn set(&mut self, id: usize, key: Option<K>) {
         let old = self.key(id);
         if old == key {

@@ -6,6 +6,7 @@ use super::Scheduler;
 use crate::segments::Segments;
 use crate::tracker::Tracker;
 
+/// Lets tests measure and steer the scheduler. It is unrelated to the probes of an outage.
 #[derive(Debug, Default)]
 pub(crate) struct Probe {
     /// How often a partition was examined.

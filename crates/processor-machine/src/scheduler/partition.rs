@@ -7,6 +7,14 @@
 //! A *permit* is the retry budget's consent to one call that is likely to fail. A *probe* is a call
 //! that tests whether an outage has ended. The *overdraft* is the one record that the processor may
 //! hold beyond its memory budget.
+//!
+//! A record is *fresh* if it waits for its first attempt, and no earlier record of its key blocks
+//! it. A partition's *gate* limits which of its records may start while outputs fill the memory. A
+//! *sink* is a handler that stores batches with records of any partitions, and its calls are
+//! *writes*. A *drain* is the time in which a partition's calls may end before it is released. A
+//! *deferred* record is an overdraft that was dropped from memory, and will be read again. A record
+//! is *stale* if the consumer's position has jumped back since its admission, so that no commit
+//! depends on it.
 
 use std::time::{Duration, Instant};
 
@@ -47,6 +55,7 @@ pub(super) struct Partition<T> {
     pub(super) assigned: Assigned,
     /// How often the partition was revoked, which identifies its current assignment.
     pub(super) revocations: u64,
+    /// The records that wait for a call, except those in backoff.
     pub(super) queue: Queue<T>,
     pub(super) permits: Permits,
     /// The records that are waiting, running or in backoff.
@@ -61,10 +70,13 @@ pub(super) struct Partition<T> {
     pub(super) acquired: Acquired,
     /// The running calls that are [detached](super::Scheduler::detach).
     pub(super) detached: usize,
+    /// The counts and the state of the staged records.
     pub(super) stage: Stage,
+    /// The staged records that their entries in the segments cannot describe.
     pub(super) objects: Objects<T>,
     /// The open transactions that include the partition.
     pub(super) selections: usize,
+    /// Until when a drain lets the partition start calls.
     pub(super) closing: Option<Closing>,
     /// The fetched size of the batch that the consumer has partly delivered.
     pub(super) batch_bytes: u64,
@@ -82,6 +94,7 @@ pub(super) struct Partition<T> {
     pub(super) is_active: bool,
     /// The records that the partition contributes to `Route::fresh`.
     pub(super) counted_fresh: usize,
+    /// The partition's part in a sink's writes, and in the retries of a failed batch.
     pub(super) writer: Writer,
 }
 
@@ -92,14 +105,18 @@ pub(super) struct Assigned {
     pub(super) tracker: Option<Tracker>,
     /// Whether records may start. A drain or a shutdown closes the partition.
     pub(super) is_open: bool,
+    /// The scheduler has paused the partition in the consumer, which is not the application's
+    /// pause.
     pub(super) is_paused: bool,
     /// The partition is being handed back, so it takes no more records, and a sink writes those that it has without waiting.
     pub(super) is_draining: bool,
+    /// Where the partition stops under `until_end`.
     pub(super) end: End,
     pub(super) delay: Delay,
     /// The offset and the error of the partition's lowest failing record.
     pub(super) last_error: Option<(i64, String)>,
     pub(super) failures: Failures,
+    /// Whether the consumer has fetched records of the partition that it has yet to deliver.
     pub(super) backlog: Backlog,
     /// The scheduler's sequence number when the partition last took records.
     pub(super) served: u64,
@@ -216,7 +233,8 @@ impl<T> Partition<T> {
         self.assigned.is_open && !self.assigned.is_draining && self.may_read() && !self.is_delayed()
     }
 
-    /// How many more records the partition's commit metadata allows.
+    /// How many more records the partition's commit metadata allows. It is `usize::MAX` if the
+    /// metadata sets no limit.
     #[inline]
     pub(super) fn metadata_room(&self, limits: &Limits) -> usize {
         /// A full partition waits for room for more than `limit / STEP` records, or each finished record would cause an intake round.
@@ -284,7 +302,8 @@ impl<T> Partition<T> {
         }
     }
 
-    /// Takes the records of the next call. A retry goes first, because the retry budget has already made it wait for its turn.
+    /// Takes the records of the next call. A retry goes first, because the retry budget has already
+    /// made it wait for its turn. `has_rate` says that a rate limit applies.
     #[inline]
     pub(super) fn pop(&mut self, batch_size: usize, has_rate: bool) -> Option<(Batch<T>, Purpose)> {
         // A probe takes the newest record that can start.
@@ -301,6 +320,7 @@ impl<T> Partition<T> {
         let newest = self.startable_fresh().checked_sub(1)?;
         let batch = match batch_size {
             1 if self.permits.is_probing() => self.queue.pop_nth(newest),
+            // Under a rate limit, one key's backlog would otherwise get all calls.
             1 if has_rate => self.queue.pop_alternating(),
             1 => self.queue.pop_single(),
             _ => self.queue.pop_fresh(batch_size),
@@ -313,6 +333,7 @@ impl<T> Partition<T> {
     /// which it uses up a rate limit. Otherwise a partition with short calls would get the whole
     /// limit.
     pub(super) fn charge_slot(&mut self, duration: Duration, spacing: Duration) {
+        // Simultaneous calls count once, so each adds only its part.
         let share = match self.running - self.detached {
             0 | 1 => duration,
             calls => duration / u32::try_from(calls).unwrap_or(u32::MAX),

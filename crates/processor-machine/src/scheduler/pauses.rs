@@ -7,7 +7,19 @@
 //! A review visits the partitions that have changed, which is enough to resume in time. It visits all when a [`Sweep`] is due, and when
 //! something has changed that concerns all.
 //!
-//! The *overdraft* is the one record that the processor may hold beyond its memory budget.
+//! The terms of this module:
+//!
+//! - The *overdraft* is the one record that the processor may hold beyond its memory budget.
+//! - A *deferred* record is an overdraft that was dropped from memory, and will be read again.
+//! - A partition's *share* is its own part of the memory budget.
+//! - A *route* is a set of partitions that share a handler and its limits.
+//! - A *slot* is the right to run one of a route's concurrent handler calls.
+//! - A *hold* is a time in which a route starts no call.
+//! - A partition's *lease* is its fetched records that the consumer has ready to deliver.
+//! - An *intake round* is one pass in which the processor takes records from the consumer.
+//! - A *sink* is a handler that stores batches with records of any partitions, and its calls are
+//!   *writes*.
+//! - A partition is *full* if its memory or its commit metadata lets it take no record.
 
 use std::time::{Duration, Instant};
 
@@ -77,20 +89,26 @@ impl Shortage {
 pub(super) struct Reviews {
     /// The partitions to pause (`true`) and to resume (`false`), in order.
     pub(super) commands: Vec<(TopicPartition, bool)>,
+    /// Decides when a review visits all partitions.
     sweep: Sweep,
     conditions: Conditions,
     pressure: Pressure,
     /// The latest review has paused a partition during a shortage, which may not have been enough.
     has_relieved: bool,
+    /// A partition has a lease, is paused, or has a deferred record.
     has_backlog: bool,
 }
 
 /// What the decisions about all partitions depend on.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Conditions {
+    /// The bytes of each partition's share.
     share: u64,
+    /// The configured slots of all routes together.
     slots: usize,
+    /// The routes that are paused or held.
     stopped: RouteSet,
+    /// The overdraft has been in a call or a write for at least [`STALL`].
     is_overdraft_stalled: bool,
 }
 
@@ -146,6 +164,8 @@ impl Starved {
     ) -> Self {
         let mut starved = Self::default();
         let topic_of = |id: &usize| scheduler.partitions[*id].topic;
+        // The partitions are visited by topic, because one without a call time gets its topic's
+        // mean.
         let sorted = Vec::from_iter(scheduler.by_name.values().copied());
         for partitions in sorted.chunk_by(|one, next| topic_of(one) == topic_of(next)) {
             let index = topic_of(&partitions[0]);
@@ -161,6 +181,7 @@ impl Starved {
             let topic_call_time = times.sum::<Duration>().checked_div(count);
             for &id in partitions {
                 let partition = &scheduler.partitions[id];
+                // The partition wants records and has hardly any, and the consumer has none for it.
                 let lacks_records = partition.assigned.backlog == Backlog::None
                     && !partition.assigned.is_paused
                     && partition.queue.len() < route.batch_size.max(2)
@@ -196,6 +217,7 @@ impl Starved {
     }
 
     /// Whether the memory that the partition occupies in the buffer should go to the starved ones.
+    /// `memory` is the processor's whole budget.
     fn need_memory_of<T>(
         &self,
         partition: &Partition<T>,
@@ -214,6 +236,7 @@ impl Starved {
         let has_untried = self.untried_topics.iter().any(|id| *id != partition.topic);
         let is_slower =
             (self.fastest.is_some_and(is_faster) || has_untried) && call_time >= SLOWER_CALL;
+        // `supply` estimates how long the partition's records in the processor will keep it busy.
         let rounds =
             u32::try_from(partition.pending / partition.running.max(1)).unwrap_or(u32::MAX);
         let supply = call_time.saturating_mul(rounds.max(1));
@@ -232,7 +255,8 @@ impl Starved {
 }
 
 impl Reviews {
-    /// Whether something has happened since the previous review that can change the decision about any partition.
+    /// Whether something has happened since the previous review that can change the decision about
+    /// any partition. It also stores the present state for the next review.
     fn has_changed_for_all(
         &mut self,
         all: &[Route],
@@ -290,6 +314,7 @@ impl<T> Scheduler<T> {
         groups
     }
 
+    /// Queues a pause or a resume for `take_pauses`, if it changes the partition's state.
     pub(super) fn set_paused(&mut self, id: usize, is_paused: bool) {
         let partition = &mut self.partitions[id];
         if partition.assigned.is_paused != is_paused {
@@ -347,6 +372,8 @@ impl<T> Scheduler<T> {
         for id in ids {
             let partition = &mut self.partitions[id];
             partition.compact(&mut self.budget);
+            // A deferred record has no timer. The reviews end its backoff, so its partition stays
+            // on their list until then.
             if let Some(deferred) = &mut partition.assigned.deferred {
                 deferred.retry_at.take_if(|due| *due <= now);
             }
@@ -372,6 +399,7 @@ impl<T> Scheduler<T> {
                 && partition.assigned.backlog != Backlog::None
                 && !self.wants_records(id)
             {
+                // The consumer holds records that the partition cannot take now.
                 let is_delayed_long = partition.assigned.delay.until >= Some(now + STALL);
                 let is_full = self.is_full(id);
                 let is_held = || is_delayed_long || partition.is_held_by_failures(is_full, now);
@@ -385,6 +413,7 @@ impl<T> Scheduler<T> {
                     self.set_paused(id, true);
                 }
             }
+            // The compaction or the end of a backoff may have let the partition continue.
             self.derive(id);
             self.changes.add_to(List::Waiters, id);
             let assigned = &self.partitions[id].assigned;

@@ -34,9 +34,12 @@ struct Starts {
     count: u32,
 }
 
+/// Enforces one [`Rate`]. The scheduler reserves each call, and reports when its handler is
+/// entered.
 #[derive(Debug)]
 pub(super) struct Limiter {
     pub(super) rate: Rate,
+    /// The starts of the latest period, the oldest first.
     window: VecDeque<Starts>,
     /// The sum of the counts in `window`.
     started: u32,
@@ -67,6 +70,7 @@ impl Limiter {
         }
     }
 
+    /// How many more calls may start now.
     pub(super) const fn available(&self) -> u32 {
         self.rate
             .calls

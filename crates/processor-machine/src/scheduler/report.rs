@@ -1,6 +1,11 @@
 //! What the scheduler reports to metrics and health checks.
 //!
-//! A record is *staged* from the end of its last handler call until its outputs are durable.
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! *route* is a set of partitions that share a handler and its limits. A *slot* is the right to run
+//! one of a route's concurrent handler calls. A *sink* is a handler that stores batches with
+//! records of any partitions, and its calls are *writes*. A *job* is a processor that stops at the
+//! end of its topics. A partition is *full* if its memory or its commit metadata lets it take no
+//! record.
 
 use std::time::{Duration, Instant};
 
@@ -105,7 +110,9 @@ impl<T> Scheduler<T> {
         (*failed == offset).then_some(error)
     }
 
-    /// Whether records after the partition's oldest unfinished one have finished, and others still can.
+    /// Whether records after the partition's oldest unfinished one have finished, and others still
+    /// can. A partition that is full or in an outage counts only if a record has finished `since`
+    /// that time.
     pub fn is_overtaken(&self, name: &TopicPartition, since: Instant) -> bool {
         let Some(&id) = self.by_name.get(name) else {
             return false;
@@ -133,6 +140,7 @@ impl<T> Scheduler<T> {
     #[doc(hidden)]
     pub fn waits_for_metadata(&self, name: &TopicPartition) -> bool {
         self.get(name).is_some_and(|found| {
+            // The first case is that of unread records, and the second that of staged ones.
             let is_held_back = found.metadata_room(&self.limits) == 0
                 && found.is_reading()
                 && found.wait.is_some();
@@ -149,6 +157,7 @@ impl<T> Scheduler<T> {
             (self.is_full(id) || partition.assigned.is_paused)
                 && partition.is_reading()
                 && partition.pending > partition.running
+                // Otherwise the outputs or the commit metadata are the cause, and not the keys.
                 && partition.stage.bytes <= partition.bytes / 2
                 && partition.metadata_room(&self.limits) > 0
                 && matches!(
@@ -173,6 +182,7 @@ impl<T> Scheduler<T> {
         let mut unfinished = 0;
         for (_, partition) in partitions() {
             unfinished += partition.pending;
+            // An oversized record that was dropped from memory is still unfinished.
             if partition.assigned.deferred.is_some() {
                 unfinished += 1;
             }
@@ -189,6 +199,7 @@ impl<T> Scheduler<T> {
                 last_error: self.last_error(&partition.name, offset).map(str::to_owned),
             })
         });
+        // The delays are sorted by their ends, so each route keeps its earliest.
         let mut next_due = vec![None; self.routes.len()];
         for (until, id) in self.delays.waiting.iter() {
             let route = self.partitions[*id].route;

@@ -2,7 +2,8 @@
 //!
 //! A failed call waits until its backoff ends, and then in its partition's queue until it may
 //! start. A *permit* is the retry budget's consent to one call that is likely to fail. A *probe* is
-//! a call that tests whether an outage has ended.
+//! a call that tests whether an outage has ended. A *route* is a set of partitions that share a
+//! handler and its limits. A *slot* is the right to run one of a route's concurrent handler calls.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -50,6 +51,8 @@ impl<T> Scheduler<T> {
             record.retries = record.retries.saturating_add(1);
             record.has_delay = matches!(retry, Retry::After(_));
             record.is_isolated |= matches!(outcome, Outcome::Failed | Outcome::Named);
+            // Only the first unfinished record of a key *holds* it, so each key counts once in an
+            // outage.
             let is_outage = outcome == Outcome::Outage && record.holds_key;
             self.record_failed(id, record, is_outage, end);
         }
@@ -72,6 +75,7 @@ impl<T> Scheduler<T> {
             self.partitions[id].queue.push_retry(batch);
             self.refresh(id);
         }
+        // The outage explains the failed batches, so they are no longer retried in parts.
         if self.routes[route.0].dispatch != Dispatch::Single {
             self.end_searches(route);
         }
@@ -79,6 +83,8 @@ impl<T> Scheduler<T> {
 
     /// Puts a failed call into a backoff that ends at `due`.
     pub(super) fn retry_at(&mut self, due: Instant, id: usize, batch: Batch<T>) {
+        // The overdraft, the one record beyond the memory budget, may be dropped during its
+        // backoff. Its entry in `backoffs` is then found by this time.
         if let Some(overdraft) = self
             .overdraft
             .as_mut()

@@ -13,7 +13,7 @@ impl RetryBackoff {
         self.0.max.max(self.0.base)
     }
 
-    /// The nearest time that a backoff can have.
+    /// Limits `time` to the range from the base to the maximum.
     pub(super) fn clamp(self, time: Duration) -> Duration {
         time.clamp(self.0.base, self.max())
     }

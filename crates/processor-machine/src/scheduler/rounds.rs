@@ -3,6 +3,10 @@
 //! In a large assignment, the lease of a partition that takes no records is *deferred*: the
 //! consumer keeps it, but does not offer it again until the scheduler *recalls* it. Every way out
 //! of [`Backlog::Deferred`] is a recall, so no lease can be forgotten.
+//!
+//! A partition's *lease* is its fetched records that the consumer has ready to deliver. An *intake
+//! round* is one pass in which the processor takes records from the consumer. A partition has a
+//! *turn* in a round if the consumer offers it those records.
 
 use kafka_types::TopicPartition;
 
@@ -73,6 +77,7 @@ impl<T> Scheduler<T> {
     /// Returns the partitions with deferred leases that need a turn again, the least recently
     /// served first. They should precede the others.
     pub fn begin_round(&mut self) -> Vec<TopicPartition> {
+        // Freed memory may let full partitions continue. Deriving their state recalls their leases.
         for id in self.contenders() {
             self.derive(id);
         }
@@ -105,6 +110,7 @@ impl<T> Scheduler<T> {
                     partition.assigned.backlog = Backlog::Known;
                     true
                 }
+                // The consumer has offered none of the partition's records in this round.
                 Backlog::Known => {
                     ended.push(id);
                     false
@@ -118,7 +124,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Call this when rounds stop for a while, or a partition would keep its turn for records that do not come.
+    /// Forgets the backlog of every partition. Call this when rounds stop for a while, or a
+    /// partition would keep its claim to the next handler call for records that do not come.
     pub fn interrupt_rounds(&mut self) {
         for id in self.all() {
             if self.partitions[id].assigned.backlog != Backlog::None {

@@ -1,8 +1,15 @@
 //! The partitions that share a handler, its slots and its limits. A processor without routes has one.
 //!
-//! A *slot* is the right to run one of a route's concurrent handler calls. A *worker* is a task
-//! that runs such calls. A *sink* is a handler that stores batches with records of any partitions,
-//! and its calls are *writes*. A record is *fresh* if it may start its first attempt.
+//! The terms of this module:
+//!
+//! - A *slot* is the right to run one of a route's concurrent handler calls.
+//! - A *worker* is a task that runs such calls.
+//! - A *sink* is a handler that stores batches with records of any partitions, and its calls are
+//!   *writes*.
+//! - A record is *fresh* if it may start its first attempt.
+//! - A *hold* is a time in which a route starts no call.
+//! - An *intake round* is one pass in which the processor takes records from the consumer.
+//! - A partition's *slot time* is the time for which it has used slots.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -164,11 +171,13 @@ pub(super) struct Route {
     /// The limits as the application has set them. An adaptive limit may allow fewer slots.
     pub(super) limits: RouteLimits,
     pub(super) adaptive: Option<Box<Adaptive>>,
+    /// Whether a call has one record, a batch of one partition, or a sink's write.
     pub(super) dispatch: Dispatch,
     pub(super) batch_size: usize,
     /// Decides when a sink's next write is due, and with which records.
     pub(super) collector: Collector,
     pub(super) backoff: RetryBackoff,
+    /// The route's own rate limit.
     pub(super) limiter: Option<Limiter>,
     /// What the calls have shown about the service behind the handler, and which retries may
     /// therefore start.
@@ -183,6 +192,7 @@ pub(super) struct Route {
     pub(super) hold: Option<Hold>,
     /// The longest of the route's recent calls. Each shorter call lowers it by an eighth.
     recent_call_nanos: u64,
+    /// When a handler of the route last returned.
     last_return: Option<Instant>,
     /// The partitions that claim a slot, in order.
     pub(super) slot_claims: SlotClaims,
@@ -275,7 +285,8 @@ impl Route {
         }
     }
 
-    /// Whether the partition whose turn it is may take a slot.
+    /// Whether the partition whose turn it is may take a slot. That needs a free one, within the
+    /// partition's [`allowance`](Self::allowance).
     #[inline]
     pub(super) fn has_slot(&self) -> bool {
         let free = self.concurrency().saturating_sub(self.running);
@@ -298,13 +309,15 @@ impl Route {
         self.concurrency() == self.limits.concurrency
     }
 
-    /// How many of the `available` slots the partition may use.
+    /// How many of the `available` slots the partition may use. `available` counts the partition's
+    /// own slots and the free ones.
     #[inline]
     pub(super) fn allowance(&self, id: usize, available: usize) -> usize {
         let slots = self.limits.concurrency;
         if !self.has_allowances() {
             return available;
         }
+        // The reserve stays free for the next records of partitions that have caught up.
         let reserve = match self.source {
             Source::Log if self.is_at_maximum() => spare(slots),
             // In a share group the broker chooses the partition, so a record that is acquired for a reserved slot would usually have to wait.
@@ -346,7 +359,8 @@ impl Route {
         self.is_route_paused | self.is_processor_paused
     }
 
-    /// Starts no call before `until`. A longer hold stays.
+    /// Starts no call before `until`. A longer hold stays. `is_outage` says that a sink's write has
+    /// met an outage.
     pub(super) fn hold(&mut self, until: Instant, is_outage: bool) {
         self.hold = self.hold.max(Some(Hold { until, is_outage }));
     }
@@ -417,6 +431,7 @@ impl Route {
         let Some(adaptive) = &mut self.adaptive else {
             return false;
         };
+        // The only other failure under load is a timeout.
         if cause != OverloadSignal::Overloaded {
             adaptive.timed_out(call, now);
             return true;
@@ -427,6 +442,7 @@ impl Route {
             return true;
         }
         match wait_until {
+            // No slot is left to give up, so the route waits instead.
             Some(until) => {
                 self.hold(until, false);
                 true
@@ -516,6 +532,7 @@ impl<T> Scheduler<T> {
             match control {
                 Control::Pause if scope.is_some() => route.is_route_paused = true,
                 Control::Pause => route.is_processor_paused = true,
+                // Resuming one route also exempts it from a pause of the whole processor.
                 Control::Resume => {
                     if scope.is_some() {
                         route.is_route_paused = false;
@@ -536,6 +553,7 @@ impl<T> Scheduler<T> {
     pub fn workers(&self, route: RouteId) -> usize {
         let route = &self.routes[route.0];
         if route.is_exempt() {
+            // The last deliveries of a stopping share group start regardless of the slots.
             2 * route.running_bound
         } else {
             route.limits.concurrency.min(2 * route.running_bound)

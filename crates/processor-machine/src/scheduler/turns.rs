@@ -3,6 +3,10 @@
 //! Turns divide the slots among the partitions that have a record ready, so one that has caught up loses all its slots. If the calls
 //! of another partition then hang, its next record waits for their timeout. No call is interrupted, so the slots must be kept free
 //! before a hang begins. The [allowance](SlotClaims::allowance) does that.
+//!
+//! A *route* is a set of partitions that share a handler and its limits. A *slot* is the right to
+//! run one of a route's concurrent handler calls. A partition has *caught up* if it has started all
+//! its records, and it then counts as having *traffic* for a while.
 
 pub(super) mod current;
 
@@ -28,7 +32,9 @@ pub(super) const fn spare(slots: usize) -> usize {
 /// A partition's claim to the next slot. The lowest is served first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SlotClaim {
+    /// The slots that the partition uses.
     pub(super) running: usize,
+    /// For how long the partition has used slots.
     pub(super) slot_time: Duration,
     pub(super) partition: usize,
 }
@@ -41,7 +47,8 @@ pub(super) struct SlotClaims {
     /// Each partition's index in `heap`. A sift moves many claims, and would miss the CPU cache for
     /// each if the partitions held their places.
     places: Vec<Option<u32>>,
-    /// The two partitions that have caught up last, the later one first. One of them differs from any partition that wants a slot.
+    /// The two partitions that have caught up last, the later one first. One of them differs from
+    /// any partition that wants a slot. Each has the time until which it counts as having traffic.
     caught_up: [Option<(usize, Instant)>; 2],
     /// By partition: until when it may take more than half of the slots.
     proven_until: Vec<Option<Instant>>,
@@ -69,6 +76,7 @@ impl SlotClaims {
             .flatten()
             .find(|(other, until)| *other != id && Some(*until) > self.last_start);
         let reserve = match expected {
+            // No other partition has traffic.
             None => return available,
             Some((UNSEEN, _)) => 0,
             Some(_) => reserve,
@@ -82,6 +90,8 @@ impl SlotClaims {
         most.min(reserve.max(available.saturating_sub(reserve)))
     }
 
+    /// Notes the start of a call. The first one after an assignment begins the time in which slots
+    /// stay free for the new partitions.
     #[inline]
     pub(super) fn started(&mut self, now: Instant) {
         self.last_start = Some(now);

@@ -1,4 +1,8 @@
 //! Decides what follows a failed call: a retry, or giving its record up.
+//!
+//! A *route* is a set of partitions that share a handler and its limits. A *slot* is the right to
+//! run one of a route's concurrent handler calls. The *dependency* is the service that a route's
+//! handler calls. A *hold* is a time in which a route starts no call.
 
 use std::time::{Duration, Instant};
 
@@ -138,6 +142,8 @@ impl<T> Scheduler<T> {
         route
             .dependency
             .failed(&work.call, route.concurrency(), now);
+        // The size of later batches adapts to the failure, unless the handler has reported an
+        // outage.
         let batch_size = &mut route.collector.batch_size;
         let retry_at = now + route.backoff.max();
         if work.call.has_timed_out {
@@ -157,10 +163,13 @@ impl<T> Scheduler<T> {
         // Why this attempt is the record's last, if the failure is blamed on the record.
         let last = match time_left {
             Some(Duration::ZERO) => Some(Last::Deadline),
+            // The handler's delay would end after the deadline.
             Some(left) if fault.delay > Some(left) => Some(Last::Attempt),
             _ => is_spent.then_some(Last::Attempt),
         };
         let failures = &self.partitions[id].assigned.failures;
+        // A partition that failures have nearly filled can *sacrifice* a record, which makes this
+        // call its last.
         let is_sacrificed = work.len() == 1
             && fault.is_ordinary()
             && failures.is_sacrificed(work.first.receipt.number);
@@ -169,12 +178,16 @@ impl<T> Scheduler<T> {
         let blame = match fault.mark {
             Some(Mark::Outage) => Blame::Outage,
             Some(Mark::Permanent) => Blame::Record,
+            // The circuit breaker, if there is one, judges a failure that the handler has not
+            // marked.
             None => {
                 let blame = route.blame(&mut work, &self.partitions[id], last, now);
                 // The bad records of a crowded partition open the breaker, and would keep out the records that could close it.
                 if is_sacrificed { Blame::Record } else { blame }
             }
         };
+        // The retry deadline counts from the first failure that is the record's fault. A commit can
+        // store that time, so the partition has changed.
         if blame == Blame::Record
             && time_left.is_some()
             && let Some(tracker) = &mut self.partitions[id].assigned.tracker
@@ -189,15 +202,18 @@ impl<T> Scheduler<T> {
                 Retry::Within(delay)
             }
             (Some(delay), _) => Retry::After(delay),
+            // The last attempt is due no later than the deadline.
             (None, Some(left)) if blame == Blame::Record => Retry::Within(left),
             (None, _) => Retry::Backoff,
         };
         let (next, outcome) = match blame {
+            // The handler has reported an overload, and a lower limit or a hold is the remedy.
             Blame::Outage if fault.mark.is_some() && is_relieved => {
                 (Next::Overloaded, Outcome::Overloaded)
             }
             Blame::Outage if fault.mark.is_some() => (Next::Outage, Outcome::Outage),
             Blame::Outage => (Next::BreakerOpen, Outcome::Outage),
+            // Any record of the batch may be the bad one, so none uses an attempt.
             _ if work.len() > 1 => (Next::InParts, Outcome::Failed),
             Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
             Blame::Record if last.is_some() => {
@@ -212,6 +228,7 @@ impl<T> Scheduler<T> {
                 (Next::Backoff, Outcome::Failed)
             }
         };
+        // If failures fill the partition, it needs to know which record it may retry early.
         if work.len() == 1 {
             let setback = Setback {
                 fault,

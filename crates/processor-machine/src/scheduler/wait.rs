@@ -11,8 +11,19 @@
 //!
 //! A delay of single records needs no variant: put them into a [backoff](super::retries), which holds only their keys.
 //!
-//! A record is *staged* from the end of its last handler call until its outputs are durable. A
-//! *probe* is a call that tests whether an outage has ended.
+//! The terms of this module:
+//!
+//! - A record is *staged* from the end of its last handler call until its outputs are durable.
+//! - A *probe* is a call that tests whether an outage has ended.
+//! - A *route* is a set of partitions that share a handler and its limits.
+//! - A *slot* is the right to run one of a route's concurrent handler calls.
+//! - A *sink* is a handler that stores batches with records of any partitions, and its calls are
+//!   *writes*.
+//! - A *hold* is a time in which a route starts no call.
+//! - A *drain* is the time in which a partition's calls may end before it is released.
+//! - A partition's *gate* limits which of its records may start while outputs fill the memory.
+//! - The *pool* is the memory that any partition may use beyond its own share.
+//! - In a *long turn*, one partition has its route to itself while its calls return at once.
 
 use std::time::Instant;
 
@@ -93,7 +104,8 @@ impl Wait {
         }
     }
 
-    /// `None` if a long wait of this kind is trouble. `is_paced` says that queueing for calls is normal on this route.
+    /// The application's intent behind this wait; `None` if a long wait of this kind is trouble.
+    /// `is_paced` says that queueing for calls is normal on this route.
     fn intent(self, is_paced: bool) -> Option<Intent> {
         match self {
             Self::Paused => Some(Intent::Pause),
@@ -175,7 +187,8 @@ impl<T> Scheduler<T> {
         if route.long_turn.partition().is_some() {
             Some(Wait::Turn)
         } else if route.is_exempt() {
-            // Only the hold spaces a sink's failed writes.
+            // The last deliveries of a stopping share group ignore every wait but the hold, because
+            // nothing else spaces a sink's failed writes. Their first calls ignore that too.
             let hold = route.hold_wait()?;
             if self.has_untried() { None } else { Some(hold) }
         } else if let Some(wait) = route.own_wait() {
@@ -196,6 +209,8 @@ impl<T> Scheduler<T> {
         self.route_wait(route).is_none() && self.has_work(route)
     }
 
+    /// Whether a sink has a write that is due, or the partition whose turn it is has a record
+    /// ready.
     #[inline]
     fn has_work(&self, route: &Route) -> bool {
         if route.is_sink() {
@@ -236,6 +251,7 @@ impl<T> Scheduler<T> {
         RouteSet::from_iter(next)
     }
 
+    /// Why the partition's next call does not start; `None` if it can start now.
     pub(super) fn wait_of(&self, id: usize) -> Option<Wait> {
         let partition = &self.partitions[id];
         let route = self.route_of(id);
@@ -243,6 +259,7 @@ impl<T> Scheduler<T> {
         if route.is_paused() && !route.is_exempt() {
             return Some(Wait::Paused);
         }
+        // A sink's partitions share its writes, so they take no turns.
         let is_next = route.is_sink()
             || route
                 .slot_claims
@@ -276,6 +293,8 @@ impl<T> Scheduler<T> {
             || self.limiter.is_some()
             || route.is_sink();
         let is_paced = is_limited && route.calls_are_ending(now);
+        // An outage of a sink's whole store explains the partition's error, and is over. The
+        // partition only awaits its turn.
         let has_outlived_error =
             !route.dependency.writes.is_down() && partition.has_only_past_errors();
         let wait = match self.wait_of(id) {
@@ -283,6 +302,7 @@ impl<T> Scheduler<T> {
             wait => wait.unwrap_or(Wait::Turn),
         };
         let intent = wait.intent(is_paced)?;
+        // Only a pause explains the age of a record that is running or has failed.
         let is_untried =
             has_outlived_error || (!partition.is_busy() && partition.assigned.last_error.is_none());
         (is_untried || intent == Intent::Pause).then_some(intent)

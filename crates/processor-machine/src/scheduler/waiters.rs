@@ -3,7 +3,12 @@
 //! The first few take all that a call has freed, so visiting the rest would cost each call in proportion to their number. The index
 //! is brought up to date before each use, and a call pays nothing for it.
 //!
-//! The *overdraft* is the one record that the processor may hold beyond its memory budget.
+//! The *overdraft* is the one record that the processor may hold beyond its memory budget. Each
+//! partition has a *share* of the memory budget, and the *pool* is the memory that any partition
+//! may use beyond its share. A *route* is a set of partitions that share a handler and its limits.
+//! A partition's *lease* is its fetched records that the consumer has ready to deliver. A partition
+//! is *running low* if it has too few records to keep its handler busy, and only then may it use
+//! the pool. A partition was last *served* when it last took records.
 
 use super::Scheduler;
 use super::changes::List;
@@ -46,7 +51,8 @@ impl Waiters {
 
 impl<T> Scheduler<T> {
     /// The partition's key in each [`WaiterOrder`]. A partition that is not running low has records
-    /// to start, so its own changes list it in time.
+    /// to start, so its own changes list it in time. Returns `None` if the partition has been
+    /// removed, or would take no records even if it had room.
     fn waiter_keys(&self, id: usize) -> Option<[Option<(usize, u64)>; 4]> {
         let partition = self.partitions.get(id)?;
         if !partition.is_reading() || partition.is_deferred_in_backoff() {
@@ -62,6 +68,8 @@ impl<T> Scheduler<T> {
             && is_waiting
             && partition.is_running_low(&self.routes)
         {
+            // What the share lacks comes from the pool, which must also keep the part that this
+            // partition has to leave to others.
             let need = match bytes.saturating_sub(reserved) {
                 0 => 0,
                 lacking => lacking + self.pool_left_by(id),
@@ -78,6 +86,7 @@ impl<T> Scheduler<T> {
         Some(keys)
     }
 
+    /// Computes the keys of the partitions that have changed since the previous use.
     fn update_waiters(&mut self) {
         while let Some(id) = self.changes.pop(List::Waiters) {
             let keys = self.waiter_keys(id).unwrap_or_default();

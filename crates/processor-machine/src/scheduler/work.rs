@@ -1,4 +1,9 @@
 //! A handler call, as the scheduler hands it out and takes it back.
+//!
+//! A *route* is a set of partitions that share a handler and its limits. A *slot* is the right to
+//! run one of a route's concurrent handler calls. A *sink* is a handler that stores batches with
+//! records of any partitions, and its calls are *writes*. The *dependency* is the service that a
+//! route's handler calls.
 
 use std::time::{Duration, Instant};
 
@@ -11,6 +16,7 @@ use crate::state::Finish;
 #[non_exhaustive]
 pub struct Work<T> {
     pub(super) call: Call,
+    /// The partition of `first` and `rest`.
     pub(crate) owner: Owner,
     /// The call's first record.
     pub first: PendingRecord<T>,
@@ -23,9 +29,11 @@ pub struct Work<T> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Owner {
     pub(crate) partition: usize,
+    /// How often the partition had been revoked when the call started.
     pub(super) revocations: u64,
 }
 
+/// The state of a call, apart from its records.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Call {
     pub(super) route: RouteId,
@@ -36,15 +44,19 @@ pub(super) struct Call {
     pub(super) records: usize,
     /// The records with which the call started. `records` becomes 1 if they are settled singly.
     pub(super) size: u32,
+    /// The number of partitions that have records in the call.
     pub(super) partitions: u32,
     pub(super) stage: CallStage,
     /// The call's partition counts it as [detached](super::Scheduler::detach).
     pub(super) is_detached: bool,
+    /// A rate limit has reserved the call.
     pub(super) is_metered: bool,
     /// The call's place in a [long turn](super::turns::current), from 1; 0 if it is in none.
     pub(super) turn_place: u32,
+    /// See [`Work::wants_workers`].
     pub(super) wants_workers: bool,
     pub(super) has_timed_out: bool,
+    /// See [`Work::is_given_up_early`].
     pub(super) is_given_up_early: bool,
     pub(super) retry: Retry,
     pub(super) contact: Contact,
@@ -172,6 +184,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    /// Whether the records need no further call.
     pub(super) const fn is_finish(self) -> bool {
         matches!(self, Self::Succeeded | Self::GivenUp)
     }

@@ -3,6 +3,10 @@
 //! Once the route has *exempt* records, no pause or limit applies for the rest of the stop, and a
 //! hold delays only retries. The route therefore takes no other records, and forgets the others
 //! that wait or fail. The broker delivers each of them again.
+//!
+//! A *last delivery* is one that has reached the group's delivery count limit. A *route* is a set
+//! of partitions that share a handler and its limits. A *hold* is a time in which a route starts no
+//! call. A *drain* is the time in which a partition's calls may end before it is released.
 
 use std::collections::BTreeSet;
 
@@ -26,6 +30,7 @@ impl<T> Scheduler<T> {
         }
         self.revision += 1;
         self.end_turn(RouteId::ONLY);
+        // The other records are forgotten, first those in backoff and then those in the queues.
         let is_other = |_, partition: &_, batch: &_| !includes(&records, partition, batch);
         for (id, mut batch) in self.extract_backoffs(is_other) {
             for record in batch.records_mut() {
@@ -61,6 +66,7 @@ impl<T> Scheduler<T> {
     }
 }
 
+/// Whether any record of the partition's `batch` is among `records`.
 fn includes<T>(records: &BTreeSet<RecordId>, partition: &Partition<T>, batch: &Batch<T>) -> bool {
     batch
         .records()

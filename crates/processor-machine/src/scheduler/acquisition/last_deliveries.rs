@@ -3,6 +3,9 @@
 //! The broker makes a record's last delivery singly, so that a record that kills its consumer is dropped alone. Acquiring more beside
 //! it would undo that, and a larger response has a last delivery of each partition that has one. The partitions that are known to
 //! have them are *suspects*: their single polls alternate with ordinary polls of the others.
+//!
+//! A *last delivery* is one that has reached the group's delivery count limit. A *single poll*
+//! acquires at most one record.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,6 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// time for which a side keeps its turn while a slow broker responds to earlier requests.
 const LONGEST_TURN: Duration = Duration::from_secs(3);
 
+/// A record's offset and partition.
 #[doc(hidden)]
 pub type RecordId = (i64, TopicPartition);
 
@@ -35,6 +39,7 @@ pub enum Allowed {
 }
 
 impl Allowed {
+    /// The most records that the poll may acquire.
     pub const fn records(self) -> usize {
         match self {
             Self::Nothing => 0,
@@ -44,6 +49,9 @@ impl Allowed {
     }
 }
 
+/// Decides what each poll of a share group may acquire. The caller calls [`allowed`](Self::allowed)
+/// before a poll, and reports its records to [`delivered`](Self::delivered) and its end to
+/// [`polled`](Self::polled).
 #[doc(hidden)]
 pub struct LastDeliveries {
     /// The unfinished last deliveries, and the ends of their timeouts.
@@ -60,6 +68,7 @@ pub struct LastDeliveries {
 }
 
 impl LastDeliveries {
+    /// Begins with this many single polls. Only those that return a record count.
     pub const fn new(single_polls: usize) -> Self {
         Self {
             unfinished: Vec::new(),
@@ -115,6 +124,7 @@ impl LastDeliveries {
         now < end
     }
 
+    /// Whether the poll repeats its side's turn, after [`prolong_turn`](Self::prolong_turn).
     pub fn is_prolonged(&self, allowed: Allowed) -> bool {
         self.is_hurried(allowed) && self.turn_ends.is_some()
     }
@@ -123,7 +133,8 @@ impl LastDeliveries {
     ///
     /// A last delivery whose call has returned does not kill the process, so it stops only its own
     /// partition. A second one stops all partitions, because a restart during an outage would drop
-    /// both records.
+    /// both records. `is_only_retrying` returns whether every unfinished record of a partition has
+    /// been in a call that failed.
     pub fn allowed(
         &mut self,
         now: Instant,
@@ -135,9 +146,11 @@ impl LastDeliveries {
         self.suspects.retain(|_, until| now < *until);
         match &self.unfinished[..] {
             [_, _, ..] => Allowed::Nothing,
+            // The last delivery's call may not have returned yet.
             [((_, partition), _)] if !is_only_retrying(partition) => Allowed::Nothing,
             _ if self.single_polls > 0 => Allowed::One,
             _ if self.suspects.is_empty() => Allowed::All,
+            // The suspects get every second poll, but none while a last delivery is unfinished.
             [] if self.previous != Allowed::OneOfSuspects => Allowed::OneOfSuspects,
             _ => Allowed::AllButSuspects,
         }
@@ -147,6 +160,7 @@ impl LastDeliveries {
     pub fn is_hurried(&self, allowed: Allowed) -> bool {
         match allowed {
             Allowed::OneOfSuspects => true,
+            // The suspects have just returned a record, so they may have more.
             Allowed::AllButSuspects => {
                 self.previous == Allowed::OneOfSuspects && self.previous_had_records
             }
@@ -154,7 +168,8 @@ impl LastDeliveries {
         }
     }
 
-    /// The partitions from which the poll must acquire nothing.
+    /// The partitions from which the poll must acquire nothing. They always include those with an
+    /// unfinished last delivery.
     pub fn excluded(
         &self,
         allowed: Allowed,

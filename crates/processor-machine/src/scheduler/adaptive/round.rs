@@ -2,6 +2,10 @@
 //!
 //! A round samples the first calls that *start* in it. Earlier calls would reflect the previous limit, and the first calls to end
 //! would be the fast ones.
+//!
+//! The *limit* is the number of concurrent handler calls, and a *slot* is the right to run one. The
+//! *dependency* is the service that the handler calls. The *target* is the highest median that the
+//! application accepts. A call's *number* gives the order of its start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,9 +26,11 @@ pub(super) struct Median {
 }
 
 impl Median {
+    /// Finds the median of `times`, which must not be empty.
     fn of(times: &mut [Duration]) -> Self {
         times.sort_unstable();
         let middle = times.len() / 2;
+        // Of n samples, the number below the true median has a standard deviation of √n / 2.
         let spread = times.len().isqrt();
         Self {
             time: times[middle],
@@ -33,10 +39,12 @@ impl Median {
         }
     }
 
+    /// Whether this whole interval is below the `earlier` median, by the margin.
     pub(super) fn is_shorter_than(self, earlier: Self) -> bool {
         self.high.mul_f64(MARGIN) < earlier.time
     }
 
+    /// Whether this whole interval is above the `earlier` interval, by the margin.
     pub(super) fn is_longer_than(self, earlier: Self) -> bool {
         self.low > earlier.high.mul_f64(MARGIN)
     }
@@ -45,9 +53,11 @@ impl Median {
 #[derive(Debug, Default)]
 struct OpenCall {
     is_sampled: bool,
+    /// The handler's time; zero until it has returned.
     time: Duration,
 }
 
+/// What has happened since the round began.
 #[derive(Debug, Default)]
 struct Counts {
     /// The sampled calls that are running or have been measured.
@@ -68,11 +78,14 @@ struct Counts {
 pub(super) struct Round {
     /// The calls that have not ended, by their numbers. This includes those of earlier rounds.
     open: BTreeMap<u64, OpenCall>,
+    /// The open calls whose handlers have not returned.
     in_handler: usize,
+    /// The number of the latest call that has started.
     latest: u64,
     /// The latest call that started before this round.
     stale: u64,
     limit: usize,
+    /// The times of the sampled calls that the dependency has served.
     times: Vec<Duration>,
     counts: Counts,
 }
@@ -85,6 +98,7 @@ impl Round {
         self.times.clear();
     }
 
+    /// The number of calls to sample.
     fn size(&self) -> usize {
         self.limit.max(FEWEST_SAMPLES)
     }
@@ -138,14 +152,16 @@ impl Round {
         }
     }
 
-    /// Ends a call that has succeeded without the dependency.
+    /// Ends a call that has succeeded without the dependency. `running` is the slots in use,
+    /// including its own.
     pub(super) fn bypass(&mut self, number: u64, running: usize) {
         self.discard(number);
         self.counts.bypassed += 1;
         self.counts.busiest = self.counts.busiest.max(running);
     }
 
-    /// Ends a call that the dependency has served.
+    /// Ends a call that the dependency has served. `running` is the slots in use, including its
+    /// own.
     pub(super) fn measure(&mut self, number: u64, target: Duration, running: usize) {
         if let Some(time) = self.end(number) {
             self.times.push(time);
@@ -164,18 +180,22 @@ impl Round {
         self.counts.excused <= self.size() / 2
     }
 
-    /// The median, once the round is over. While the capacity is unknown, fewer calls suffice if all of them are fast.
+    /// The median, once the round is over. `is_searching` means that the dependency's capacity is
+    /// unknown. Fewer calls then suffice if all of them are fast.
     pub(super) fn median(&mut self, is_searching: bool) -> Option<Median> {
         let Counts { fast, served, .. } = self.counts;
         let size = self.size();
         let measured = self.times.len();
-        // A handler that needs no dependency at present must not stay at a low limit.
+        // A handler that needs no dependency at present must not stay at a low limit. Once the
+        // calls of earlier rounds have ended, it gets a median of zero.
         let is_bypassed = served == 0 && self.counts.bypassed >= size;
         if is_bypassed && self.open.range(..=self.stale).next().is_none() {
             return Some(Median::default());
         }
         let is_brief = is_searching && fast == measured;
         let sample_size = if is_brief { self.limit } else { size };
+        // Once most of the sample has met the target, the other calls cannot make the median miss
+        // it.
         let is_fast = 2 * fast > sample_size;
         // Sampled calls that hang must not keep the round open.
         let is_overdue = served >= 3 * size;

@@ -2,6 +2,10 @@
 //!
 //! The limit falls while calls miss the application's target, but only as long as that shortens them. If half the limit leaves them as
 //! slow, the earlier limit returns, and their time becomes the *baseline*, which replaces the target until a round meets it again.
+//!
+//! The *limit* is the number of concurrent handler calls, and a *slot* is the right to run one. A
+//! *round* measures the median call time at one limit. The *dependency* is the service that the
+//! handler calls.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -16,6 +20,7 @@ pub(super) enum Change {
     /// The limit may rise by up to this many slots, or by its smallest step.
     RaiseBy(usize),
     Keep,
+    /// The limit falls to this many slots.
     Lower(usize),
     /// Lower limits than this one have not shortened the calls.
     Restore(usize),
@@ -28,9 +33,11 @@ struct Point {
     median: Median,
 }
 
+/// The call time that lower limits have not shortened.
 #[derive(Debug, Clone, Copy)]
 struct Baseline {
     median: Median,
+    /// The rounds since the baseline was measured.
     rounds: u32,
     /// The shortest call time of this backlog, and the most slots that have met it. Longer calls allow no more slots than those.
     /// Members that share a queue would otherwise take each other's load for the baseline, and outbid each other without end.
@@ -39,6 +46,7 @@ struct Baseline {
 
 #[derive(Debug, Default)]
 pub(super) struct Target {
+    /// The highest median that the application accepts.
     stated: Duration,
     baseline: Option<Baseline>,
     /// While the limit falls, the round with which half as many slots will be compared.
@@ -47,11 +55,15 @@ pub(super) struct Target {
 
 impl Baseline {
     /// Judges a round against the baseline. Returns `None` if the baseline must be measured again.
+    /// `is_full` means that the round has used all slots of the limit.
     fn judge(&mut self, Point { slots, median }: Point, is_full: bool) -> Option<Change> {
         self.rounds += 1;
+        // Unused slots show that the backlog has ended.
         if !is_full {
             self.best = None;
         }
+        // The baseline is outdated if it is old, or if the calls have become clearly shorter or
+        // more than twice as long.
         if self.rounds > RETEST_ROUNDS
             || self.median.is_longer_than(median)
             || median.low > 2 * self.median.high
@@ -79,6 +91,7 @@ impl Baseline {
         if median.is_longer_than(self.median) {
             return Some(Change::Keep);
         }
+        // These slots have not made the calls longer, so up to half as many more are tried.
         best.slots = best.slots.max(slots);
         Some(Change::RaiseBy(slots / 2))
     }
@@ -97,6 +110,7 @@ impl Target {
         self.stated
     }
 
+    /// Whether a baseline has replaced the application's target.
     pub(super) const fn is_unreachable(&self) -> bool {
         self.baseline.is_some()
     }
@@ -113,6 +127,8 @@ impl Target {
         let times = |factor| (slots as f64 * factor) as usize;
         // In a queue, the time is proportional to the slots, so this factor would just meet the target.
         let room = self.stated.div_duration_f64(median.time);
+        // A round that meets the target ends the baseline and the comparison. The limit may then
+        // rise by 25 % to 100 %.
         if median.time <= self.stated {
             *self = Self::new(self.stated);
             return Change::RaiseBy(times(room.clamp(1.25, 2.0) - 1.0));
@@ -142,6 +158,8 @@ impl Target {
             _ => point,
         };
         self.reference = Some(reference);
+        // `fitting` is 90 % of the slots that would meet the target. If the target is unreachable,
+        // the limit falls straight to half of the reference.
         let fitting = if self.is_unreachable() {
             0
         } else {

@@ -1,6 +1,11 @@
 //! Registers polled records with their partition's tracker, and queues them.
 //!
-//! The *overdraft* is the one record that the processor may hold beyond its memory budget.
+//! The *overdraft* is the one record that the processor may hold beyond its memory budget. A
+//! *deferred* record is an overdraft that was dropped from memory, and will be read again. The
+//! *tracker* knows which of a partition's records are unfinished, and gives each a numbered
+//! *receipt*. A small record is *packed*: its bytes are copied into a *segment*, the buffer that
+//! the tracker has for many records. A record is *staged* from the end of its last handler call
+//! until its outputs are durable.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -75,6 +80,7 @@ impl<T> Scheduler<T> {
         let Some(&id) = self.by_name.get(name) else {
             return;
         };
+        // The record counts as 0 bytes in the budget, and the overdraft keeps its size.
         let bytes = std::mem::take(&mut arrival.bytes);
         if let Some(number) = self.enqueue(id, Incoming::Own(arrival), now) {
             self.overdraft = Some(Overdraft {
@@ -139,6 +145,7 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Queues the records of one partition, and notes that it has had its turn.
     fn admit_all<'a>(
         &mut self,
         name: &TopicPartition,
@@ -147,6 +154,7 @@ impl<T> Scheduler<T> {
     ) {
         if let Some(&id) = self.by_name.get(name) {
             if let Some(tracker) = &mut self.partitions[id].assigned.tracker {
+                // The segments allocate room for all of the records at once.
                 tracker.unfinished.expected = arrivals.size_hint().0;
             }
             for incoming in arrivals {
@@ -154,6 +162,7 @@ impl<T> Scheduler<T> {
             }
             let assigned = &mut self.partitions[id].assigned;
             if let Some(tracker) = &mut assigned.tracker {
+                // The budget does not count unused capacity.
                 tracker.unfinished.trim();
             }
             assigned.served = self.sequence;
@@ -176,10 +185,12 @@ impl<T> Scheduler<T> {
             }
         };
         let partition = &mut self.partitions[id];
+        // With `until_end`, the records from the partition's end on are dropped.
         if arrival.offset >= partition.bound() {
             return None;
         }
         let tracker = partition.assigned.tracker.as_mut()?;
+        // The partition's next record has been admitted, so it no longer waits for the overdraft.
         partition.assigned.claim = None;
         let offset = arrival.offset;
         let deferred = &mut partition.assigned.deferred;
@@ -197,6 +208,7 @@ impl<T> Scheduler<T> {
         let receipt = match deferred {
             Some(record) => record.receipt,
             None => {
+                // The receipt's number must be higher than those of all partitions so far.
                 tracker.receptions = tracker.receptions.max(self.sequence);
                 let position = Position::new(offset, arrival.leader_epoch);
                 tracker.add(position, arrival.key, contents, now)?
@@ -209,6 +221,7 @@ impl<T> Scheduler<T> {
             record.failures = earlier.failures;
             record.retries = earlier.retries;
             record.first_failure = earlier.first_failure;
+            // A record that has used an attempt is retried alone.
             record.is_isolated = earlier.failures > 0;
             record.batch_limit = if record.is_isolated { 1 } else { UNLIMITED };
         }

@@ -1,4 +1,8 @@
 //! A partition's failed records, and what may end each of them.
+//!
+//! When failures have nearly filled a partition, it can *sacrifice* a record: the retry starts
+//! early, and the record is given up if that fails too. A record's *number* gives the order of its
+//! admission.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -34,6 +38,7 @@ pub(in crate::scheduler) struct Failures {
     /// The records that may be given up early, with the ends of their backoffs. An entry stays when
     /// its retry starts, until it is examined.
     candidates: BTreeMap<u64, Instant>,
+    /// How many of `records` are sacrificed.
     sacrificed: usize,
     /// The partition would make room, if a call succeeded.
     pub(in crate::scheduler) awaits_success: bool,
@@ -90,6 +95,7 @@ impl Failures {
 
     /// Notes that a failed call waits for its retry until `due`.
     pub(in crate::scheduler) fn backs_off<T>(&mut self, batch: &Batch<T>, due: Instant) {
+        // A record that `is_delayed` joins a call with others after its backoff.
         if batch.len() == 1 && !batch.first.is_delayed {
             // A delay that the handler has chosen is never cut short.
             if !batch.first.has_delay {
@@ -122,7 +128,8 @@ impl Failures {
         !self.candidates.is_empty()
     }
 
-    /// The number of the oldest record that may be given up early and `is_waiting`, and the end of its backoff.
+    /// The number of the oldest record that may be given up early and `is_waiting`, and the end of
+    /// its backoff. It drops the older candidates, which no longer wait.
     pub(super) fn oldest_candidate(
         &mut self,
         is_waiting: impl Fn(u64, Instant) -> bool,

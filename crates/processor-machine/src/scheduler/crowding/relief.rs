@@ -1,4 +1,9 @@
 //! What a route's crowded partitions share: a part of its slots, and the credit that its successes earn.
+//!
+//! A partition is *crowded* if failures have nearly filled it. It makes room by *hurrying* retries,
+//! which start early, and by giving records up early, which costs *credit*. A *route* is a set of
+//! partitions that share a handler and its limits. A *slot* is the right to run one of a route's
+//! concurrent handler calls. The *dependency* is the service that a route's handler calls.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -21,10 +26,12 @@ const MAX_CREDIT: u32 = 32;
 #[derive(Debug, Default)]
 struct Rotation {
     partitions: BTreeSet<usize>,
+    /// The id of the partition that was served last.
     served: usize,
 }
 
 impl Rotation {
+    /// Removes the partition with the next higher id, or else the one with the lowest.
     fn pop(&mut self) -> Option<usize> {
         let later = self.partitions.range(self.served + 1..).next();
         self.served = *later.or(self.partitions.first())?;
@@ -50,12 +57,14 @@ pub(in crate::scheduler) struct Relief {
 }
 
 impl Relief {
+    /// Reports a failed call of one record, which will be retried.
     pub(super) fn failed(&mut self, call: &Call, now: Instant) {
         self.next.get_or_insert(now);
         self.do_failures_wait = call.contact != Contact::Unlikely;
     }
 
-    /// Reports one record of a successful call.
+    /// Reports one record of a successful call. It earns credit only if it suggests that the
+    /// dependency works.
     #[inline]
     pub(in crate::scheduler) fn succeeded(&mut self, call: &Call) {
         if call.needs_dependency() || (call.contact == Contact::Unlikely && !self.do_failures_wait)
@@ -99,6 +108,7 @@ impl Relief {
         }
     }
 
+    /// Removes the next partition from the line, if its turn has come.
     pub(super) fn take_turn(&mut self, now: Instant) -> Option<usize> {
         if self.next_turn()? > now {
             return None;

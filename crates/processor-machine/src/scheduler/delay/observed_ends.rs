@@ -1,4 +1,7 @@
 //! Remembers when a partition's log end was seen at each offset, from which the delay of a record without a usable timestamp counts.
+//!
+//! The *delay* is the least time from a record's timestamp to its first handler call. A timestamp
+//! is not *usable* if it is missing, or well ahead of the time at which the record was seen.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -39,13 +42,15 @@ pub(super) struct ObservedEnds {
     /// Only an earlier assignment has seen that log. A new leader may have truncated it since, and reused the offsets.
     is_inherited: bool,
     entries: VecDeque<ObservedEnd>,
-    /// The log end when a record without a usable timestamp last waited. Commits before it carry the observed log ends.
+    /// The log end when a record without a usable timestamp last waited. Commits before it carry
+    /// the observed log ends. It is 0 if no such record has waited.
     needed_end: i64,
 }
 
 impl ObservedEnds {
     /// Adds the log end of `view`, after forgetting what was seen of another log.
     pub(super) fn see(&mut self, view: LogView, delay: Duration) {
+        // Within one assignment, `truncate` and `forget_replaced` handle a change of the leader.
         let is_other = |log: LogId| {
             if self.is_inherited {
                 log != view.log
@@ -91,6 +96,7 @@ impl ObservedEnds {
             entries.pop_back();
         }
         entries.push_back(new);
+        // Of the entries that are due, the latest covers all offsets of the others.
         while entries.get(1).is_some_and(|second| second.due <= now) {
             entries.pop_front();
         }
@@ -99,13 +105,16 @@ impl ObservedEnds {
     /// Forgets the offsets beyond `end`. After a truncation, other records will have them.
     fn truncate(&mut self, end: i64) {
         let first_beyond = self.entries.partition_point(|seen| seen.end <= end);
+        // The first entry beyond `end` stays, because it shows when the offsets before `end`
+        // existed.
         self.entries.truncate(first_beyond + 1);
         if let Some(seen) = self.entries.get_mut(first_beyond) {
             seen.end = end;
         }
     }
 
-    /// The end that was seen at least one delay ago, and the leader epoch at that time.
+    /// The end that was seen at least one delay ago, and the leader epoch at that time. The end is
+    /// 0 if there is none.
     pub(super) fn due_end(&self, now: Instant) -> (i64, Option<i32>) {
         let due = self.entries.iter().take_while(|seen| seen.due <= now);
         due.last()
@@ -122,6 +131,7 @@ impl ObservedEnds {
         self.entries.len() < count
     }
 
+    /// The earliest observed log end beyond `offset`.
     fn covering(&self, offset: i64) -> Option<&ObservedEnd> {
         self.entries.iter().find(|seen| seen.end > offset)
     }
@@ -158,6 +168,8 @@ impl ObservedEnds {
         let step = (delay / STORED_ENDS_PER_DELAY).as_millis() as u64;
         let mut ends: Vec<(i64, u64)> = Vec::new();
         for seen in self.entries.iter().filter(|seen| seen.end > committed) {
+            // As in `push`, an entry replaces the previous one if that delays the records by less
+            // than `step`. A truncation can also have left two entries with the same end.
             let before_latest = ends.iter().nth_back(1);
             if before_latest.is_some_and(|(_, millis)| seen.millis < millis.saturating_add(step))
                 || ends.last().is_some_and(|(end, _)| *end == seen.end)

@@ -7,6 +7,10 @@
 //!
 //! A handler that filters records succeeds during an outage too. It can [say so](Contact::None). Even if it does not, a success that
 //! returned at once is no evidence against a failure that had to wait.
+//!
+//! A failure is *ordinary* if the handler has not marked its cause. The *dependency* is the service
+//! that a route's handler calls. A *route* is a set of partitions that share a handler and its
+//! limits. A *suspect* is a key with a singled-out record.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -67,7 +71,9 @@ pub(in crate::scheduler) enum Blame {
 #[derive(Debug)]
 struct Failure {
     of: FailureSource,
+    /// The number of the failed call.
     call: u64,
+    /// The call has waited for something, so it has probably used the dependency.
     has_waited: bool,
     at: Instant,
 }
@@ -80,7 +86,9 @@ pub(super) struct Breaker {
     /// The latest keys with a singled-out record and no success since. All failures of such a key
     /// count as one.
     suspects: VecDeque<Key>,
+    /// `None` while the breaker is closed.
     opened_at: Option<Instant>,
+    /// The number of the latest successful call, except those that did without the dependency.
     last_success: u64,
     /// The number of the latest successful call that must have used the dependency.
     last_proof: u64,
@@ -99,9 +107,11 @@ impl Breaker {
         let record = &mut work.first;
         let has_waited = work.call.contact == Contact::Likely;
         let call = work.call.number;
+        // A call that started before the latest long outage ended belongs to that outage.
         if call <= self.recovery {
             return Blame::Outage;
         }
+        // Only the record's failures since that outage count. Without any failure, the field is 0.
         if record.first_failure <= self.recovery {
             record.first_failure = call;
         }
@@ -110,6 +120,7 @@ impl Breaker {
         }
         let key = record.key.map(|key| (partition, key));
         let suspect = key.filter(|key| self.suspects.contains(key));
+        // A success that returned at once is no evidence against a failure that had to wait.
         let evidence = if has_waited {
             self.last_proof
         } else {
@@ -129,6 +140,7 @@ impl Breaker {
             Some(key) => FailureSource::Suspect(key),
             None => FailureSource::Record(name.clone(), record.receipt.offset),
         };
+        // Each record or suspect counts once, with its latest failure.
         self.run.retain(|failure| failure.of != of);
         self.run.push(Failure {
             of,
@@ -154,11 +166,14 @@ impl Breaker {
         if call.needs_dependency() {
             self.last_proof = self.last_proof.max(call.number);
         }
-        // If a handler waits only when it fails, its poison records would otherwise add up over days.
+        // Failures expire. Otherwise, if a handler waits only when it fails, its poison records
+        // would add up over days.
         let is_current = |failure: &Failure| match self.opened_at {
             Some(_) => budget.failing_keys() > 0,
             None => now < failure.at + IDLE,
         };
+        // The success disproves neither a later call's failure, nor a current one that had to wait
+        // if the success may have done without the dependency.
         self.run.retain(|failure| {
             failure.call > call.number
                 || (failure.has_waited && !call.needs_dependency() && is_current(failure))
@@ -211,6 +226,8 @@ impl Route {
         let is_overtaken = work.first.first_failure < breaker.last_success;
         match last {
             Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,
+            // No later call has succeeded yet, but first attempts are waiting or running. Their
+            // outcomes will show whether this is an outage.
             Some(_) if !is_overtaken && self.fresh + self.first_attempts > 0 => Blame::Undecided,
             Some(_) | None => Blame::Record,
         }
@@ -237,6 +254,8 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// Whether the route has a record that still needs a call, including one that was dropped from
+    /// memory and will be read again.
     pub(in crate::scheduler) fn has_unfinished(&self, route: RouteId) -> bool {
         let mut own = self
             .partitions

@@ -11,7 +11,18 @@
 //!                                    its part of the slots
 //! ```
 //!
-//! A *probe* is a call that tests whether an outage has ended.
+//! The terms of this module:
+//!
+//! - A *probe* is a call that tests whether an outage has ended.
+//! - A *route* is a set of partitions that share a handler and its limits.
+//! - A *slot* is the right to run one of a route's concurrent handler calls.
+//! - The *dependency* is the service that a route's handler calls.
+//! - A *sink* is a handler that stores batches with records of any partitions, and its calls are
+//!   *writes*.
+//! - A record is *fresh* if it waits for its first attempt, and no earlier record of its key blocks
+//!   it.
+//! - The *overdraft* is the one record that the processor may hold beyond its memory budget.
+//! - A key is *failing* if its latest call has met an outage.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -43,15 +54,19 @@ pub(in crate::scheduler) enum Attempt {
 /// What pays for the calls in a [`Line::Outage`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Payer {
+    /// The topic's credit pays, and without that the calls wait for a probe.
     CreditOrProbe,
+    /// The partition is down, so its calls start only as probes.
     Probe,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Line {
+    /// The retries that wait for their part of the slots.
     #[default]
     Share,
-    /// The calls of one topic that is in an outage. The probes rotate through these lines.
+    /// The calls of one topic that is in an outage. The probes rotate through these lines. The
+    /// first field is the topic's id.
     Outage(usize, Payer, Attempt),
 }
 
@@ -61,6 +76,7 @@ type Pace = (RetryBackoff, u32);
 /// A line, and the position in it.
 type Place = (Line, Rank);
 
+/// A partition's right to one call of a kind of [`Attempt`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Permit {
     #[default]
@@ -80,6 +96,7 @@ pub(in crate::scheduler) struct Permits {
 }
 
 impl Permits {
+    /// Whether the partition has failures, or has or awaits a permit.
     #[inline]
     pub(in crate::scheduler) const fn is_in_use(&self) -> bool {
         self.is_failing() || !matches!(self.permits, [Permit::Unwanted, Permit::Unwanted])
@@ -95,6 +112,8 @@ impl Permits {
         self.failures >= OUTAGE_FAILURES || !self.allows_first_attempt()
     }
 
+    /// A first attempt needs a permit only after a failed one, so it is allowed unless the
+    /// partition waits for that permit.
     pub(in crate::scheduler) const fn allows_first_attempt(&self) -> bool {
         !matches!(self.permits, [Permit::Waiting(_), _])
     }
@@ -103,6 +122,7 @@ impl Permits {
         matches!(self.permits, [_, Permit::Granted])
     }
 
+    /// Uses up the permit for a call that starts, if one was granted.
     #[inline]
     pub(in crate::scheduler) fn spend(&mut self, attempt: Attempt) {
         if self.permits[attempt as usize] == Permit::Granted {
@@ -129,12 +149,16 @@ struct Topic {
     credit: [u32; 2],
 }
 
+/// The budget of one route.
 #[derive(Debug, Default)]
 pub(super) struct RetryBudget {
+    /// The topics with failing keys, by their ids.
     topics: BTreeMap<usize, Topic>,
     /// The partition at each place.
     waiting: BTreeMap<Place, usize>,
+    /// Gives each partition that joins a line its position.
     ranks: Ranks,
+    /// Spaces the retries of [`Line::Share`].
     share: RetryShare,
     /// Set from the start of an outage until no key fails.
     probes: Option<Probes>,
@@ -157,6 +181,7 @@ impl RetryBudget {
             .filter(|topic| topic.failing_keys >= OUTAGE_FAILURES)
     }
 
+    /// Counts another failing key of the topic `index`, which may begin an outage.
     fn key_failed(&mut self, index: usize, now: Instant) {
         let topic = self.topics.entry(index).or_default();
         topic.failing_keys += 1;
@@ -173,6 +198,7 @@ impl RetryBudget {
     fn key_left(&mut self, index: usize) {
         let topic = self.topics.entry(index).or_default();
         if topic.failing_keys == OUTAGE_FAILURES {
+            // The topic's outage ends, so its waiting calls need no credit.
             self.unblocked.push(index);
         }
         topic.failing_keys -= 1;
@@ -201,6 +227,7 @@ impl RetryBudget {
         }
     }
 
+    /// Puts the partition `id` into a line. It can pass the partitions with a higher `cost`.
     fn join(&mut self, line: Line, id: usize, cost: u64) -> Permit {
         let place = (line, self.ranks.join(cost));
         self.waiting.insert(place, id);
@@ -226,7 +253,8 @@ impl RetryBudget {
         true
     }
 
-    /// The permit of a call that has passed [`Line::Outage`].
+    /// The permit of a call that has passed [`Line::Outage`]. A retry must still wait for its part
+    /// of the slots.
     fn paid<T>(&mut self, attempt: Attempt, id: usize, queue: &Queue<T>) -> Permit {
         match attempt {
             Attempt::First => Permit::Granted,
@@ -267,10 +295,12 @@ impl RetryBudget {
                     *permit = self.paid(attempt, id, queue);
                     continue;
                 }
+                // The partition is in the right line, and keeps its place.
                 Permit::Waiting(place) if is_wanted && [line, Line::Share].contains(&place.0) => {
                     continue;
                 }
                 Permit::Granted if is_wanted && !rejoins => continue,
+                // The permit is no longer wanted, or the payer has changed.
                 Permit::Waiting(place) => {
                     self.waiting.remove(&place);
                 }
@@ -289,6 +319,7 @@ impl RetryBudget {
     /// Takes the next partition out of a [`Line::Outage`], if credit or a probe pays for it.
     /// Returns its id, the kind of attempt, and whether that is a probe.
     fn next_paid(&mut self, pace: Pace, now: Instant) -> Option<(usize, Attempt, bool)> {
+        // The calls that need no probe come first.
         while let Some(&topic) = self.unblocked.last() {
             for payer in [Payer::CreditOrProbe, Payer::Probe] {
                 for attempt in [Attempt::First, Attempt::Retry] {
@@ -310,6 +341,8 @@ impl RetryBudget {
                 .range((Excluded((line, Rank::LAST)), Unbounded))
                 .next()
         };
+        // The probe goes to the next line in order. `Line::Share` sorts first, so the line after it
+        // begins the rotation again.
         let (&place, &id) = after(self.probed).or_else(|| after(Line::Share))?;
         let Line::Outage(.., attempt) = place.0 else {
             return None;
@@ -353,6 +386,7 @@ impl<T> Scheduler<T> {
     /// Updates the permits that the partition waits for.
     #[inline]
     pub(in crate::scheduler) fn request_permits(&mut self, id: usize) {
+        // The overdraft's first attempt needs no permit.
         let is_exempt = self.holds_overdraft(id);
         let partition = &mut self.partitions[id];
         if partition.permits.is_in_use() || partition.queue.has_retry() {
@@ -363,7 +397,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Reports a record that must be retried. Under a rate limit, its call counts for as long as it uses up that limit.
+    /// Reports a record that must be retried. Under a rate limit, its call counts for as long as it
+    /// uses up that limit. With `is_outage`, its key counts as failing.
     pub(in crate::scheduler) fn record_failed(
         &mut self,
         id: usize,
@@ -379,6 +414,7 @@ impl<T> Scheduler<T> {
             Outcome::Abandoned => Duration::ZERO,
             _ => now.saturating_duration_since(call.started).max(least),
         };
+        // The record's part of the call's time is the expected cost of its retry.
         record.slot_micros =
             u32::try_from(time.as_micros() / u128::from(call.size)).unwrap_or(u32::MAX);
         let budget = &mut route.dependency.budget;
@@ -416,6 +452,7 @@ impl<T> Scheduler<T> {
                 .succeeded(record.slot_time(), capacity);
         }
         partition.permits.forget_failures();
+        // In an outage, a success earns credit unless it did without the dependency.
         if route.dependency.budget.probes.is_some() && call.contact != Contact::None {
             route.dependency.budget.earn(partition.topic, call);
         }
@@ -433,6 +470,7 @@ impl<T> Scheduler<T> {
     /// Grants the permits that the route's budget can pay for.
     #[inline]
     pub(in crate::scheduler) fn grant_permits(&mut self, route: RouteId, now: Instant) {
+        // A partition that failures have nearly filled may start a retry without a permit.
         self.make_room(route, now);
         let budget = &mut self.routes[route.0].dependency.budget;
         if budget.waiting.is_empty() {
@@ -475,6 +513,8 @@ impl<T> Scheduler<T> {
                 }
                 budget.ranks.serve(place.1, budget.waiting.len());
                 budget.waiting.remove(&place);
+                // Records that return to their sink's queue need no call of their own, and thus no
+                // permit.
                 permits.permits[Attempt::Retry as usize] = if queue.rejoin(batch_size) {
                     Permit::Unwanted
                 } else {

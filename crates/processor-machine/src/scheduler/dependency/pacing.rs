@@ -26,7 +26,8 @@ pub(in crate::scheduler) struct Slots {
 }
 
 impl Slots {
-    /// The time between the starts of failing calls that each hold a slot for `time`.
+    /// The time between the starts of failing calls that each hold a slot for `time`. While no
+    /// first attempt waits, such calls may use at least one whole slot.
     fn interval(self, time: Duration) -> Duration {
         if self.is_contended {
             time * CONTENDED_RETRY_PARTS / self.count
@@ -47,6 +48,7 @@ pub(super) struct RetryShare {
 }
 
 impl RetryShare {
+    /// Starts the clock at the route's first failure.
     pub(super) fn begin(&mut self, now: Instant) {
         self.latest.get_or_insert((now, Duration::ZERO));
     }
@@ -67,7 +69,8 @@ impl RetryShare {
     }
 
     /// Notes a successful retry, which pays for two more of its length, so that a recovery soon
-    /// uses all slots. No more than one set of calls is saved.
+    /// uses all slots. No more than one set of calls is saved. `capacity` is the number of records
+    /// in such a set.
     pub(super) fn succeeded(&mut self, time: Duration, capacity: u32) {
         self.earned = (self.earned + 2 * time).min(self.earned.max(time * capacity.max(2)));
     }
@@ -100,10 +103,12 @@ impl Probes {
         }
     }
 
+    /// Counts the failures that have begun a topic's outage.
     pub(super) fn outage_began(&mut self, now: Instant) {
         self.paid_at = Some(self.paid_at.unwrap_or(now) + PROBE_INTERVAL * OUTAGE_FAILURES);
     }
 
+    /// Counts a record that has met the outage in a call that held its slot for `time`.
     pub(super) fn failed(&mut self, time: Duration) {
         self.paid_at = self.paid_at.map(|at| at + PROBE_INTERVAL);
         self.failure_time = time;
@@ -127,6 +132,7 @@ impl Probes {
         let Some((at, records)) = self.latest else {
             return self.began + PROBE_INTERVAL;
         };
+        // The backoff grows with the age of the outage, within the route's limits.
         let backoff = backoff.clamp(at - self.began);
         let latest = at + backoff * records.min(OUTAGE_FAILURES) / OUTAGE_FAILURES;
         let paid_at = self

@@ -8,6 +8,10 @@
 //!
 //! A record takes its key only when it is next in line. In a long turn, the previous call has ended by then, so a
 //! partition with one key is as fast as one with a million.
+//!
+//! A *route* is a set of partitions that share a handler and its limits. A *worker* is a task that
+//! runs handler calls. A record is *fresh* if it waits for its first attempt, and no earlier record
+//! of its key blocks it.
 
 use std::time::{Duration, Instant};
 
@@ -35,22 +39,26 @@ const LONGEST_CALL: Duration = Duration::from_micros(400);
 /// Fewer waiting records are not worth the timer for the check.
 const MIN_RECORDS: usize = 32;
 
+/// The time between two checks for a call that blocks its thread.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A long turn that has begun.
 #[derive(Debug, Clone, Copy)]
 struct Open {
     partition: usize,
+    /// The calls that the turn has started.
     calls: u32,
     /// The number of the turn's running call. `None` means that its worker holds the scheduler
     /// between two calls.
     call: Option<u64>,
 }
 
+/// A route's long turn, and the call times that decide whether one may begin.
 #[derive(Debug)]
 pub(in crate::scheduler) struct LongTurn {
     /// The moving average of the calls' durations, times [`WINDOW`].
     total_nanos: u64,
+    /// The calls are short enough for long turns.
     is_short: bool,
     open: Option<Open>,
     /// When to check for progress, and the number of the call that must have ended by then.
@@ -58,6 +66,7 @@ pub(in crate::scheduler) struct LongTurn {
 }
 
 impl LongTurn {
+    /// The state at the start, and after a call that has waited or failed.
     pub(in crate::scheduler) const NONE: Self = Self {
         total_nanos: LONG_NANOS * WINDOW,
         is_short: false,
@@ -111,7 +120,8 @@ impl LongTurn {
         Some(self.check?.0)
     }
 
-    /// Whether one call has been running since the previous check.
+    /// Whether one call has been running since the previous check. It returns `false` until the
+    /// next check is due, and schedules another while the turn has a running call.
     pub(in crate::scheduler) fn is_blocked(&mut self, now: Instant) -> bool {
         let Some((_, earlier)) = self.check.take_if(|(due, _)| *due <= now) else {
             return false;
@@ -144,7 +154,9 @@ impl<T> Scheduler<T> {
         self.routes[route.0].long_turn = LongTurn::NONE;
     }
 
-    /// Keeps a long turn open beyond this call. Before anything else, the caller must end the call, and then call [`start`](Self::start).
+    /// Keeps a long turn open beyond this call. Before anything else, the caller must end the call,
+    /// and then call [`start`](Self::start). It does nothing if the calls are no longer short, or
+    /// the turn has had its most calls.
     #[doc(hidden)]
     #[inline]
     pub fn keep_turn(&mut self, work: &Work<T>) {
@@ -171,6 +183,9 @@ impl<T> Scheduler<T> {
             .partition()
             .filter(|id| state.long_turn.is_between(*id))?;
         let partition = &self.partitions[id];
+        // This path skips the checks of `Scheduler::start`, so the turn ends if any of them could
+        // apply: a pause, the slots, a rate limit, a drain, a failure, or outputs that fill the
+        // memory.
         let may_continue = state.own_wait().is_none()
             && state.running < state.concurrency()
             && state.limiter.is_none()
