@@ -1,8 +1,14 @@
-//! The calls of `run_sink`: a call is a *write* with records of any partitions, and waits until its batch is due.
+//! The calls of `run_sink`. Its handler, the *sink*, stores batches of records. A call is a *write*
+//! with records of any partitions, and waits until its batch is due.
 //!
 //! The [`collector`] knows what could be written next, [`writes`] starts a write, [`search`] narrows a failed one down, and
 //! [`partial_writes`] ends a write whose records have different results. A sink's state is its route's [`Collector`] and each
 //! partition's [`Writer`]. The calls of `run_batches` use the search and the partial writes too, but no collector.
+//!
+//! A *search* repeats the records of a failed write in smaller writes, to find the one that caused
+//! the failure. Those records are *suspects*, until they are *acquitted* and may join full writes
+//! again. A *track* is a kind of write, such as a shared batch or a retry. A *slot* is the right to
+//! run one of the concurrent calls. A partition is *full* if it has no room for more records.
 
 mod batch_size;
 mod collector;
@@ -33,6 +39,7 @@ impl<T> Scheduler<T> {
             if !collector.is_due(track, self.is_write_urgent()) {
                 continue;
             }
+            // A track that is due has no write if all its records wait for their keys.
             if let Some(work) = WriteDraft::start(self, route, track, now) {
                 return Some(work);
             }
@@ -43,9 +50,11 @@ impl<T> Scheduler<T> {
     /// Updates the search in one partition whose records a write or a batch has finished.
     pub(super) fn write_finished(&mut self, id: usize, end: CallEnd<'_>) {
         let CallEnd { call, outcome, .. } = end;
+        // The record was given up, which counts as a failure of that record alone.
         if outcome != Outcome::Succeeded {
             return self.partitions[id].failed_alone(call);
         }
+        // A record that has failed before is now stored, so the store was at fault.
         if matches!(call.purpose, Purpose::Retry | Purpose::Confirmation) {
             self.recovered(id);
         }
@@ -58,6 +67,7 @@ impl<T> Scheduler<T> {
         let CallEnd { call, outcome, now } = end;
         let route = &mut self.routes[call.route.0];
         route.collector.write_ended(end);
+        // While the whole store may be failing, all writes wait for a backoff.
         if let Some(step) = route.dependency.writes.ended(call, outcome) {
             let until = now + route.backoff.delay(step, self.jitter.next());
             route.hold(until, outcome == Outcome::Outage);
@@ -80,6 +90,7 @@ impl<T> Scheduler<T> {
             while still_full < FULL_CHECKS
                 && let Some(id) = next_full(self, from)
             {
+                // This removes the partition from the full ones if it has room again.
                 self.derive(id);
                 if next_full(self, id) == Some(id) {
                     still_full += 1;
@@ -89,8 +100,9 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Ends all searches, or the parts of the failed writes would be written one by one. The outage explains the failures so far, so a
-    /// partition that awaits its turn is not stuck.
+    /// Ends all searches of the route after an outage, or the parts of the failed writes would be
+    /// written one by one. The outage explains the failures so far, so a partition that awaits its
+    /// turn is not reported as stuck.
     pub(super) fn end_searches(&mut self, route: RouteId) {
         let is_sink = self.routes[route.0].is_sink();
         for id in Vec::from_iter(self.by_name.values().copied()) {
@@ -109,7 +121,8 @@ impl<T> Scheduler<T> {
         self.is_flushing = is_flushing;
     }
 
-    /// Whether no further record can join a batch.
+    /// Whether a sink must write without waiting for more records: the caller is flushing, the
+    /// processor is stopping, or the memory has no room for another record.
     pub(super) const fn is_write_urgent(&self) -> bool {
         self.is_flushing
             || !matches!(self.phase, SchedulerPhase::Running)

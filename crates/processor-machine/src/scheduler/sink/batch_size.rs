@@ -85,8 +85,9 @@ impl BatchSize {
         self.doubt = None;
     }
 
-    /// Notes a write that has returned an error, which a bad record or a passing outage would cause
-    /// too.
+    /// Notes a write of `records` that has returned an error, which a bad record or a passing
+    /// outage would cause too. If its size turns out to be the cause, the size does not grow before
+    /// `retry_at`.
     pub(in crate::scheduler) fn failed(&mut self, records: usize, retry_at: Instant) {
         if records == 1 {
             // The search has found a bad record, or an outage. Either explains its larger failures, which have thus shown no limit.
@@ -99,6 +100,7 @@ impl BatchSize {
             // An attempt at a larger size has failed. Until a search had confirmed that, each partition would fail at it too.
             self.keep(limit, records, retry_at);
         } else if self.doubt.is_none_or(|doubt| records < doubt.records) {
+            // This is the smallest write of the search that has failed so far.
             self.doubt = Some(Doubt {
                 records,
                 stored: 0,
@@ -114,8 +116,9 @@ impl BatchSize {
         self.kept_until = Some(until);
     }
 
-    /// Notes a successful write. Allows twice its size, or after a timeout at most the size that
-    /// would have taken [`TIMEOUT_PART`].
+    /// Notes a successful write of `records` that took `time`. Unless the size is being kept, this
+    /// allows twice as many records. After a timeout, it allows at most as many as would have taken
+    /// `TIMEOUT_PART` of it, but always one more than this write had.
     pub(super) fn stored(&mut self, records: usize, time: Duration, now: Instant) {
         self.largest = self.largest.map(|largest| largest.max(records));
         self.review_doubt(records);
@@ -141,6 +144,8 @@ impl BatchSize {
         if doubt.stored < doubt.records {
             self.doubt = Some(doubt);
         } else if let Some(limit) = self.limit_below(doubt.records) {
+            // This is the second failure without a bad record, and no write as large has succeeded
+            // in between, so the size is the likely cause.
             self.keep(limit, doubt.records, doubt.retry_at);
         } else {
             // One such search also follows a short outage, after which the backlog needs full batches.

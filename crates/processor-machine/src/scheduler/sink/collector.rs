@@ -3,8 +3,12 @@
 //! Healthy partitions share their writes. A partition with trouble moves to another [`Track`], so that its records cannot make the
 //! others' writes fail. The tracks take turns at the sink's slots.
 //!
-//! A *search* repeats the records of a failed write in smaller writes, to find the one that caused
-//! the failure. A *probe* is a call that tests whether an outage has ended.
+//! A *sink* is a handler that stores batches of records, a *write* is one of its calls, and a
+//! *slot* is the right to run one of them. A *search* repeats the records of a failed write in
+//! smaller writes, to find the one that caused the failure. Those records are *suspects*, until
+//! they are *acquitted* and may join full writes again. A *probe* is a call that tests whether an
+//! outage has ended. A record is *fresh* if it waits for a write, and is neither in a backoff nor
+//! blocked by its key.
 
 use std::ops::Bound;
 use std::time::{Duration, Instant};
@@ -61,6 +65,7 @@ pub(super) enum Track {
 /// What a partition's latest writes have shown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum WriteState {
+    /// The partition is under no suspicion, so it joins the shared batches.
     #[default]
     Clear,
     /// The partition was in a write that has failed, so its next write has at most this many partitions.
@@ -84,11 +89,14 @@ pub(super) enum WriteFailures {
 /// What a partition's search has found.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum FailedRecord {
+    /// No record has failed alone yet.
     #[default]
     Unknown,
     /// One record has failed alone. It explains the failed writes, so the partition's next success acquits the other suspects.
     Found,
-    /// There may be more. Each acquittal would restart the search, so the suspects keep their parts until it ends.
+    /// There may be more bad records: a second has failed alone, or the other suspects were
+    /// acquitted once already. Each acquittal would restart the search, so the suspects keep their
+    /// parts until it ends.
     NotAlone,
 }
 
@@ -113,14 +121,15 @@ type Queued = ((WriteDue, u64), usize);
 pub(in crate::scheduler) struct Writer {
     pub(super) write_state: WriteState,
     pub(super) failures: WriteFailures,
-    /// The circuit breaker has closed since the partition's latest failure.
+    /// An outage that explains the partition's latest failure has ended. Only a sink sets this.
     pub(super) is_acquitted: bool,
     /// The partition was in a failed write with others, so its records do not wait for a batch again.
     pub(super) is_split: bool,
     /// The start and the number of the partition's latest batch. The partition queues behind the
     /// others after each, however old its backlog is.
     pub(super) served: Option<(Instant, u64)>,
-    /// The partition's place in the queue of searches.
+    /// The partition's place in the queue of searches, where the lowest goes first. It is the
+    /// number of the latest call when the partition moved to the end.
     pub(super) search_place: u64,
     /// The partition's failed writes since it took that place.
     pub(super) search_streak: u8,
@@ -143,17 +152,22 @@ impl Writer {
 /// The records that are collected for one track.
 #[derive(Debug, Default)]
 struct Batches {
+    /// The partitions with records for this track, in the order of `Queued`.
     partitions: Index<(WriteDue, u64)>,
     /// The partitions that have no room for more records. They make a write due, but do not get ahead of the others.
     full: Index<()>,
+    /// The fresh records of those partitions, without the suspects.
     records: usize,
+    /// The size of those records, as `WriteLimits::bytes` counts it.
     bytes: u64,
 }
 
+/// What one route's sink could write next. `collect` updates it whenever a partition changes.
 #[derive(Debug)]
 pub(in crate::scheduler) struct Collector {
     pub(super) limits: WriteLimits,
     pub(in crate::scheduler) batch_size: BatchSize,
+    /// Whether the records come from a consumer group or a share group.
     source: Source,
     /// The records collected for [`Track::Shared`] and for [`Track::Trial`].
     batches: [Batches; 2],
@@ -202,6 +216,7 @@ impl Collector {
         earlier(self.waits_until(shared), self.waits_until(trial))
     }
 
+    /// When the track's first partition is due; `None` if it is due already, or there is none.
     fn waits_until(&self, batches: &Batches) -> Option<Instant> {
         let ((first, _), _) = batches.partitions.first()?;
         match *first {
@@ -227,7 +242,8 @@ impl Collector {
         }
     }
 
-    /// Notes a write of the track, which moves it to the end of the rotation.
+    /// Notes a write of the track, which moves it to the end of the rotation. `Track::Shared` is
+    /// not in the rotation, so its write extends the streak instead.
     pub(super) fn took_turn(&mut self, track: Track) {
         if let Some(index) = self.rotation.iter().position(|other| *other == track) {
             self.rotation[index..].rotate_left(1);
@@ -275,7 +291,8 @@ impl Collector {
         }
     }
 
-    /// Updates the partition's contribution to the next write.
+    /// Updates the partition's contribution to each track. `is_full` says that it has no room for
+    /// more records.
     pub(super) fn collect<T>(&mut self, id: usize, partition: &mut Partition<T>, is_full: bool) {
         let queue = &partition.queue;
         let is_ready = partition.wait.is_none();
@@ -316,13 +333,16 @@ impl Collector {
 }
 
 impl<T> Partition<T> {
-    /// The track that takes the partition's next records, and their place in its order.
+    /// The track that takes the partition's next records, and their place in its order. `wait` is
+    /// the longest time for which a record waits for others.
     fn place(&self, wait: Duration, source: Source) -> (Track, (WriteDue, u64)) {
         let (served_at, served) = self.writer.served.unzip();
         let track = match self.write_state() {
             WriteState::Clear => Track::Shared,
             WriteState::Doubted(_) | WriteState::Down => Track::Trial,
         };
+        // The records are due `wait` after the oldest was received, but not before the partition's
+        // latest batch, so that an old backlog does not always go first.
         let due = || {
             let oldest = self.queue.first_fresh()?;
             let received = self.tracker()?.received_at(oldest.receipt)?;
@@ -334,6 +354,7 @@ impl<T> Partition<T> {
         };
         let due = match self.writer.write_state {
             WriteState::Doubted(partitions) if self.writer.is_split => WriteDue::Split(partitions),
+            // A partition that is being handed back gets no further records to wait for.
             _ if self.assigned.is_draining => WriteDue::Flushed,
             _ => due().map_or(WriteDue::Flushed, WriteDue::At),
         };
@@ -343,6 +364,7 @@ impl<T> Partition<T> {
     /// The state that decides the partition's track. A partition with suspects is written alone,
     /// because its next records may be as bad.
     pub(super) fn write_state(&self) -> WriteState {
+        // The partition's records have met an outage since its latest success.
         if self.permits.is_failing() {
             return WriteState::Down;
         }

@@ -3,7 +3,10 @@
 //! No record finishes while an earlier one of its key may still be written, whether by a retry or by the partition's next owner. An
 //! upsert would otherwise keep the older value.
 //!
-//! A *permit* is the retry budget's consent to one call that is likely to fail.
+//! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. A
+//! *batch* here is a call of `run_batches`. A record is *named* if the handler has reported an
+//! error for it. While a record *holds* its key, no other call gets a later record of that key. A
+//! *permit* is the retry budget's consent to one call that is likely to fail.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -66,6 +69,7 @@ impl<T> Work<T> {
         };
         let mut singles = Vec::with_capacity(self.len());
         for (owner, batch) in self.into_parts() {
+            // The partition has counted these records as one call, and each will now end by itself.
             partitions[owner.partition].running += batch.len() - 1;
             let records = batch.into_records();
             singles.extend(records.map(|record| Self::new(call, owner, Batch::single(record))));
@@ -75,7 +79,8 @@ impl<T> Work<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// Ends a write with one result per record, and returns those to their queues that must be written again.
+    /// Ends a write with one result per record, in the order of [`Work::jobs`]. The records that
+    /// must be written again return to their queues, and the caller must settle the others.
     pub fn settle_each(
         &mut self,
         mut work: Work<T>,
@@ -93,6 +98,7 @@ impl<T> Scheduler<T> {
         }
         let failing = self.failing_partitions(&work, &results);
         let mut outcome = Outcome::Succeeded;
+        // The call as a whole has failed only if it has stored no record.
         if !results.contains(&RecordResult::Written) {
             let route = &mut self.routes[work.call.route.0];
             route
@@ -120,6 +126,8 @@ impl<T> Scheduler<T> {
                 retried_keys.extend(key);
                 retries.push((single, retry));
             } else if let Some(&chain) = key.and_then(|key| chain_of_key.get(&key)) {
+                // An earlier record of the key is to be given up, and this one must not finish
+                // first.
                 chains[chain].push((index, single));
             } else if result == RecordResult::Hopeless {
                 if let Some(key) = key {
@@ -139,6 +147,7 @@ impl<T> Scheduler<T> {
                 single.first.holds_key = false;
             }
         }
+        // The key must stay held until the whole chain has finished.
         for chain in &mut chains {
             let last = chain.len() - 1;
             for (place, (_, single)) in chain.iter_mut().enumerate() {

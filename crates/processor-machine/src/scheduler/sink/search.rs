@@ -7,7 +7,10 @@
 //! A sink spaces its writes while they keep failing. The calls of `run_batches` run beside those of healthy partitions, so there only the
 //! failed records wait.
 //!
-//! A *probe* is a call that tests whether an outage has ended.
+//! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. This
+//! narrowing is a *search*. A *suspect* shares a call only with records of the same `batch_limit`,
+//! until it is *acquitted* and has no limit again. A record is *named* if the handler has reported
+//! it as faulty. A *probe* is a call that tests whether an outage has ended.
 
 use std::time::Duration;
 
@@ -44,6 +47,7 @@ impl Halved {
         }
     }
 
+    /// Counts those records of a successful `batch` that were in the failed write.
     fn succeeded<T>(&mut self, batch: &Batch<T>) {
         let numbers = self.first..=self.last;
         let own = batch
@@ -61,6 +65,8 @@ impl<T> Partition<T> {
         writer.write_state = WriteState::Clear;
         writer.search_streak = 0;
         writer.failures = WriteFailures::None;
+        // The record that has failed alone explains the failed write, so the other suspects are
+        // presumed good. That is presumed only once per search, which ends with its last suspect.
         if writer.failed_record == FailedRecord::Found {
             writer.failed_record = FailedRecord::NotAlone;
             queue.acquit_unnamed();
@@ -69,8 +75,9 @@ impl<T> Partition<T> {
         }
     }
 
-    /// Moves the partition to the end of the queue of searches after a failed write, unless the
-    /// whole store may be down. A search keeps its turn while its parts succeed, so that a
+    /// Moves the partition to `last_place`, the end of the queue of searches, after a failed write.
+    /// While the whole store may be down, a partition with suspects keeps its place for
+    /// `SEARCH_STREAK` failures. A search also keeps its turn while its parts succeed, so that a
     /// partition without a faulty record soon shares writes again.
     fn pass_search_on(&mut self, writes: &FailedWrites, last_place: u64) {
         let Self { writer, queue, .. } = self;
@@ -82,7 +89,8 @@ impl<T> Partition<T> {
         }
     }
 
-    /// Notes that a record has failed at its first write without others.
+    /// Notes that a record has failed in a call without others, or was given up. If that was its
+    /// first such call and suspects remain, it counts as a record that the search has found.
     pub(super) fn failed_alone(&mut self, call: &Call) {
         let Self { writer, queue, .. } = self;
         writer.halved = None;
@@ -110,8 +118,10 @@ impl Collector {
         }
     }
 
-    /// Returns the partitions that may share a write again after a success. If one partition has failed alone, those are the others
-    /// of its failed write. With several such partitions, each acquittal would restart the halving.
+    /// Returns the partitions that may share a write again after a success. If the latest failed
+    /// write had one partition, those are the others of the larger write that failed before it. It
+    /// returns none while several partitions have a search, because each acquittal would then
+    /// restart the halving.
     pub(super) fn take_acquitted(&mut self) -> Vec<usize> {
         let has_found_partition = std::mem::take(&mut self.has_found_partition);
         if has_found_partition && self.searches.len() <= 1 {
@@ -123,7 +133,8 @@ impl Collector {
 }
 
 impl Writer {
-    /// Halves the partitions of a failed write, or else its records. Returns their `batch_limit`.
+    /// Halves the partitions of a failed write, or its records if it had only one partition.
+    /// Returns the `batch_limit` for this partition's records.
     fn narrow_down(&mut self, call: &Call) -> u32 {
         self.write_state = WriteState::Doubted(call.partitions.div_ceil(2) as usize);
         self.is_split = call.partitions > 1;
@@ -150,7 +161,8 @@ impl<T> Scheduler<T> {
     }
 
     /// Acquits the partition's suspects once all records of a failed write have succeeded. The
-    /// store was at fault then, and probably for the other suspects too.
+    /// store was at fault then, and probably for the other suspects too. If so many writes had
+    /// failed that they suggested an outage, the searches of all the route's partitions end.
     pub(super) fn recovered(&mut self, id: usize) {
         let partition = &mut self.partitions[id];
         partition.queue.acquit();
@@ -164,7 +176,9 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Returns one partition's records of a write to their queue. A single record backs off as it does without a sink.
+    /// Returns the records that the partition `id` had in an unsuccessful write or batch to its
+    /// queue, at once or after a backoff, and limits the size of their next call. A single record
+    /// with an error backs off as it does without a sink.
     pub(in crate::scheduler) fn write_again(
         &mut self,
         id: usize,
@@ -177,6 +191,8 @@ impl<T> Scheduler<T> {
         let outage = WriteFailures::OneOutage(route.dependency.writes.recoveries);
         partition.writer.is_acquitted = false;
         let failures = &mut partition.writer.failures;
+        // An outage explains the partition's failures only if all of them have met that same
+        // outage.
         *failures = match outcome {
             Outcome::Outage if [WriteFailures::None, outage].contains(failures) => outage,
             _ => WriteFailures::Unexplained,
@@ -191,14 +207,19 @@ impl<T> Scheduler<T> {
         partition.writer.halved = is_halved.then(|| Halved::new(&batch));
         // The most records of the next write that has one of these records.
         let limit = match outcome {
+            // A sink's named record gets a write of its own, which confirms that it is faulty.
             Outcome::Named if route.is_sink() => 1,
             Outcome::Named => {
                 batch.first.batch_limit = 1;
                 return self.back_off(id, batch, end);
             }
+            // These records are not at fault, so the write makes no suspects of them.
             Outcome::Abandoned | Outcome::Unavailable => UNLIMITED,
+            // A single record leaves nothing to halve.
             _ if call.records == 1 => return self.back_off(id, batch, end),
-            // An open breaker may be wrong, so the search for a faulty record continues at the pace of the probes.
+            // No record is at fault in an outage. But an open circuit breaker, which takes ordinary
+            // errors for an outage, may be wrong. The search then continues at the pace of the
+            // probes.
             Outcome::Outage if !route.is_breaker_open() => UNLIMITED,
             // Each halving would hold a slot until another timeout. A sink halves instead, because its size may be the cause.
             _ if call.has_timed_out && !route.is_sink() => 1,
@@ -217,6 +238,7 @@ impl<T> Scheduler<T> {
             record.batch_limit = record.batch_limit.min(limit);
             record.is_isolated |= outcome == Outcome::Named;
             let delay = match call.retry {
+                // The handler has chosen the delay.
                 Retry::After(delay) => delay,
                 _ if is_in_outage => backoff.delay(record.retries, jitter),
                 // A failure of a few milliseconds would otherwise reach the single records, and use their attempts.
@@ -224,6 +246,7 @@ impl<T> Scheduler<T> {
                 // The second half waits for the retry budget, or a partition full of bad records would take the others' slots. The
                 // first half does not, so that the circuit breaker soon gets single records as evidence.
                 _ if is_halved_batch && index >= limit as usize => Duration::ZERO,
+                // Any other record needs no backoff of its own.
                 _ => {
                     self.partitions[id].queue.put_back(record);
                     continue;
@@ -236,6 +259,7 @@ impl<T> Scheduler<T> {
                 // A search counts as one retry, or the record that it finds would begin with the longest backoff.
                 record.retries = record.retries.max(1);
             }
+            // A record that waits for an earlier one of its key needs no timer.
             if let Some(delayed) = self.partitions[id].queue.delay(record) {
                 self.retry_at(now + delay, id, delayed);
             }

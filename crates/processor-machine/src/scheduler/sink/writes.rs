@@ -1,8 +1,10 @@
 //! Assembles a sink's next write.
 //!
-//! A *search* repeats the records of a failed write in smaller writes, to find the one that caused
-//! the failure. A *probe* is a call that tests whether an outage has ended. The *overdraft* is the
-//! one record that the processor may hold beyond its memory budget.
+//! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. Each
+//! write belongs to one `Track`, and takes a *slot*, the right to run one of the concurrent calls.
+//! A *search* repeats the records of a failed write, the *suspects*, in smaller writes, to find the
+//! one that caused the failure. A *probe* is a call that tests whether an outage has ended. The
+//! *overdraft* is the one record that the processor may hold beyond its memory budget.
 
 use std::time::Instant;
 
@@ -18,6 +20,7 @@ pub(super) struct WriteDraft<'a, T> {
     route: RouteId,
     now: Instant,
     room: WriteRoom,
+    /// The records so far, one batch per partition.
     parts: Vec<(Owner, Batch<T>)>,
 }
 
@@ -85,6 +88,7 @@ impl<'a, T> WriteDraft<'a, T> {
         let &(_, id) = self.collector().searches.first()?;
         self.add(id, Pick::Oldest);
         let (_, batch) = self.parts.first()?;
+        // The sink has named this record as faulty, and a write without others tests that.
         if batch.first.is_isolated && batch.len() == 1 {
             Some(Purpose::Confirmation)
         } else {
@@ -95,8 +99,10 @@ impl<'a, T> WriteDraft<'a, T> {
     /// Adds the records of the track's partitions in their order, until the write is full. Only
     /// partitions in the same [`WriteState`] share a write.
     fn add_batch(&mut self, track: Track) -> Purpose {
+        // The number that this write's call will get.
         let number = self.scheduler.last_call_id + 1;
         let mut queued = None;
+        // The state of the partitions that the write has so far.
         let mut group = None;
         while let Some(next @ (_, id)) = self.collector().next_queued(track, queued) {
             queued = Some(next);
@@ -117,6 +123,7 @@ impl<'a, T> WriteDraft<'a, T> {
                 writer.is_split = false;
                 self.scheduler.collect(id);
                 group = Some(write_state);
+                // `Doubted` has the most partitions that may share this write.
                 if self.room.is_full() || write_state == WriteState::Doubted(self.parts.len()) {
                     break;
                 }
@@ -138,10 +145,12 @@ impl<'a, T> WriteDraft<'a, T> {
         let size = |bytes: u64| bytes.max(least).saturating_sub(overhead);
         let partition = &mut scheduler.partitions[id];
         let Some(batch) = partition.queue.pop_for_write(pick, &mut self.room, size) else {
+            // The attempt may have found keys held, which changes what the partition can offer.
             scheduler.refresh(id);
             return false;
         };
         partition.advanced_at = Some(self.now);
+        // In an outage, a partition needs the retry budget's consent for each write.
         partition.permits.spend(Attempt::First);
         let owner = scheduler.run(id, &batch);
         self.parts.push((owner, batch));
