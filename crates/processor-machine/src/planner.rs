@@ -13,7 +13,11 @@
 //! For each transaction, the caller checks [`TransactionPlanner::may_begin`], calls [`TransactionPlanner::begin`], passes the planner to [`Scheduler::select`]
 //! for each of the returned partitions, and reports the outcome to [`TransactionPlanner::end`], also if nothing was selected.
 //!
-//! A record is *staged* from the end of its last handler call until its outputs are durable.
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! *selection* has the staged records that one partition contributes to a transaction. Outputs are
+//! *accepted* if brokers took them in a transaction that another record's rejection then aborted,
+//! and otherwise *untried*. A partition is *trusted* if recent rejections give no reason to doubt
+//! its untried outputs.
 
 mod failed_partitions;
 mod outages;
@@ -53,6 +57,7 @@ struct TransactionDraft {
     room: u64,
     /// The partitions with staged records that have yet to take their part of `room`.
     claimants: u64,
+    /// The records that the partitions have taken so far.
     records: usize,
     /// Why records that could have committed were left out.
     cutoff: Option<Cutoff>,
@@ -60,6 +65,7 @@ struct TransactionDraft {
     held: Vec<TopicPartition>,
 }
 
+/// Which outputs a transaction may take.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Scope {
     #[default]
@@ -111,6 +117,7 @@ pub struct TransactionPlanner {
     rest_until: Instant,
     /// The latest transaction has delayed all partitions for a whole timeout, so the next should be quick.
     has_timed_out: bool,
+    /// The group membership with which the latest transaction began.
     member: Option<Member>,
     /// When the coordinator rejected `member`.
     fenced_at: Option<Instant>,
@@ -180,6 +187,7 @@ impl TransactionPlanner {
         self.failed_partitions.advance_to(now);
         self.omitted_until.retain(|_, until| *until > now);
         partitions.retain(|partition| !self.omitted_until.contains_key(partition));
+        // The scheduler must offer these partitions again, even if they do not change.
         for partition in self.omitted_until.keys() {
             scheduler.commit_again(partition);
         }
@@ -211,8 +219,8 @@ impl TransactionPlanner {
         partitions
     }
 
-    /// Begins the selection from the next partition with staged records, and returns the most bytes
-    /// that it may take.
+    /// Begins the selection from the next partition with staged records, and returns its *share*,
+    /// the most bytes that it may take. That is an equal part of what is left of the size limit.
     pub(crate) fn next_share(&mut self, partition: usize) -> u64 {
         self.draft.takes_untried =
             self.draft.scope == Scope::All || self.failed_partitions.trust(partition);
@@ -228,6 +236,8 @@ impl TransactionPlanner {
         if self.outages.hold(&outputs.messages) || (outputs.timeouts > 0 && draft.is_resting) {
             return Choice::Hold;
         }
+        // A broker may reject a handler's untried outputs, which would abort the accepted ones
+        // again.
         let is_risky = !outputs.is_accepted
             && outputs.how == Finish::Succeeded
             && outputs.messages.count() > 0;
@@ -267,7 +277,8 @@ impl TransactionPlanner {
             .include(records.iter().map(|record| &record.outputs.messages));
     }
 
-    /// The partitions that the producer should distrust in this transaction.
+    /// The output partitions that earlier transactions have found unavailable. The producer writes
+    /// to them first.
     pub fn suspects(&self) -> Vec<Unavailable> {
         self.outages.all().cloned().collect()
     }

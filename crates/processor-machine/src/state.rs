@@ -1,4 +1,7 @@
-//! What a partition's state array knows about a record.
+//! The state of each record, as its entry in the partition's `segments` stores it.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable: in
+//! `Staged` with transactions, and in `Writing` without.
 
 use producer_actor::PackedMessages;
 
@@ -32,16 +35,19 @@ pub(crate) enum State {
 /// The write of one record's outputs or dead letter, outside a transaction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Write {
+    /// The outputs that Kafka has yet to acknowledge.
     pub(crate) unacknowledged: u32,
     /// What the write adds to the record's memory.
     pub(crate) bytes: u32,
     /// The write's place among the writes of its key.
     pub(crate) place: u32,
-    /// The record's earlier writes, whose results may still arrive.
+    /// The number of the record's earlier writes. Their results may still arrive, and this number
+    /// tells them from those of the present write.
     pub(crate) recalls: u8,
     pub(crate) how: Finish,
     /// An operator has given the record up. That does not wait for earlier records, which may be the stuck ones.
     pub(crate) is_dismissed: bool,
+    /// The key's next record cannot start before this one has finished.
     pub(crate) holds_key: bool,
 }
 

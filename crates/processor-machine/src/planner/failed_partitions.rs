@@ -1,7 +1,9 @@
 //! Remembers the input partitions whose outputs were rejected.
 //!
-//! After a rejection, the accepted outputs commit without the untried ones, of which one might abort them again. The untried outputs
-//! of the other partitions do not wait for that, unless rejections have turned up there too.
+//! Outputs are *accepted* if brokers took them in a transaction that a rejection then aborted, and
+//! otherwise *untried*. After a rejection, the accepted outputs commit without the untried ones, of
+//! which one might abort them again. The untried outputs of the other partitions are *trusted*:
+//! they do not wait for that, unless rejections have turned up there too.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -13,8 +15,9 @@ const MEMORY: Duration = Duration::from_secs(60);
 pub(super) struct FailedPartitions {
     /// The scheduler's ids of the partitions.
     partitions: BTreeSet<usize>,
-    /// A trusted partition has aborted accepted outputs.
+    /// A trusted partition has aborted accepted outputs, so no partition is trusted.
     is_widespread: bool,
+    /// The time of the latest rejection.
     latest: Option<Instant>,
 }
 

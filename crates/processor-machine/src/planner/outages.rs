@@ -12,9 +12,12 @@ const MAX_BACKOFF: Duration = Duration::from_secs(4);
 /// A partition that no record has needed is forgotten this long after its retry was due, so that records without a key use it again.
 const MEMORY: Duration = Duration::from_secs(30);
 
+/// An *outage*: an output partition or a whole topic that has made a transaction fail.
 #[derive(Debug)]
 struct UnavailableOutput {
+    /// The producer's latest report of it.
     found: Unavailable,
+    /// Doubles with each report, up to `MAX_BACKOFF`.
     backoff: Duration,
     retry_at: Instant,
     role: Role,
@@ -36,11 +39,13 @@ enum Role {
 /// A topic's outages, by partition. `None` stands for the whole topic.
 type Partitions = BTreeMap<Option<i32>, UnavailableOutput>;
 
+/// The outages by topic.
 #[derive(Debug, Default)]
 pub(super) struct Outages(BTreeMap<Arc<str>, Partitions>);
 
 impl Outages {
-    /// Gives each outage its role in a new transaction, and forgets the old outages.
+    /// Gives each outage its role in a new transaction, and forgets those whose retry has been due
+    /// for `MEMORY`.
     pub(super) fn begin(&mut self, now: Instant) {
         self.retain(|outage| {
             outage.role = if outage.retry_at <= now {
@@ -86,6 +91,8 @@ impl Outages {
             if let Some(whole_topic) = partitions.get_mut(&None) {
                 visit(whole_topic);
             }
+            // Any outage of a single partition knows the topic's partition count, and can thus
+            // compute the output's partition. The entry for the whole topic sorts first.
             let Some(last) = partitions.values().next_back().map(|outage| &outage.found) else {
                 return;
             };
@@ -119,6 +126,8 @@ impl Outages {
             let partitions = self.0.entry(Arc::clone(&found.topic)).or_default();
             let key = found.partition.map(|(partition, _)| partition);
             let earlier = partitions.get(&key);
+            // The next transaction differs from this one only if the outage is new, or this one has
+            // retried it.
             is_omitted |= earlier.is_none_or(|earlier| earlier.role == Role::Retried);
             let backoff = earlier.map_or(FIRST_BACKOFF, |earlier| {
                 MAX_BACKOFF.min(earlier.backoff * 2)

@@ -1,4 +1,9 @@
 //! Attributes the outcome of a transaction to records, to partitions or to its size.
+//!
+//! A *selection* has the records that one partition contributes to a transaction. Outputs are
+//! *accepted* if brokers took them in a transaction that another record's rejection then aborted. A
+//! record that has timed out alone *rests* before its next transaction, so that the other records
+//! get time too.
 
 use std::time::{Duration, Instant};
 
@@ -139,6 +144,7 @@ pub enum RejectionCause {
 /// How far the writes of an aborted transaction have come, in the bytes that its records count.
 #[derive(Debug, Default)]
 struct WriteProgress {
+    /// The bytes of all records, each in proportion to its outputs that got a result.
     written: u64,
     /// The bytes of each partition's records before its first unwritten output.
     leading: u64,
@@ -168,9 +174,11 @@ impl TransactionPlanner {
             self.rest_until = self.rest_until.min(now);
         }
         let accepted_before = std::mem::take(&mut self.accepted);
+        // Only a transaction that the size limit has cut short, and nothing else, tests that limit.
         let is_filled =
             self.draft.cutoff == Some(Cutoff::SizeLimit) && self.draft.scope == Scope::All;
         match ending {
+            // The rejected records leave, and the next transaction commits the accepted ones.
             _ if !rejections.is_empty() => {
                 self.accepted = count_accepted(selections);
                 is_corrected = true;
@@ -189,7 +197,9 @@ impl TransactionPlanner {
                 }
             }
             Ending::Committed if is_filled => self.size.filled(bytes, report, now),
-            // The later records of a partition wait until its rejected ones have been given up.
+            // Accepted records can remain, because the later records of a partition wait until its
+            // rejected ones have been given up. They keep their precedence while each commit takes
+            // some.
             Ending::Committed if accepted_before > 0 => {
                 let committed = count_accepted(selections);
                 if committed > 0 {
@@ -223,6 +233,8 @@ impl TransactionPlanner {
             return NextTransaction::Backoff(now + delay);
         }
         self.failures = 0;
+        // After an abort, a cutoff or a transaction of accepted outputs, further records may be
+        // ready.
         if !is_committed || self.draft.cutoff.is_some() || self.draft.scope == Scope::Accepted {
             return NextTransaction::Now;
         }
@@ -240,6 +252,8 @@ impl TransactionPlanner {
         report: &WriteReport,
         now: Instant,
     ) -> Option<Rejection> {
+        // The record is at fault only if its writes took the time. If they all succeeded, they must
+        // have needed several requests and more than half of the timeout.
         let was_writing = if report.unwritten.is_empty() {
             report.requests > 1 && report.write_time > Some(report.timeout / 2)
         } else {
@@ -300,8 +314,8 @@ fn attribute<T>(selections: &mut [&mut Selection<T>], report: &WriteReport) -> W
         let mut is_leading = true;
         for record in &mut selection.taken {
             let outputs = record.outputs.messages.count();
-            // The report numbers the outputs of the whole transaction. This record's end before
-            // `end`.
+            // The report numbers the outputs of the whole transaction. Those of this record are the
+            // last ones below `end`.
             end += outputs;
             let failure_count = rejected.partition_point(|failure| failure.index < end);
             let failures = &rejected[..failure_count];

@@ -30,6 +30,7 @@ const QUOTA_WINDOW: Duration = Duration::from_secs(11);
 
 #[derive(Debug)]
 pub(super) struct SizeLimit {
+    /// The limit, in the memory that the staged records and their outputs take.
     bytes: u64,
     /// The commits that must still fill the limit before the next trial.
     commits_until_trial: u32,
@@ -71,14 +72,17 @@ impl SizeLimit {
         let is_full = bytes >= self.bytes / 4;
 
         let write_time = report.write_time.unwrap_or_default();
+        // The time of the transaction's other steps, such as its commit.
         let others = report.total_time.saturating_sub(write_time);
         let budget = (report.timeout * 3 / 4).saturating_sub(others);
         // The bytes that could be written in three quarters of the timeout, at the measured rate.
         let fit = scale(bytes, budget, write_time + report.throttle_left);
         let limit = self.bytes.max(bytes);
         let trial = if is_full { self.trial } else { None };
+        // A trial has passed if the writes took at most an eighth longer than before it.
         let has_passed = trial.is_some_and(|(_, before)| write_time <= before + before / 8);
         if let Some((before, _)) = trial {
+            // Slower writes undo the trial only if they also exceed their part of the timeout.
             if !has_passed && fit < bytes {
                 return self.lower_to(before);
             }
@@ -87,11 +91,13 @@ impl SizeLimit {
             self.trial_wait = 0;
         }
         let next = if !report.throttle_time.is_zero() && fit < bytes && report.requests > 1 {
+            // A quota has made the writes too slow, so the limit falls to what fits.
             fit.max(one_request(bytes, report))
         } else if self.quota_until > Some(now) {
             // The quota sets the rate, so a larger transaction would only risk more.
             limit.max(fit.min(limit * 2).min(FIRST_LIMIT))
         } else if fit > limit + limit / 4 {
+            // The measured rate allows clearly more.
             fit.min(limit.saturating_mul(MAX_GROWTH))
         } else if !is_full {
             limit
@@ -110,7 +116,9 @@ impl SizeLimit {
         self.bytes = next.clamp(1, MAX_LIMIT);
     }
 
-    /// Like [`filled`](Self::filled), for a transaction that has found all its rejected outputs. The producer limits the time for that.
+    /// Like `filled`, for a transaction in which the producer has written all outputs to find the
+    /// rejected ones. The producer limits the time for that, so the limit doubles only if the
+    /// writes were quick.
     pub(super) fn searched(&mut self, report: &WriteReport) {
         if report.write_time < Some(report.timeout / 8) {
             self.bytes = (self.bytes * 2).min(MAX_LIMIT);
@@ -127,6 +135,8 @@ impl SizeLimit {
         if report.unwritten.is_empty() && write_time < report.timeout / 4 {
             return;
         }
+        // Without a measured rate, the size is halved. Otherwise it is at least halved, and falls
+        // to what could be written in half of the timeout, or under a quota to one request.
         let limit = if written == 0 || !report.unavailable.is_empty() {
             (bytes / 2).max(LEAST_GUESS)
         } else if report.throttle_time.is_zero() {

@@ -10,6 +10,7 @@ const TOPIC_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct TopicIdCheck {
+    /// The earliest time of the next refresh; `None` before the first.
     not_before: Option<Instant>,
     /// A transaction has run since the last refresh.
     is_wanted: bool,
@@ -22,6 +23,7 @@ impl TopicIdCheck {
         let is_due = self.is_wanted && self.not_before <= Some(now);
         if is_due {
             self.not_before = Some(now + TOPIC_ID_CHECK_INTERVAL);
+            // A transaction that begins now ends after this refresh, so it needs another.
             self.is_wanted = begins_transaction;
         }
         is_due

@@ -4,6 +4,12 @@
 //! and the [gates] keep those within the memory. The records of a key are staged in offset order. A packed record that has never failed
 //! is then nothing but its entry in the [state array](crate::segments).
 //!
+//! A *slot* is the right to run one of the concurrent handler calls. A *packed* record is a small
+//! one whose bytes are stored with that array; any other record needs an *object*, its
+//! `PendingRecord`. Each partition has a *share* of the memory budget, and the rest is a *pool* for
+//! all of them. The *overdraft* is the one record that may exceed the budget. A *rewind* moves the
+//! consumer back, which makes the records that it will deliver again *stale*.
+//!
 //! | | where the outputs wait | what finishes the record |
 //! |---|---|---|
 //! | with transactions | beside the record, until a [selection] takes it | the commit; an abort leaves it staged, so no handler runs again |
@@ -97,7 +103,9 @@ pub(super) struct Staging {
     has_transactions: bool,
     /// The records that wait for acknowledgements.
     pub(super) awaited: usize,
+    /// What the dead-letter topics have accepted lately.
     letters: AcceptedLetters,
+    /// The writes that the caller has yet to withdraw from the producer.
     withdrawn: BTreeSet<Ticket>,
 }
 
@@ -120,6 +128,7 @@ impl Staging {
 /// One partition's staged records.
 #[derive(Debug, Default)]
 pub(super) struct Stage {
+    /// The order of each key's writes outside a transaction.
     chains: Chains,
     /// The partition writes nothing more outside a transaction.
     is_cancelled: bool,
@@ -135,8 +144,9 @@ pub(super) struct Stage {
     selected_bytes: u64,
     /// No record with a lower number waits for a transaction.
     first: u64,
-    /// The lowest record that is not staged, if the latest selection could take none of those before it. The first failure time of
-    /// that record can displace a range from full commit metadata.
+    /// The lowest record that is not staged, if the commit metadata had no room for any record of
+    /// the latest selection. Even the records before it may then be unable to commit, because the
+    /// time of its first failure would displace a range from the full metadata.
     awaited: Option<Receipt>,
     /// The latest selection could not take every record that has overtaken an unfinished one.
     is_sequential: bool,
@@ -145,7 +155,7 @@ pub(super) struct Stage {
     /// The lowest record that the latest selection has left for a retry.
     held: Option<Receipt>,
     /// The most bytes that staging one of the partition's recent records has added; 0 before the
-    /// first.
+    /// first. It falls by an eighth with each smaller record.
     usual_bytes: u64,
     /// The partition continues from an earlier run's commit, and has committed no record since.
     is_resumed: bool,
@@ -163,6 +173,7 @@ impl Stage {
     /// Drops all records, and returns the memory that this frees. The open transaction keeps its outputs until it ends.
     pub(super) fn clear(&mut self) -> u64 {
         let old = std::mem::take(self);
+        // `Staging` still counts the partition in this way, until its gate is refreshed.
         self.excess = old.excess;
         old.bytes - old.selected_bytes
     }
@@ -195,7 +206,9 @@ impl Stage {
         Some(first.find(|record| !is_staged(*record))?.receipt())
     }
 
-    /// Whether the open transaction or the next one frees memory, even if no further record finishes.
+    /// Whether the open transaction or the next one frees memory, even if no further record
+    /// finishes. The next one does if the needed record is staged, and comes before any that is
+    /// left for a retry.
     fn can_commit(&self, tracker: &Tracker) -> bool {
         if self.selected_bytes > 0 {
             return true;
@@ -236,10 +249,12 @@ impl<T> Scheduler<T> {
     pub fn stage(&mut self, work: Work<T>, outputs: &[Message], how: Finish, now: Instant) {
         let partition = &mut self.partitions[work.owner.partition];
         let receipt = work.first.receipt;
+        // A revoked or stale record will be read again, so its outputs are dropped.
         if partition.revocations != work.owner.revocations || !partition.is_unfinished(receipt) {
             return self.settle(work, how.outcome(), now);
         }
         partition.advance(receipt.offset, now);
+        // The record needs no further attempt, so the time of its first failure is forgotten.
         if let Some(tracker) = &mut partition.assigned.tracker {
             tracker.end_deadline(receipt);
         }
@@ -249,7 +264,9 @@ impl<T> Scheduler<T> {
         self.end_last_call(work, State::Staged(Outputs::new(outputs, how)), now);
     }
 
-    /// Ends the call of one record, and stages the record in this state.
+    /// Ends the call of one record, and stages the record in `state`, which is `Writing` or
+    /// `Staged`. The call returns its slot, and the record's memory counts as staged, with its
+    /// outputs.
     fn end_last_call(&mut self, mut work: Work<T>, state: State, now: Instant) {
         let id = work.owner.partition;
         let route = work.call.route;
@@ -261,12 +278,15 @@ impl<T> Scheduler<T> {
             State::Staged(outputs) => (outputs.how, false, self.end_overdraft(&work.first)),
             _ => unreachable!("no staged record has this state"),
         };
+        // Another partition may be waiting for the overdraft.
         self.is_intake_due |= overdrawn > 0;
         let added = state.added_bytes() + overdrawn;
         self.staging.largest = self.staging.largest.max(added);
+        // Outputs that exceed a share need a larger pool.
         if self.budget.favour_pool(added) {
             self.budget = self.divide_budget();
         }
+        // The call ends as in `settle`, except that the record stays unfinished in the tracker.
         self.end_call(&mut work.call, how.outcome(), now);
         let call = &work.call;
         let outcome = how.outcome();
@@ -299,6 +319,7 @@ impl<T> Scheduler<T> {
                 partition.objects.entry(number).or_insert(record).bytes
             }
         };
+        // `own_bytes` and `added` both include the overdraft's bytes.
         let bytes = own_bytes + added - overdrawn;
         self.budget.charge(&mut partition.bytes, bytes);
         stage.count += 1;
@@ -312,10 +333,12 @@ impl<T> Scheduler<T> {
         }
         self.finished(id, end);
         self.refresh(id);
+        // The end of the call may let the retry budget start another.
         self.grant_permits(route, now);
     }
 
-    /// Stops counting a staged record, and returns it. The caller must finish it, or change its state.
+    /// Stops counting the staged record with this number in the partition `id`, and returns it;
+    /// `None` if it is not staged. The caller must finish it, or change its state.
     #[inline]
     fn unstage(&mut self, id: usize, number: u64) -> Option<(PendingRecord<T>, Finish)> {
         let partition = &mut self.partitions[id];
@@ -327,6 +350,7 @@ impl<T> Scheduler<T> {
         };
         let receipt = stored.receipt();
         let key = stored.order_key();
+        // A record without an object is rebuilt from its entry, with a placeholder for its `T`.
         let packed = |blank: fn() -> T| PendingRecord::new(blank(), receipt, key, stored.bytes());
         let mut record = partition
             .objects
@@ -349,7 +373,8 @@ impl<T> Scheduler<T> {
         Some((record, how))
     }
 
-    /// Takes a record out of the stage without its outputs, and returns it as running.
+    /// Takes a record out of the stage without its outputs, and returns it as running, so that the
+    /// caller can give it up or abandon it. Returns `None` if the record is not staged.
     pub(super) fn recall(
         &mut self,
         id: usize,
@@ -369,9 +394,12 @@ impl<T> Scheduler<T> {
             if write.unacknowledged > 0 {
                 self.staging.withdrawn.insert(ticket(id, number, write));
             } else if let Some(key) = key {
+                // The outputs are written, and the record has only waited for an earlier one of its
+                // key. It must no longer finish with that one.
                 partition.stage.chains.recall(key, write.place);
             }
         } else {
+            // Transactions take no later record until this one is staged again.
             partition.stage.rejected.insert(record.receipt);
             partition.stage.held.take_if(|held| *held == record.receipt);
         }
@@ -450,6 +478,8 @@ impl<T> Scheduler<T> {
         if self.budget.pool_free() > 0 || stages.all(|stage| stage.count == 0) {
             self.staging.largest = 0;
         }
+        // The freed memory can open gates. A small assignment is updated as a whole, and a large
+        // one only where partitions wait.
         for id in self.unsettled(self.size() <= SWEPT) {
             self.derive(id);
         }

@@ -6,6 +6,13 @@
 //! A record keeps its key if the producer has [doubts](Prospect) about the write. While an output
 //! waits for a missing or denied topic, those of the key's later records would otherwise appear in
 //! other topics. A [dead letter](super::letters) has a further condition.
+//!
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! *write* is the sending of one record's outputs or dead letter, and its *ticket* identifies it in
+//! the producer's results. A *chain* orders the unfinished writes of one key. A key *runs ahead* if
+//! its next record starts before those are acknowledged. A record is *recalled* if its write is
+//! withdrawn so that it can be given up, and *abandoned* if it is left to the partition's next
+//! owner.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -56,7 +63,9 @@ pub struct Written<T> {
 
 #[doc(hidden)]
 impl<T> Scheduler<T> {
-    /// Whether the record must be passed to [`write`](Self::write) instead of being settled, even if it has no outputs.
+    /// Whether the record must be passed to [`write`](Self::write) instead of being settled, even
+    /// if it has no outputs. That is so while its key has unfinished writes, which it must not
+    /// overtake.
     #[inline]
     pub fn follows_write(&self, work: &Work<T>) -> bool {
         self.partitions[work.owner.partition]
@@ -65,8 +74,10 @@ impl<T> Scheduler<T> {
             .contains(work.first.key)
     }
 
-    /// Like [`stage`](Self::stage), without a transaction. `send` must pass the outputs to the producer with the ticket, which is
-    /// also returned. There is none if the record has no outputs, or is abandoned like an earlier one.
+    /// Like [`stage`](Self::stage), without a transaction. `send` must pass the outputs to the
+    /// producer with the ticket, which is also returned. There is none if the record has no
+    /// outputs, or if it is abandoned because its partition was revoked or cancelled, or an earlier
+    /// record of its key was abandoned.
     pub fn write(
         &mut self,
         work: Work<T>,
@@ -91,6 +102,7 @@ impl<T> Scheduler<T> {
             return None;
         }
         if !outputs.is_empty() {
+            // A dead letter does not make this a route with outputs.
             route.has_outputs |= how == Finish::Succeeded;
             stage.write_time.began(number, now);
         }
@@ -129,6 +141,7 @@ impl<T> Scheduler<T> {
             write.holds_key = false;
         }
         self.end_last_call(work, State::Writing(write), now);
+        // Without outputs, no acknowledgement will come, so the record counts as written at once.
         if outputs.is_empty() && self.finish_written(id, key, (number, write), now) {
             self.writes_finished(id, now);
         }
@@ -142,6 +155,7 @@ impl<T> Scheduler<T> {
             let id = same_partition[0].partition as usize;
             let mut has_finished = false;
             for &ticket in same_partition {
+                // The result of a withdrawn write can still arrive.
                 let Some((write, key)) = self.awaited_write(ticket) else {
                     continue;
                 };
@@ -165,9 +179,11 @@ impl<T> Scheduler<T> {
 
     /// Call it after the results of a response. The pool may have room again for partitions that were not in it.
     pub fn end_response(&mut self) {
+        // The size of earlier outputs is forgotten, unless outputs still fill the memory.
         if self.budget.pool_free() > 0 {
             self.staging.largest = 0;
         }
+        // These partitions could not start all their records for lack of memory.
         for id in Vec::from_iter(std::iter::from_fn(|| self.changes.pop(List::Gated))) {
             if self.partitions.contains(id) {
                 self.derive(id);
@@ -175,10 +191,13 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Returns a record whose write has failed, as running. The caller gives it up, or abandons it.
+    /// Returns a record whose write has failed, as running; `None` if that write was already
+    /// withdrawn. The caller gives the record up, or abandons it.
     pub fn write_failed(&mut self, ticket: Ticket, now: Instant) -> Option<(Work<T>, Finish)> {
         self.awaited_write(ticket)?;
         let (mut work, how) = self.recall(ticket.partition as usize, ticket.sequence, now)?;
+        // `recall` marks the call as an operator's, whose dead letter would not wait for the
+        // earlier records of its key.
         work.call.purpose = Purpose::FirstAttempt;
         Some((work, how))
     }
@@ -272,8 +291,10 @@ impl<T> Scheduler<T> {
         self.grant_permits(route, now);
     }
 
-    /// Handles a recalled record that has got no result, and returns any other. The record is not called again, since later ones of
-    /// its key may have run.
+    /// Handles a call that has ended without a result. A recalled record in its key's chain is not
+    /// called again, since later ones of that key may have run. It is staged again, and the result
+    /// is `None`, unless the processor has halted: then the key's later writes are abandoned with
+    /// it. The caller must settle a record that is returned.
     pub(in crate::scheduler) fn abandon_recalled(
         &mut self,
         work: Work<T>,
@@ -291,6 +312,7 @@ impl<T> Scheduler<T> {
             return Some(work);
         }
         let stage = &mut self.partitions[id].stage;
+        // The key's later writes have already been abandoned.
         if stage.is_cancelled || stage.chains.is_abandoned(Some(key), Some(write.place)) {
             return Some(work);
         }

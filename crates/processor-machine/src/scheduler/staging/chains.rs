@@ -3,6 +3,10 @@
 //! No record finishes before an earlier one of its key. Suppose that the output of offset 1 is rejected, that of offset 2 is written,
 //! and the processor stops. If offset 2 had finished, the next owner would write only offset 1, and the key would end with its older
 //! value. The later writes of the key are therefore withdrawn, and the next owner repeats those that were already sent.
+//!
+//! A *write* is the sending of one record's outputs or dead letter. A key's unfinished writes form
+//! its *chain*, in which each has a *place*. A record is *recalled* if its write is withdrawn so
+//! that it can be given up.
 
 #[cfg(test)]
 mod invariants;
@@ -25,10 +29,13 @@ struct WriteChain {
     since: u32,
 }
 
+/// The chains of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Chains {
+    /// Only keys with unfinished writes have an entry.
     by_key: HashMap<OrderKey, WriteChain, BuildHasherDefault<IdentityHasher>>,
-    /// The number of each written record that waits for an earlier one, by its place. `None` is a record that did not have to wait.
+    /// The number of each written record that waits for an earlier one, by its key and place.
+    /// `None` is a record that an operator has given up, and that has finished without waiting.
     ahead: BTreeMap<(OrderKey, u32), Option<u64>>,
     /// This owner finishes no record of these keys from that place on.
     abandoned: BTreeMap<OrderKey, u32>,
@@ -36,7 +43,7 @@ pub(super) struct Chains {
     began: Option<Instant>,
 }
 
-/// Whether `place` is at or after `from`.
+/// Whether `place` is at or after `from`, allowing for places that wrap around.
 pub(super) const fn follows(place: u32, from: u32) -> bool {
     place.wrapping_sub(from).cast_signed() >= 0
 }
@@ -54,7 +61,8 @@ impl Chains {
         !self.by_key.is_empty() && key.is_some_and(|key| self.by_key.contains_key(&key))
     }
 
-    /// Returns the place of a further write, and for how long its key has been waiting. A `recalled` record keeps its place.
+    /// Adds a write to the key's chain. Returns its place, and for how long the chain has finished
+    /// no record. A recalled record passes its earlier place as `recalled`, and keeps it.
     #[inline]
     pub(super) fn link(
         &mut self,
@@ -92,6 +100,7 @@ impl Chains {
     ) -> SmallVec<[u64; 1]> {
         let mut finished = smallvec![number];
         let now = self.tick(now);
+        // A record without a key has no order to keep.
         let Some(key) = key else { return finished };
         let Some(chain) = self.by_key.get_mut(&key) else {
             return finished;
@@ -116,6 +125,7 @@ impl Chains {
         }
         if chain.first == chain.next {
             self.by_key.remove(&key);
+            // The memory budget does not count unused capacity.
             if self.by_key.capacity() > 64 + 8 * self.by_key.len() {
                 self.by_key.shrink_to_fit();
             }
@@ -123,7 +133,8 @@ impl Chains {
         finished
     }
 
-    /// Whether the write at this place, or a further one, will never finish.
+    /// Whether the key's write at `place` will never finish. A `place` of `None` stands for a new
+    /// write at the end of the chain.
     #[inline]
     pub(super) fn is_abandoned(&self, key: Option<OrderKey>, place: Option<u32>) -> bool {
         let from = key.and_then(|key| self.abandoned.get(&key));

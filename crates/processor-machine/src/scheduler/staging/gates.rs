@@ -14,7 +14,10 @@
 //! Outputs that have overtaken many records keep the memory for many transactions, each of which would have only the needed record.
 //! Within the same bound, a few records [after it](super::Stage::next_in_line) may therefore start too, one at a time.
 //!
-//! A record is *staged* from the end of its last handler call until its outputs are durable.
+//! A record is *staged* from the end of its last handler call until its outputs are durable. Each
+//! partition has a *share* of the memory budget, and the rest is a *pool* for all of them. A
+//! partition's *gate* is its current `Backpressure`. A record is *fresh* if it may have its first
+//! attempt, and *exempt* if it may start without room.
 
 use super::EARLY_COMMIT;
 use crate::scheduler::changes::List;
@@ -72,7 +75,9 @@ impl<T> Partition<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// The bytes to expect from one call, if they must fit into its partition's share.
+    /// The bytes to expect from one call, if they must fit into its partition's share. `None` means
+    /// that calls start freely: no outputs were staged lately, the pool has room, or the route has
+    /// only a few dead letters.
     #[inline]
     pub(in crate::scheduler) fn expected_bytes(&self, id: usize) -> Option<u64> {
         let staging = &self.staging;
@@ -87,6 +92,7 @@ impl<T> Scheduler<T> {
         if !staging.has_outputs() || budget.pool_free() > 0 || is_exempt() {
             return None;
         }
+        // A partition with smaller outputs is judged by its own, while the pool may be overdrawn.
         if stage.usual_bytes > 0 && self.may_overdraw(id) {
             Some(stage.usual_bytes.min(staging.largest))
         } else {
@@ -106,6 +112,7 @@ impl<T> Scheduler<T> {
     pub(in crate::scheduler) fn gate(&self, id: usize) -> Backpressure {
         let partition = &self.partitions[id];
         let staging = &self.staging;
+        // The rest of the share must hold the outputs of the running calls, and of one more.
         let has_room = |bytes: u64| {
             self.budget.reserved(partition.bytes)
                 >= bytes.saturating_mul(partition.running as u64 + 1)
@@ -119,6 +126,8 @@ impl<T> Scheduler<T> {
             Some(tracker) if may_overdraw => partition.stage.next_in_line(tracker, reach),
             _ => None,
         };
+        // The needed record waits while a commit is about to free memory of the pool. Beside stuck
+        // outputs, it starts only while the pool may be overdrawn.
         let may_exempt = staging.repaying == 0 && (staging.held == 0 || may_overdraw);
         let is_exempt =
             |receipt| next == Some(receipt) || (may_exempt && partition.is_needed(receipt));
@@ -165,6 +174,7 @@ impl<T> Scheduler<T> {
         } else {
             ExcessMemory::None
         };
+        // The partition moves from its previous count in `Staging` to its new one.
         match stage.excess {
             ExcessMemory::None => {}
             ExcessMemory::Repaying => self.staging.repaying -= 1,
@@ -183,6 +193,7 @@ impl<T> Scheduler<T> {
             self.changes.add_to(List::Review, id);
             self.changes.add_to(List::Gated, id);
         }
+        // An early transaction helps only if records were staged since the latest one began.
         if self.staging.new_bytes > 0 {
             self.staging.is_waiting_for_commit |=
                 !is_open || (self.partitions[id].is_worth_a_commit() && self.is_full(id));

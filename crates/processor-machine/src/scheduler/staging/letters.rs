@@ -1,4 +1,5 @@
-//! Decides whether a key may run ahead of a dead letter.
+//! Decides whether a key may *run ahead* of a dead letter: whether its next record may start before
+//! the broker has acknowledged that letter.
 //!
 //! A rejected dead letter stops the processor. Unlike outputs, the handler's calls for the later
 //! records of its key cannot be withdrawn then, and the next owner repeats them. A key therefore
@@ -15,8 +16,10 @@ const GAP: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 struct Flood {
+    /// When the flood ends, unless a further letter is accepted.
     until: Instant,
-    /// A letter with more bytes may exceed the topic's `max.message.bytes`.
+    /// The size of the flood's largest letter. One with more bytes may exceed the topic's
+    /// `max.message.bytes`.
     largest: u32,
 }
 
@@ -35,6 +38,7 @@ impl AcceptedLetters {
             .is_some_and(|flood| bytes <= flood.largest)
     }
 
+    /// Notes an acknowledged letter, which begins or extends the route's flood.
     pub(super) fn accepted(&mut self, route: RouteId, bytes: u32, now: Instant) {
         let earlier = self.flood(route, now).map_or(0, |flood| flood.largest);
         let until = now + GAP;

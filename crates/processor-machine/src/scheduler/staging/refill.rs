@@ -1,7 +1,8 @@
 //! Lets the handlers fill the memory that a transaction has freed, before the next one begins.
 //!
-//! At a distance, a transaction takes the same round trips whatever its size. One that began at once would take only the records that
-//! were staged beside its predecessor, so two transactions would share one memory of records.
+//! With a distant cluster, a transaction takes the same round trips whatever its size. One that
+//! began at once would take only the records that were staged while its predecessor ran, so two
+//! transactions would share one memory of records.
 //!
 //! The wait pays only if the handlers can fill the whole memory in less time than a transaction takes. Slower ones lose more by it,
 //! because a larger transaction leaves them less room to work beside it.
@@ -22,15 +23,19 @@ const LONGEST_TRANSACTION: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 #[doc(hidden)]
 pub struct Refill {
+    /// How long the transaction before the wait has taken.
     transaction_time: Duration,
+    /// The latest end of the wait.
     end: Instant,
     checked_at: Instant,
+    /// The bytes that were staged between the start of that transaction and `checked_at`.
     staged_bytes: u64,
 }
 
 impl Refill {
-    /// Begins a wait, if the transaction that has just committed and the records that were staged
-    /// beside it took half of the memory.
+    /// Begins a wait of at most half of `transaction_time`, if the transaction that has just
+    /// committed and the records that were staged beside it took half of the memory. A transaction
+    /// that has committed no record, or was very slow, gets no wait.
     pub fn begin<T>(
         scheduler: &Scheduler<T>,
         transaction_time: Duration,
@@ -47,12 +52,13 @@ impl Refill {
         })
     }
 
+    /// When the caller should call [`check`](Self::check).
     pub fn next_check(&self) -> Instant {
         self.checked_at + self.transaction_time / CHECKS
     }
 
-    /// Returns whether the wait continues: at their pace since the previous check, the handlers
-    /// would fill the whole memory within the time of a transaction.
+    /// Returns whether the wait continues: it has time left, and at their pace since the previous
+    /// check, the handlers would fill the whole memory within the time of a transaction.
     pub fn check<T>(&mut self, scheduler: &Scheduler<T>, now: Instant) -> bool {
         let added = scheduler
             .staging

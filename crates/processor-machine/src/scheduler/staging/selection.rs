@@ -6,7 +6,8 @@
 //! The record at a partition's stored commit may have stopped the previous run with a rejected output. Each restart would write the
 //! later outputs with it and abort them, so a [resumed](Scheduler::resume_commits) partition commits one record before it takes more.
 //!
-//! A record is *staged* from the end of its last handler call until its outputs are durable.
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! *selection* has the records that one partition contributes to one transaction.
 
 use std::collections::BTreeSet;
 
@@ -87,6 +88,7 @@ fn choose<T>(
         return chosen;
     }
     let share = planner.next_share(id);
+    // What the chosen records count against `share`, the partition's part of the size limit.
     let mut taken = 0_u64;
     let mut waiting_keys = BTreeSet::new();
     let staged = tracker
@@ -110,6 +112,7 @@ fn choose<T>(
             State::Staged(outputs) if !outputs.is_selected => outputs.clone(),
             _ => continue,
         };
+        // A resumed partition commits only one record with outputs; the header gives the reason.
         if stage.is_resumed && has_outputs {
             chosen.stopped = Some((receipt, Cutoff::FirstRecord));
             break;
@@ -178,7 +181,9 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// An estimate of the bytes that a partition has for a transaction; 0 if it has no staged record, and 1 if its records wait.
+    /// An estimate of the bytes that a partition has for a transaction, by which the planner orders
+    /// the partitions. It is 0 without a staged record, and 1 if the records wait for a retry or
+    /// for an unfinished record.
     pub(crate) fn claim(&self, name: &TopicPartition) -> u64 {
         self.get(name).map_or(0, |found| match &found.stage {
             stage if stage.held.or(stage.awaited).is_some() => stage.bytes.min(1),
@@ -186,8 +191,10 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Takes the most of the planner's choices whose checkpoint `encode` accepts, and returns its result. With `is_in_order`, it takes
-    /// none after an unfinished record.
+    /// Selects the partition's records for a transaction: the most of the planner's choices whose
+    /// checkpoint `encode` accepts. Returns them with the result of `encode`, or `None` if the
+    /// partition is not assigned or no checkpoint is accepted. With `is_in_order`, it takes no
+    /// record after an unfinished one.
     #[doc(hidden)]
     pub fn take_staged<C>(
         &mut self,
@@ -200,12 +207,15 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let tracker = partition.assigned.tracker.as_mut()?;
         let stage = &mut partition.stage;
+        // If the commit cannot list a record that overtakes another, the next owner would repeat
+        // it.
         let is_in_order = is_in_order || tracker.omits_ranges();
         let chosen = choose(id, stage, &partition.objects, tracker, is_in_order, planner);
         let mut taken = chosen.records;
         let staged = taken.iter().map(|record| record.receipt);
         // The record at which the choice has stopped counts too, to find out whether a larger transaction could have taken it.
         let wanted = staged.clone().chain(chosen.stopped.map(|(at, _)| at));
+        // In order, only an unbroken run from the lowest unfinished record can commit.
         let reachable = if is_in_order {
             wanted
                 .zip(tracker.unfinished.from(0))
@@ -219,6 +229,7 @@ impl<T> Scheduler<T> {
         let commit = |count| tracker.commit_after(offsets.clone().take(count), &encode);
         let best = most_that_fit(most, commit);
         let count = best.as_ref().map_or(0, |(count, _)| *count);
+        // If the metadata has room for none of the records, the partition waits for a further one.
         let is_stalled = most > 0 && count == 0;
         stage.awaited = None;
         if is_stalled {
@@ -293,6 +304,8 @@ impl<T> Scheduler<T> {
         for record in &selection.taken {
             match &mut self.partitions[id].assigned.tracker {
                 Some(tracker) if tracker.is_unfinished(record.receipt) => {
+                    // This copy is not marked as selected, and has what the planner has learnt from
+                    // the abort.
                     tracker.set_state(record.receipt.number, State::Staged(record.outputs.clone()));
                 }
                 _ => self.finish_staged(id, record.receipt),
@@ -308,6 +321,7 @@ impl<T> Scheduler<T> {
         self.derive(selection.owner.partition);
     }
 
+    /// Ends the accounting of a selection, after its commit or its abort.
     fn end_selection(&mut self, selection: &Selection<T>) {
         let id = selection.owner.partition;
         let is_owned = self.is_owned(selection);
@@ -316,9 +330,11 @@ impl<T> Scheduler<T> {
         if is_owned {
             partition.stage.selected_bytes -= bytes;
         } else {
+            // The revocation has freed all staged memory except that of the open transaction.
             self.budget.release(&mut partition.bytes, bytes);
         }
         partition.selections -= 1;
+        // Tasks that wait for records to end must check again.
         self.revision += 1;
         self.refresh(id);
     }

@@ -8,10 +8,12 @@ use std::time::{Duration, Instant};
 pub(in crate::scheduler) struct WriteTime {
     /// The number of the record that is being timed, and when it was staged.
     sample: Option<(u64, Instant)>,
+    /// How long the previous timed record has waited.
     latest: Duration,
 }
 
 impl WriteTime {
+    /// Starts to time the record, unless another is being timed.
     #[inline]
     pub(super) fn began(&mut self, number: u64, now: Instant) {
         self.sample.get_or_insert((number, now));
@@ -25,7 +27,8 @@ impl WriteTime {
         }
     }
 
-    /// The time to expect for the next write.
+    /// The time to expect for the next write: the latest measurement, or the current one if that is
+    /// already longer.
     pub(in crate::scheduler) fn expected(&self, now: Instant) -> Duration {
         match self.sample {
             Some((_, began)) => self.latest.max(now.saturating_duration_since(began)),
