@@ -17,6 +17,7 @@ pub(crate) struct Budget {
     share: u64,
     /// The bytes that any partition may use beyond its share.
     pool: u64,
+    /// The bytes that all partitions hold.
     used: u64,
     /// The bytes that the partitions hold beyond their shares.
     pool_used: u64,
@@ -57,6 +58,7 @@ impl Budget {
         let Self { limit, shares, .. } = *self;
         let count = held.len().max(1) as u64;
         let used = held.iter().sum();
+        // The most that the shares and the pool may have together.
         let ceiling = limit - limit.saturating_sub(used) / HEADROOM;
         let beyond = |share| -> u64 { held.iter().map(|held| held.saturating_sub(share)).sum() };
         let mut share = shares / count;
@@ -96,6 +98,7 @@ impl Budget {
         self.set(held, *held - bytes);
     }
 
+    /// Changes one partition's count to `to`, and the totals with it.
     const fn set(&mut self, held: &mut u64, to: u64) {
         self.used = self.used - *held + to;
         self.pool_used =

@@ -3,6 +3,11 @@
 //! This is a stored format, specified in `docs/commit-metadata.md`. Every later release must read all versions. An earlier
 //! release ignores a later version and repeats the finished records, so the lowest version that can hold the content is written:
 //! version 2 only if there is a time of failure, and version 3 only if there are entries for keys.
+//!
+//! The metadata lists *ranges* of finished offsets, and a *hole* is the unfinished offsets before a
+//! range. An *entry* declares one key's records unfinished from an offset on, even within the
+//! ranges. The *body* is the binary form of these, without the prefix and the checksum. K2 is an
+//! invariant in the specification.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -25,8 +30,11 @@ const CHECKSUM_BYTES: usize = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
+    /// Has the leader epoch and the ranges.
     V1,
+    /// Adds the time of the first failure.
     V2,
+    /// Adds the entries.
     V3,
     /// The [second part](crate::seen_metadata) of the metadata.
     Seen,
@@ -144,6 +152,7 @@ impl Finished {
         let fits = |cut: &i64| self.below(*cut).body_v3(committed).len() <= capacity;
         let cut = cuts[..cuts.partition_point(fits)].last().copied();
         let part = self.below(cut.filter(fits).unwrap_or(first.from));
+        // No entry fits, so the ranges before the first one are written in an earlier version.
         if part.entries.is_empty() {
             return part.fit_ranges(partition, committed, limit);
         }
@@ -165,6 +174,7 @@ impl Finished {
         }
     }
 
+    /// The whole body in version 3, whatever its length.
     fn body_v3(&self, committed: i64) -> Vec<u8> {
         let mut body = Vec::new();
         put_varint(&mut body, self.failing_since.map_or(0, WallTime::as_nanos));
@@ -198,6 +208,7 @@ impl Finished {
         };
         let end = self.put_ranges(&mut body, committed, capacity);
         let text = match (version, end) {
+            // There is neither a range nor a time to store.
             (Version::V1, None) => String::new(),
             _ => seal(version, body, partition, committed),
         };
@@ -252,6 +263,8 @@ impl Finished {
             Version::V3 => take_entries(&mut body, committed)?,
             _ => Vec::new(),
         };
+        // Each range follows a hole. Only the first needs none, if an entry begins at the committed
+        // offset and so stands for its unfinished record.
         let may_begin_at_once = entries.first().is_some_and(|entry| entry.from == committed);
         let mut ranges = Vec::new();
         let mut end = committed;

@@ -9,6 +9,7 @@ use crate::scheduler::Sweep;
 #[non_exhaustive]
 pub struct Laggards {
     partitions: Vec<TopicPartition>,
+    /// Decides when a full check is due anyway.
     sweep: Sweep,
     /// The number of partitions in the latest full check.
     checked: usize,

@@ -1,5 +1,15 @@
 //! The waiting records of one partition, in the order in which they may start.
 //!
+//! Records are ordered by their *number*, `receipt.number`, which rises with each record that the
+//! scheduler receives. One record at a time *holds* a key, and the later records of that key are
+//! *blocked* until it releases the key. A record is *fresh* if it may have its first attempt. A
+//! *suspect* is a record of a failed call with several records, and its `batch_limit` keeps its
+//! next call smaller.
+//!
+//! A *sink* is a handler whose calls, the *writes*, take records of several partitions. A *slot* is
+//! the right to run one of the concurrent calls. A *permit* is the retry budget's consent to one
+//! call that is likely to fail.
+//!
 //! The collections release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
 
 mod blocked;
@@ -59,6 +69,7 @@ pub struct PendingRecord<T> {
     pub record: T,
     /// The record's identity in its partition's tracker.
     pub receipt: Receipt,
+    /// `None` if the record need not wait for any other.
     pub(crate) key: Option<OrderKey>,
     /// What the record counts against the budget.
     pub(crate) bytes: u64,
@@ -68,7 +79,8 @@ pub struct PendingRecord<T> {
     pub(crate) retries: u32,
     /// The record's part of the time for which its latest failed call held a slot. A `Duration` would enlarge every record.
     pub(crate) slot_micros: u32,
-    /// The record is the first unfinished record of its key.
+    /// The later records of the key wait until this one releases it. In a call with several records
+    /// of a key, only one holds it.
     pub(crate) holds_key: bool,
     /// The record has failed alone, or the handler has named it as faulty.
     pub(crate) is_isolated: bool,
@@ -80,7 +92,7 @@ pub struct PendingRecord<T> {
     pub(crate) has_delay: bool,
     /// After its backoff, the record joins a call with others. In a sink, it does not hold its key meanwhile.
     pub(crate) is_delayed: bool,
-    /// The most records of a call that includes this record.
+    /// The most records of a call that includes this record; `UNLIMITED` unless it is a suspect.
     pub(crate) batch_limit: u32,
     /// The number of the record's first failed call, for the circuit breaker; 0 if there was none.
     pub(crate) first_failure: u64,
@@ -191,8 +203,8 @@ pub(crate) enum Dispatch {
     Sink,
 }
 
-/// One partition's waiting records. A record is *fresh* if it may have its first attempt, and
-/// *blocked* if an earlier record holds its key.
+/// One partition's waiting records. Running records and those in a backoff are kept elsewhere, but
+/// may hold their keys here.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     /// Records that may have their first attempt, by their numbers.
@@ -206,6 +218,7 @@ pub(crate) struct Queue<T> {
     /// Keys with a record that is ready, running or in backoff.
     held_keys: Keys,
     dispatch: Dispatch,
+    /// What a sink needs to know about the records that have not taken their keys.
     unclaimed: Unclaimed,
     /// The fresh and the blocked records that are [suspects](PendingRecord::is_suspect).
     suspects: usize,
@@ -247,6 +260,7 @@ impl<T> Queue<T> {
         self.fresh() + self.retries.records() + self.blocked.records()
     }
 
+    /// Adds a record that the scheduler has just received.
     #[inline]
     pub(crate) fn arrive(&mut self, record: PendingRecord<T>) {
         match self.dispatch {
@@ -300,6 +314,7 @@ impl<T> Queue<T> {
         if !self.is_arrivals_turn {
             return self.pop_single();
         }
+        // `examine` may already have moved the next such record to the end of the fresh ones.
         let newest = self.fresh.values().next_back();
         let is_newest_an_arrival = newest.map(|record| record.receipt.number) == self.examined;
         let arrival = if is_newest_an_arrival {
@@ -310,7 +325,8 @@ impl<T> Queue<T> {
         arrival.map(Batch::single).or_else(|| self.pop_single())
     }
 
-    /// Adds a record that does not hold its key.
+    /// Adds a record that does not hold its key. It takes the key, or is blocked if another record
+    /// holds it. A sink's record does neither before a write takes it.
     pub(crate) fn push(&mut self, record: PendingRecord<T>) {
         if self.dispatch == Dispatch::Sink {
             self.insert_fresh(record);
@@ -344,13 +360,15 @@ impl<T> Queue<T> {
         self.blocked.behind_failures()
     }
 
-    /// Notes a failure of the record's key, and returns since when that key has been failing.
+    /// Notes a failure of the record's key, and returns since when that key has been failing. For a
+    /// record without a key, that is `now`.
     pub(crate) fn key_failed(&mut self, record: &PendingRecord<T>, now: Onset) -> Onset {
         record
             .key
             .map_or(now, |key| self.blocked.key_failed(key, now))
     }
 
+    /// Stops counting the record's key as failing.
     #[inline]
     pub(crate) fn forget_failure(&mut self, record: &PendingRecord<T>) {
         if let Some(key) = record.key {
@@ -363,10 +381,12 @@ impl<T> Queue<T> {
         self.insert_fresh(record);
     }
 
+    /// Adds a fresh record, and counts it. `take_fresh` is the reverse.
     fn insert_fresh(&mut self, record: PendingRecord<T>) {
         if record.is_suspect() {
             self.suspects += 1;
         }
+        // Only a sink has fresh records that hold no key.
         if !record.holds_key {
             self.unclaimed.add(&record);
         }
@@ -377,7 +397,8 @@ impl<T> Queue<T> {
         self.retries.push(batch);
     }
 
-    /// Makes this call the next retry, which needs no permit. There is one such call at a time.
+    /// Makes this call the next retry, which needs no permit. The scheduler does so to make room in
+    /// a partition that failures have filled. There is one such call at a time.
     pub(crate) fn hurry(&mut self, batch: Batch<T>) {
         self.retries.hurry(batch);
     }
@@ -405,7 +426,7 @@ impl<T> Queue<T> {
         self.retries.next_cost()
     }
 
-    /// The records of the next retry. Up to `most` delayed records are retried together.
+    /// The records of the next retry. Up to `most` records with `is_delayed` are retried together.
     pub(crate) fn next_retries(&self, most: usize) -> impl Iterator<Item = &PendingRecord<T>> {
         let batches = self.retries.calls().take(most);
         let delayed = batches.take_while(|batch| batch.first.is_delayed).count();
@@ -417,6 +438,7 @@ impl<T> Queue<T> {
 
     /// Takes the waiting call that has the record at `offset`. This takes linear time.
     pub(crate) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
+        // Afterwards each record is fresh, blocked or in a retry.
         self.examine(usize::MAX);
         let is_wanted = |record: &PendingRecord<T>| record.receipt.offset == offset;
         let retry = self
@@ -480,6 +502,8 @@ impl<T> Queue<T> {
             {
                 successors.insert(next.receipt.number, key);
             }
+            // The batch continues with the older of the first fresh record and the first successor.
+            // A blocked record may join, because the record that holds its key is in this batch.
             let oldest = successors.keys().next().copied().unwrap_or(u64::MAX);
             let next = match self.first_fresh() {
                 Some(fresh) if fresh.receipt.number < oldest && fresh.batch_limit == limit => {
@@ -498,6 +522,7 @@ impl<T> Queue<T> {
     /// Passes the key of a record that has left the queue to the next record of that key, or frees
     /// the key if there is none.
     pub(crate) fn release(&mut self, record: &PendingRecord<T>) {
+        // A write can take all records of a key, so in a sink they all become fresh again.
         if self.dispatch == Dispatch::Sink && (record.holds_key || record.is_delayed) {
             self.unblock_after(record);
         }

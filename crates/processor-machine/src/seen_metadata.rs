@@ -2,6 +2,9 @@
 //!
 //! This is a stored format, specified in `docs/commit-metadata.md`. It follows the [list of finished offsets](crate::Finished), or
 //! stands alone. It is written only for records without a usable timestamp, and a reader that ignores it only delays them again.
+//!
+//! The delay of such a record counts from an *observed log end*: a log end after the record, and
+//! the time at which the processor saw it.
 
 use kafka_types::TopicPartition;
 
@@ -15,6 +18,7 @@ const SEPARATOR: char = ';';
 /// When the log had reached some offsets after the committed one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Seen {
+    /// The log that the ends belong to. An owner that finds another one begins the delay again.
     pub(crate) log: LogId,
     /// Commits carry the observed log ends until they reach this offset.
     pub(crate) needed_end: i64,
@@ -50,6 +54,7 @@ impl Seen {
         let mut body = Vec::from(self.log.topic.to_be_bytes());
         put_epoch(&mut body, self.log.leader_epoch);
         put_varint(&mut body, self.needed_end.abs_diff(committed));
+        // The length of the body after the last end that fits. Without one, nothing is appended.
         let mut length = None;
         let mut previous_end = committed;
         let mut previous_millis = 0;

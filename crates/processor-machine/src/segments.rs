@@ -2,6 +2,11 @@
 //!
 //! A *segment* is an array of entries, and one buffer with the bytes of its small records. A record that finishes only changes its
 //! entry, and a segment is freed with its last record. [`Segments::compact`] copies stuck records out of their segments.
+//!
+//! A small record is *packed*: its bytes are copied into that buffer. Any other has its *own*
+//! allocation. A record's *number* identifies its reception, and differs if a *rewind* makes the
+//! consumer deliver its offset again. A *hole* is a range of unfinished offsets. A *tombstone* here
+//! is not Kafka's: it is the entry of a finished record that had its own allocation.
 
 #[cfg(test)]
 mod invariants;
@@ -21,7 +26,9 @@ use crate::state::State;
 /// The size of the largest record that is packed into a segment. Each call copies such a record again.
 pub const LARGEST_PACKED: usize = 2048;
 
+/// The most records of a segment.
 const MAX_ENTRIES: usize = 512;
+/// The most bytes of a segment's buffer, since an entry addresses it with 16 bits.
 const MAX_BYTES: usize = u16::MAX as usize;
 /// A partition's records are spread over at least this many segments, which are freed one after another. With a single segment in each
 /// of a thousand partitions, the copies for growing and compacting those would fragment the heap.
@@ -39,6 +46,7 @@ pub struct Receipt {
     pub(crate) number: u64,
 }
 
+/// When, and under which leader epochs, a record was received.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reception {
     pub(crate) receipt: Receipt,
@@ -48,9 +56,11 @@ pub(crate) struct Reception {
     pub(crate) previous_epoch: Option<i32>,
 }
 
+/// Where a record's key and value are.
 pub(crate) enum Contents<'a> {
     Packed(Record<'a>),
-    /// The record has its own allocation. Without it, a commit can only list the record as a hole.
+    /// The record has its own allocation. With `None`, its key is unknown, so a commit can only
+    /// list the record as a hole.
     Own(Option<Arc<dyn Keyed>>),
 }
 
@@ -62,6 +72,7 @@ struct Entry {
     micros: u32,
     /// The record's place in `bytes`, or its index in `own` if the length is 0.
     start: u16,
+    /// The packed size; 0 if the record has its own allocation.
     length: u16,
     key: Option<OrderKey>,
     state: State,
@@ -83,10 +94,12 @@ impl Entry {
 
 #[derive(Debug)]
 struct Segment {
+    /// The reception of the segment's first record.
     base: Reception,
     entries: Vec<Entry>,
+    /// The packed records.
     bytes: Vec<u8>,
-    /// The records that have their own allocations.
+    /// The records that have their own allocations; `None` once one has finished or was dropped.
     own: Vec<Option<Arc<dyn Keyed>>>,
     /// The number of finished entries.
     finished: usize,
@@ -137,7 +150,8 @@ impl Segment {
         }
     }
 
-    /// The index of the first entry with at least this number. The numbers of one poll are consecutive, which saves the search.
+    /// The index of the first entry with at least this number. The numbers of one poll are
+    /// consecutive, which usually saves the binary search.
     #[inline]
     fn index(&self, number: u64) -> usize {
         let distance = number.saturating_sub(self.base.receipt.number);
@@ -216,7 +230,9 @@ impl<'a> Stored<'a> {
     }
 }
 
-/// If `length` more items do not fit, makes room for that many `times`. Doubling would leave capacity that the budget does not count.
+/// If `length` more items do not fit, makes room for `times` as many, or for an eighth of the list
+/// if that is more, but for at most `most` items in all. Doubling would leave capacity that the
+/// budget does not count.
 #[inline]
 fn reserve<T>(list: &mut Vec<T>, length: usize, times: usize, most: usize) {
     if list.capacity() - list.len() < length {
@@ -225,16 +241,18 @@ fn reserve<T>(list: &mut Vec<T>, length: usize, times: usize, most: usize) {
     }
 }
 
+/// A partition's segments, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Segments {
     /// Each has an unfinished record.
     list: VecDeque<Segment>,
+    /// The number of unfinished records in all segments.
     unfinished: usize,
     /// The memory of the finished packed records.
     waste: u64,
     /// The number of entries of finished records that had their own allocations.
     tombstones: usize,
-    /// The records that are about to be pushed.
+    /// How many records are about to be pushed, so that a segment can allocate for all at once.
     pub(crate) expected: usize,
     /// The place of the latest lookup, as `segment * MAX_ENTRIES + entry`. The next is mostly for that record or the one after it.
     latest: AtomicUsize,
@@ -263,6 +281,7 @@ impl Segments {
             Contents::Own(_) => 0,
         };
         let expected = self.expected.max(1);
+        // The most bytes for the segment, if all the partition's records had this size.
         let limit = match length {
             0 => MAX_BYTES,
             _ => ((self.unfinished + expected) * length / MIN_SEGMENTS).clamp(MIN_BYTES, MAX_BYTES),
@@ -308,6 +327,7 @@ impl Segments {
         self.unfinished += 1;
     }
 
+    /// Adds a segment without finished records at the end.
     fn append(&mut self, segment: Segment) {
         self.trim();
         self.unfinished += segment.entries.len();
@@ -459,6 +479,7 @@ impl Segments {
         {
             segment.first += 1;
         }
+        // All records of the segment have finished.
         if segment.first == segment.entries.len() {
             self.waste -= segment.entries.iter().map(Entry::bytes).sum::<u64>();
             self.tombstones -= segment.own.len();
@@ -484,6 +505,7 @@ impl Segments {
     pub(crate) fn split_off(&mut self, from: Option<i64>) -> Self {
         let mut moved = Self::default();
         for mut segment in std::mem::take(self).list {
+            // A segment with nothing to free or to move is kept without a copy.
             if segment.finished == 0 && from.is_none() {
                 self.append(segment);
                 continue;

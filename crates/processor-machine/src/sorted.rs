@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 pub(crate) struct SortedMap<V> {
     /// The entries that arrived late, and those before them. All precede those of `tail`.
     head: BTreeMap<u64, V>,
+    /// The other entries, in key order.
     tail: VecDeque<(u64, V)>,
 }
 
@@ -21,6 +22,7 @@ impl<V> SortedMap<V> {
         self.head.len() + self.tail.len()
     }
 
+    /// Adds an entry, whose key must not be in the map.
     #[inline]
     pub(crate) fn insert(&mut self, key: u64, value: V) {
         let newest = self.tail.back().map(|(key, _)| key);
@@ -28,6 +30,8 @@ impl<V> SortedMap<V> {
         if last.is_none_or(|last| *last < key) {
             return self.tail.push_back((key, value));
         }
+        // Inserting into the middle of `tail` would take linear time for each late entry. It goes
+        // to `head` instead, with the entries before it, each of which moves only once.
         let earlier = self.tail.partition_point(|(other, _)| *other < key);
         self.head
             .extend(self.tail.drain(..earlier).chain([(key, value)]));

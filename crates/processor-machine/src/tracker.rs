@@ -6,7 +6,12 @@
 //! The consumer owns the position. The tracker follows it through the records that were delivered and the jumps that the consumer
 //! reports between them, and never infers a jump from an offset.
 //!
-//! K1 to K4 are the invariants of the commit metadata in `docs/commit-metadata.md`.
+//! A *rewind* is a jump after which offsets are delivered again. A *checkpoint* is the content of a
+//! commit: an offset, and the finished *ranges* after it, between which the unfinished offsets are
+//! *holes*. An *entry* declares one key's records unfinished from an offset on, even within the
+//! ranges, and a *fold* is a checkpoint in which entries replace holes. Ranges and entries are
+//! *restored* if they come from an earlier owner's commit. K1 to K4 are the invariants of the
+//! commit metadata in `docs/commit-metadata.md`.
 
 mod checkpoint;
 mod folding;
@@ -62,15 +67,19 @@ pub(crate) type FirstFailures = BTreeMap<i64, WallTime>;
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Tracker {
+    /// The offset after the received records; `None` until it is known.
     position: Option<Position>,
+    /// The records that hold the commit back, in the order of their reception.
     pub(crate) unfinished: Segments,
     /// The records that each rewind has left behind. They are still handled, but no commit depends on them.
     stale: Vec<Segments>,
     /// The number of the latest receipt.
     pub(crate) receptions: u64,
+    /// The records that have finished before an earlier one, which limit where entries may begin.
     pub(crate) overtakers: Overtakers,
     /// The latest folded checkpoint, for as long as later commits can extend it.
     fold: OnceLock<Box<Fold>>,
+    /// What an earlier owner has finished at or after the position.
     restored: Restored,
     /// The highest leader epoch of the restored ranges, and of the records before a forward jump.
     restored_epoch: Option<i32>,
@@ -203,14 +212,16 @@ impl Tracker {
         self.position.is_some_and(|known| offset < known.offset) && !self.is_unordered
     }
 
-    /// Whether a restored range includes the offset, and is about the same log.
+    /// Whether a restored range includes the offset, and is about the same log. A record with a
+    /// higher leader epoch than the ranges was written after their owner had read that offset.
     fn is_restored(&self, offset: i64, leader_epoch: Option<i32>) -> bool {
         !self.restored.is_empty()
             && leader_epoch <= self.restored_epoch
             && self.restored.includes(offset)
     }
 
-    /// Registers a record, and keeps it until it has finished. Returns `None` if it needs no handler call.
+    /// Registers the record at `position`, and keeps it until it has finished. Returns `None` if it
+    /// needs no handler call, because it was received before or an earlier owner has finished it.
     #[inline]
     pub(crate) fn add(
         &mut self,
@@ -238,6 +249,8 @@ impl Tracker {
             return None;
         }
         if is_restored {
+            // The record counts as finished after an unfinished one, so no entry of its key may
+            // begin before it (K3).
             if self.unfinished.len() > 0 {
                 self.overtakers.add(offset, raw_key());
                 self.overtakers.prune(&self.unfinished);
@@ -311,6 +324,7 @@ impl Tracker {
         }
     }
 
+    /// Forgets the restored ranges that the position has passed.
     #[cold]
     fn pass_restored(&mut self, to: Position) {
         if to.leader_epoch > self.restored_epoch {
@@ -328,6 +342,7 @@ impl Tracker {
             .get()
             .is_some_and(|fold| !self.outlasts(fold, receipt.offset))
         {
+            // The kept fold would not describe this record as finished, or has grown too old.
             self.fold.take();
         }
         // The record overtakes an unfinished one, so no entry of its key may begin before it (K3).
@@ -453,6 +468,7 @@ impl Tracker {
         Some((reception.receipt.offset, reception.at))
     }
 
+    /// The unfinished record with the lowest offset.
     pub(crate) fn lowest(&self) -> Option<Stored<'_>> {
         if self.is_unordered {
             self.unfinished

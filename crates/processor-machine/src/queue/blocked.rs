@@ -21,6 +21,7 @@ pub(crate) struct Onset {
 pub(super) struct Blocked<T> {
     /// The records of each key, oldest first. No list is empty.
     lists: BTreeMap<OrderKey, VecDeque<PendingRecord<T>>>,
+    /// The number of records in all lists.
     records: usize,
     /// The first failure of each key that has had no success since, for as long as that key has
     /// records.
@@ -92,12 +93,14 @@ impl<T> Blocked<T> {
         if records.is_empty() {
             entry.remove();
         } else if records.capacity() > 1 + 3 * records.len() {
+            // The budget does not count unused capacity.
             records.shrink_to_fit();
         }
         self.uncount(key, 1);
         Some(record)
     }
 
+    /// Takes all records that wait for `key`.
     pub(super) fn take_key(&mut self, key: OrderKey) -> VecDeque<PendingRecord<T>> {
         let records = self.lists.remove(&key).unwrap_or_default();
         self.uncount(key, records.len());
@@ -122,6 +125,7 @@ impl<T> Blocked<T> {
         }
     }
 
+    /// Stops counting the key as failing.
     #[inline]
     pub(super) fn forget_failure(&mut self, key: OrderKey) {
         if !self.failing.is_empty() && self.failing.remove(&key).is_some() {

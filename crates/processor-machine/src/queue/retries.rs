@@ -2,6 +2,10 @@
 //!
 //! The retry budget pays by slot time, so the calls share it by slot time too, as flows do in a fair queue. A retry of 20 ms then passes
 //! most of those that hang for 10 s. Each retry that starts moves the others closer to the front, so none waits for good.
+//!
+//! A *slot* is the right to run one of the concurrent handler calls, and a call's *slot time* is
+//! how long it held one. The *retry budget* limits the slot time of all retries. A *probe* is a
+//! call that tests whether an outage has ended.
 
 use std::collections::BTreeMap;
 
@@ -12,22 +16,25 @@ use crate::segments::Receipt;
 /// failed twice is likely to fail again. The records of an outage keep their order, so that the probes reach all of them.
 const FIRST_RETRY_PARTS: u64 = 16;
 
-/// A position in a fair queue.
+/// A position in a fair queue. The lowest is served first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
     /// The queue's progress when the entry joined, plus its cost.
     finish: u64,
     /// Orders the entries of equal `finish` by their arrival.
     ticket: u64,
+    /// The slot time that the entry counts for, in microseconds.
     cost: u64,
 }
 
 impl Rank {
+    /// Precedes every rank that `Ranks::join` returns.
     pub(crate) const FIRST: Self = Self {
         finish: 0,
         ticket: 0,
         cost: 0,
     };
+    /// Follows every rank that `Ranks::join` returns.
     pub(crate) const LAST: Self = Self {
         finish: u64::MAX,
         ticket: u64::MAX,
@@ -40,10 +47,12 @@ impl Rank {
 pub(crate) struct Ranks {
     /// The cost that each entry would have been served, if all were served at once.
     progress: u64,
+    /// The number of entries that have joined so far.
     tickets: u64,
 }
 
 impl Ranks {
+    /// Returns the rank of a new entry with this cost.
     pub(crate) const fn join(&mut self, cost: u64) -> Rank {
         self.tickets += 1;
         Rank {
@@ -78,6 +87,7 @@ pub(super) struct Retries<T> {
     calls: BTreeMap<Rank, Batch<T>>,
     /// The rank of each call, by the number of its first record.
     by_age: BTreeMap<u64, Rank>,
+    /// The number of records in all calls.
     records: usize,
     ranks: Ranks,
 }
@@ -119,6 +129,7 @@ impl<T> Retries<T> {
         self.by_age.contains_key(&number)
     }
 
+    /// Queues a call whose backoff has ended. Its retry is expected to take as long as its failure.
     pub(super) fn push(&mut self, batch: Batch<T>) {
         let cost = if batch.first.retries <= 1 && !batch.first.is_in_outage {
             batch.slot_micros() / FIRST_RETRY_PARTS
@@ -129,11 +140,13 @@ impl<T> Retries<T> {
         self.insert(rank, batch);
     }
 
+    /// Queues a call ahead of all others. There can be only one such call at a time.
     pub(super) fn hurry(&mut self, batch: Batch<T>) {
         assert!(self.hurried().is_none(), "it would replace another call");
         self.insert(Rank::FIRST, batch);
     }
 
+    /// The first record of the call that was passed to `hurry`, while it is queued.
     pub(super) fn hurried(&self) -> Option<Receipt> {
         Some(self.calls.get(&Rank::FIRST)?.first.receipt)
     }
@@ -144,6 +157,7 @@ impl<T> Retries<T> {
         self.calls.insert(rank, batch);
     }
 
+    /// Takes the next retry, and moves the others closer to the front.
     pub(super) fn pop(&mut self) -> Option<Batch<T>> {
         let (&rank, next) = self.calls.first_key_value()?;
         self.ranks.serve(rank, self.calls.len());

@@ -1,6 +1,10 @@
 //! Returns the records of a failed batch or write to their queue, and lets them join ordinary calls again.
 //!
-//! A *suspect* is a record of a failed call. It shares a call only with others of the same `batch_limit`, until it is *acquitted*.
+//! A *suspect* is a record of a failed call. It shares a call only with others of the same
+//! `batch_limit`, until it is *acquitted*. A *sink* is a handler whose calls, the *writes*, take
+//! records of several partitions. A record is *delayed* if it has a backoff of its own, and then
+//! joins a call with others. It is *fresh* if it waits for a call, and *blocked* if an earlier
+//! record holds its key.
 
 use super::{Batch, Dispatch, PendingRecord, Queue};
 
@@ -14,7 +18,7 @@ impl<T> Queue<T> {
     }
 
     /// Returns a record of a call or of a delay to its place. Only a sink's record releases its
-    /// key.
+    /// key, because the next write takes the keys of its records again.
     pub(crate) fn put_back(&mut self, mut record: PendingRecord<T>) {
         if self.dispatch == Dispatch::Sink {
             self.release(&record);
@@ -75,6 +79,7 @@ impl<T> Queue<T> {
         self.acquit_if(|record| !record.is_isolated);
     }
 
+    /// Dissolves the retries that are due into waiting records, up to the first that is not wanted.
     fn put_back_retries_while(&mut self, is_wanted: impl Fn(&PendingRecord<T>) -> bool) {
         while self.next_retry().is_some_and(&is_wanted)
             && let Some(batch) = self.pop_retry()
@@ -85,6 +90,7 @@ impl<T> Queue<T> {
         }
     }
 
+    /// Removes the `batch_limit` of each waiting suspect that `is_acquitted` selects.
     fn acquit_if(&mut self, is_acquitted: impl Fn(&PendingRecord<T>) -> bool) {
         // Calls take the oldest records, so the suspects come first, among the fresh records and
         // among those of each key.
@@ -101,6 +107,7 @@ impl<T> Queue<T> {
                 }
             }
         }
+        // The fresh records are taken out and inserted again, which updates the queue's counts.
         let mut taken = Vec::new();
         while left > 0
             && let Some(mut record) = self.take_fresh(0)

@@ -1,12 +1,13 @@
-//! The queue of a sink.
+//! The queue of a *sink*, a handler whose calls, the *writes*, store batches of records.
 //!
 //! A write may hold all waiting records of a key, so these are all fresh, and their number says when a write is full. They take their
 //! keys when they are written. A record is blocked only once a write has found its key held by another call or by a backoff.
 //!
 //! Later records may overtake the [suspects](super::suspects), unless they share a key with one. No suspect is blocked.
 //!
-//! A *search* repeats the records of a failed write in smaller writes, to find the one that caused
-//! the failure.
+//! A *search* repeats the records of a failed write, the *suspects*, in smaller writes, to find the
+//! one that caused the failure. A record is *fresh* if it waits for a write, *blocked* if it waits
+//! for its key, and *delayed* during a backoff after which it joins a write with others.
 
 use std::collections::BTreeSet;
 
@@ -15,8 +16,11 @@ use super::{Batch, Keys, OrderKey, PendingRecord, Queue, UNLIMITED};
 /// What a write can still take.
 #[derive(Debug)]
 pub(crate) struct WriteRoom {
+    /// The most records of the write, including those that it has taken.
     records: usize,
+    /// The bytes that are left.
     bytes: u64,
+    /// The records that the write has so far.
     taken: usize,
     /// The `batch_limit` of the write's first record. The write takes only records with the same
     /// limit, which keeps the halves of a failed write apart.
@@ -46,6 +50,7 @@ impl WriteRoom {
             return false;
         }
         self.records = self.records.min(batch_limit as usize);
+        // The first record that is too large ends the write, for the other partitions too.
         if self.taken > 0 && bytes > self.bytes {
             self.records = self.taken;
         }
@@ -107,6 +112,7 @@ impl Unclaimed {
         }
     }
 
+    /// Whether a record of `key` with a lower number is delayed.
     #[inline]
     fn has_delayed_before(&self, key: OrderKey, number: u64) -> bool {
         let earlier = (key, 0)..(key, number);
@@ -137,7 +143,8 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Makes the records fresh again that have waited for this one's key.
+    /// Makes the blocked records of this record's key fresh again, if it has kept them waiting by
+    /// holding the key or by being delayed.
     pub(super) fn unblock_after(&mut self, record: &PendingRecord<T>) {
         let Some(key) = record.key else { return };
         let delayed = &mut self.unclaimed.delayed;
@@ -200,6 +207,8 @@ impl<T> Queue<T> {
                 records.push(record);
             }
         }
+        // All remaining fresh records were overtaken, so another such pick would find none. The
+        // flag is set after they are inserted again, because an insertion clears it.
         let is_futile = pick == Pick::Unsuspected && !overtaken.is_empty() && self.fresh.len() == 0;
         for record in overtaken {
             self.insert_fresh(record);

@@ -2,6 +2,11 @@
 //!
 //! A checkpoint lists each unfinished record as a *hole* between finished ranges. If that does not fit into the metadata, it is
 //! [folded](super::folding).
+//!
+//! A fold replaces the holes of a stuck key with one *entry*, which declares that key's records
+//! unfinished from an offset on. The tracker keeps its latest fold, so that later commits only add
+//! the newer holes. Ranges and entries are *restored* if they come from an earlier owner's commit.
+//! K1 and K3 are invariants in `docs/commit-metadata.md`.
 
 use std::ops::Range;
 
@@ -143,14 +148,17 @@ impl Tracker {
         Some(commit)
     }
 
-    /// The checkpoint of [`commit_after`](Self::commit_after), and the finishing offsets that overtake a hole.
+    /// The checkpoint of `commit_after`, which extends `fold` if there is one, and the finishing
+    /// offsets that overtake a hole.
     fn after(
         &self,
         fold: Option<&Fold>,
         finishing: impl Iterator<Item = i64>,
     ) -> Option<(Checkpoint, Vec<i64>)> {
         let mut finishing = finishing.peekable();
+        // The end of the offsets whose outputs are committed, including those of this transaction.
         let mut end = self.written_end;
+        // The holes that remain without the finishing offsets.
         let mut rest = Vec::new();
         let mut overtaking = Vec::new();
         let from = fold.map_or(i64::MIN, |fold| fold.end);
@@ -199,6 +207,8 @@ impl Tracker {
             );
         }
         let leader_epoch = next.leader_epoch.max(self.restored_epoch);
+        // The offsets between the holes have finished. Those below `foreign_end` are not listed,
+        // because they may belong to a previous topic with the same name.
         let between = std::iter::from_fn(|| {
             let start = holes.next()?.end.max(self.foreign_end);
             Some(start..holes.peek().map_or(next.offset, |hole| hole.start))
@@ -225,7 +235,10 @@ impl Tracker {
             }
             ranges.retain(|range| !range.is_empty());
         }
+        // The format allows no entry at or after the end of the ranges.
         entries.retain(|entry| ranges.last().is_some_and(|last| entry.from < last.end));
+        // If the record at the committed offset has not been received again yet, the commit keeps
+        // the time from the earlier assignment.
         let failing_since = match self.unfinished.at_offset(position.offset) {
             Some(record) => self.failing_since(record.receipt()),
             None => self.restored_failures.get(&position.offset).copied(),

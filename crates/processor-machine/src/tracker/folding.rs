@@ -1,5 +1,9 @@
 //! Replaces the holes of stuck keys with one entry per key, so that the metadata grows with the keys and not with their records.
 //!
+//! A *hole* is a range of unfinished offsets between two finished ranges. An *entry* declares a
+//! key's records unfinished from an offset on, even within the finished ranges. K2 and K3 are
+//! invariants in `docs/commit-metadata.md`.
+//!
 //! With `a` stuck, and upper case for finished records:
 //!
 //! ```text
@@ -28,8 +32,10 @@ const MAX_GROWTH: i64 = 512;
 /// A folded checkpoint, which later commits extend without visiting its records again.
 #[derive(Debug)]
 pub(super) struct Fold {
+    /// The holes that the entries have not closed.
     pub(super) holes: Vec<Range<i64>>,
     pub(super) entries: Vec<KeyEntry>,
+    /// The end of the last finished range. Later commits add the holes from there on.
     pub(super) end: i64,
 }
 
@@ -72,7 +78,9 @@ impl Tracker {
         })
     }
 
-    /// Whether the fold still holds once this record has finished. An entry of its key would declare it unfinished (K3).
+    /// Whether the fold can still be extended once the record at `offset` has finished. That record
+    /// must be among the `MAX_GROWTH` offsets after the fold. Its key must be known and have no
+    /// entry, which would declare it unfinished (K3).
     #[cold]
     pub(super) fn outlasts(&self, fold: &Fold, offset: i64) -> bool {
         let key = self
@@ -103,6 +111,7 @@ impl Tracker {
         if ranges.len() == finished.ranges.len() {
             return None;
         }
+        // The entries of an earlier owner stay, beside the new ones.
         let carried = finished.entries.iter().map(|entry| (entry.key, entry.from));
         let added = candidates.iter().filter_map(|candidate| {
             candidate
@@ -137,7 +146,8 @@ impl Tracker {
         let mut candidates = Vec::new();
         let mut indices = HashMap::new();
         let candidate = |key| {
-            // The restored ranges do not say which keys have finished in them, unless a key has an entry already.
+            // The restored ranges do not say which keys have finished in them, so no key can get a
+            // new entry. A key that has an entry already can use it at no further cost.
             let (floor, gain) = if self.restored.is_empty() {
                 (i64::MIN, -ENTRY_BYTES)
             } else {
@@ -157,6 +167,8 @@ impl Tracker {
                 .next_if(|record| record.receipt().offset < previous.end)
                 .is_some()
             {}
+            // Each offset of the hole must have a record with a known key, whose entry may begin
+            // there.
             let keys = (previous.end..next.start).map(|offset| {
                 let key = unfinished
                     .next_if(|record| record.receipt().offset == offset)?
@@ -168,6 +180,8 @@ impl Tracker {
                 (candidates[index].floor <= offset).then_some(index)
             });
             let keys: Vec<usize> = keys.collect::<Option<_>>()?;
+            // Closing the hole saves its length and that of the next range. Its records share that
+            // gain.
             let bytes =
                 varint_length(keys.len() as u64) + varint_length(next.end.abs_diff(next.start));
             for key in &keys {

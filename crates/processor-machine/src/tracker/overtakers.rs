@@ -3,6 +3,8 @@
 //! An entry in the commit metadata declares all of a key's records from some offset on unfinished, so it must begin after the key's
 //! last finished record (K3). Key order alone does not ensure that: an operator can skip a later record, a processor can be
 //! unordered, and so can its predecessor. The tracker therefore relies on no order, and observes it instead.
+//!
+//! An *overtaker* is such a record. K3 is an invariant in `docs/commit-metadata.md`.
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hasher};
@@ -22,6 +24,7 @@ pub(crate) struct Overtakers {
     end: i64,
     /// Records of any key may count as finished below this offset.
     unknown_end: i64,
+    /// The list is pruned when it is longer than this plus `MIN_LENGTH`.
     prune_at: usize,
 }
 
@@ -92,6 +95,7 @@ impl Overtakers {
         let mut ends = self.highest_ends();
         let mut kept = Vec::new();
         let mut visited = 0;
+        // Offsets ascend, so each key is decided at its lowest unfinished record.
         for (offset, record) in unfinished {
             let found = record.key().and_then(|key| ends.remove_entry(&hash(key)));
             if let Some((hash, end)) = found
@@ -112,6 +116,7 @@ impl Overtakers {
         move |key| ends.get(&hash(key)).map_or(least, |end| least.max(*end))
     }
 
+    /// The offset after each key's highest overtaker, by the key's hash.
     fn highest_ends(&self) -> HashMap<u64, i64> {
         let mut by_hash = HashMap::new();
         for (hash, end) in &self.records {

@@ -1,7 +1,9 @@
 //! What an earlier owner has finished at or after the position.
 //!
-//! The ranges and the entries are only true together: without its entry, a stuck key's records would count as finished. They are
-//! therefore discarded together (K4).
+//! Its commit lists *ranges* of finished offsets, and *entries*, each of which declares one key's
+//! records unfinished from an offset on. The two are only true together: without its entry, a stuck
+//! key's records would count as finished. They are therefore discarded together (K4 in
+//! `docs/commit-metadata.md`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -35,7 +37,7 @@ impl Restored {
         Some(self.ranges.back()?.end)
     }
 
-    /// Forgets the ranges that end at or before `position`.
+    /// Forgets the ranges that end at or before `position`, and the entries with the last of them.
     pub(super) fn pass(&mut self, position: i64) {
         while self
             .ranges
@@ -61,7 +63,7 @@ impl Restored {
         self.entry_of(key).is_some_and(|from| from <= offset)
     }
 
-    /// The `from` of the key's entry.
+    /// The offset at which the key's entry begins, if it has one.
     pub(super) fn entry_of(&self, key: Option<&[u8]>) -> Option<i64> {
         // Without entries, no record needs the hash of its key.
         if !self.has_entries() {
