@@ -1,4 +1,11 @@
 //! One handler call: its start, its timeout and its cancellation. [`failure`] decides what follows an error.
+//!
+//! A *worker* is a task that makes the calls of one *route*, which is a set of topics with one
+//! handler. A *slot* is the right to run one of the route's concurrent calls. While calls are very
+//! short and never wait, a partition keeps its *turn*: one worker runs many of its records in a
+//! row, and no other call of the route starts. Such a call is *solo*. A *sink* is a handler whose
+//! calls, or *writes*, can have records of several partitions. A partition is *cancelled* when this
+//! member stops handling it, as at the end of a revocation.
 
 pub(crate) mod actor;
 mod bad_records;
@@ -36,15 +43,18 @@ const WITHDRAWAL_DELAY: Duration = Duration::from_millis(100);
 const REGISTRY_TIMEOUT: &str = "handler_timeout expired while waiting for the schema registry";
 
 /// One call of a handler, with its records. An attempt holds a slot of its route. Dropping an
-/// attempt that has not been settled returns the slot and leaves the records unfinished.
+/// attempt before its result has been reported returns the slot and leaves the records unfinished.
 pub(crate) struct Attempt {
     pub(crate) shared: Arc<Shared>,
     /// The call's records and slot; `None` once they have been returned to the scheduler.
     work: Option<Work<Input>>,
+    /// `None` if no rate limit applies, or once the handler has been entered.
     pub(crate) meter: Option<Meter>,
     /// The call's first record, which is its only one unless the handler takes batches.
     pub(crate) first: Delivery,
     pub(crate) span: Span,
+    /// Whether a handler or an operator acts on the record, which decides when a revocation ends
+    /// the attempt.
     task: Task,
 }
 
@@ -64,7 +74,8 @@ impl Drop for Meter {
 /// The first record of a call that the scheduler has just handed out.
 fn first_delivery(state: &State, work: &Work<Input>) -> Delivery {
     let received = work.first.record.clone().unwrap_or_else(|| {
-        // A small record has no allocation of its own, so each call copies it out of its segment.
+        // A small record has no allocation of its own. The scheduler keeps it *packed* in a buffer
+        // with others, from which each call copies it.
         let (partition, record) = state.scheduler.packed(work).expect("it has no allocation");
         let assignment = Arc::clone(&state.assignments[partition]);
         Arc::new(Received::new(assignment, record.into()))
@@ -138,10 +149,12 @@ impl Attempt {
         self.span = span::process(self);
     }
 
+    /// The number of records in the call.
     pub(crate) fn len(&self) -> usize {
         self.work.as_ref().map_or(0, Work::len)
     }
 
+    /// Whether `give_up_when_full` gives the record up although it has attempts left.
     fn is_given_up_early(&self) -> bool {
         self.work.as_ref().is_some_and(Work::is_given_up_early)
     }
@@ -156,6 +169,7 @@ impl Attempt {
         once(self.first.clone()).chain(others)
     }
 
+    /// Like `deliveries`, without cloning the records.
     fn records(&self) -> impl Iterator<Item = &Received> {
         let others = self.work.iter().flat_map(Work::jobs).skip(1);
         let others = others.filter_map(|pending| pending.record.as_deref());
@@ -177,6 +191,7 @@ impl Attempt {
         })
     }
 
+    /// Whether it is too late for this attempt in one of its partitions.
     fn is_cancelled(&self) -> bool {
         self.assignment().is_too_late_for(self.task)
             || self.other_assignments().any(Assignment::is_cancelled)
@@ -203,7 +218,8 @@ impl Attempt {
     }
 
     /// Calls the handler and acts on its result. After a success, the worker takes the route's next
-    /// ready record under the same lock, and continues with that record.
+    /// ready record under the same lock, and continues with that record. Returns after a failure or
+    /// an interruption, when no record can start, or when the worker must yield.
     pub(crate) async fn run<F, E>(mut self, handler: impl Fn(&Self) -> F, slice: &mut TimeSlice)
     where
         F: Future<Output = Result<Vec<Message>, E>>,
@@ -212,6 +228,8 @@ impl Attempt {
         let route = self.assignment().route;
         let policy = self.shared.settings.policy_of(route);
         let timeout = policy.handler_timeout;
+        // These settings need to know whether a call has used the handler's dependency. Without
+        // them, `note_contact` is not called, and every call counts as having used it.
         let needs_contact = policy.has_breaker()
             || policy.target_call_time.is_some()
             || self.shared.settings.gives_up_when_full();
@@ -236,6 +254,7 @@ impl Attempt {
                     Poll::Pending => {
                         has_waited = true;
                         if is_solo {
+                            // This ends the turn, so that other calls can start during the wait.
                             self.shared.with(|state| state.scheduler.waited(route));
                         }
                         self.supervise(call, timeout, true).await
@@ -261,6 +280,7 @@ impl Attempt {
             }
             now = actor_kit::now();
             if has_waited {
+                // The call has yielded the thread, so a new time slice begins.
                 slice.restart(now);
             }
             // A worker that is about to yield takes no further record. `consume_budget` below
@@ -269,6 +289,7 @@ impl Attempt {
             let may_continue =
                 coop::has_budget_remaining() && !slice.is_over(now, &self.shared.signal);
             let mut is_same_turn = false;
+            // Under one lock, the worker finishes this call and starts the next.
             self.shared.between_calls(|state| {
                 let Some(work) = self.work.take() else {
                     return false;
@@ -276,9 +297,11 @@ impl Attempt {
                 if has_waited {
                     state.scheduler.waited(route);
                 } else {
+                    // The scheduler decides from these durations whether calls may be solo.
                     state.scheduler.returned_at_once(route, now - entered);
                 }
                 if may_continue {
+                    // The turn would otherwise end with this call.
                     state.scheduler.keep_turn(&work);
                 }
                 self.shared
@@ -305,6 +328,7 @@ impl Attempt {
                 }
                 is_same_turn
             });
+            // The outputs are freed outside the lock.
             drop(outputs);
             if self.work.is_none() {
                 return;
@@ -414,6 +438,7 @@ impl Attempt {
         select(own, select_all(others)).await;
     }
 
+    /// Like `interruption`, for one of the call's partitions.
     async fn interruption_of(&self, assignment: &Assignment) {
         let is_in_call = |offset| {
             self.records().any(|record| {
@@ -442,7 +467,7 @@ impl Attempt {
     }
 
     /// Delays the next call of these records, so that the operator's request that has interrupted
-    /// this call can withdraw its record first.
+    /// this call can withdraw its record first. Does nothing if the call was cancelled instead.
     fn interrupted(&mut self) {
         if !self.is_cancelled()
             && let Some(work) = &mut self.work

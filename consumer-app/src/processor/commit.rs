@@ -24,7 +24,7 @@ use crate::processor::model::{CLOSE_TIMEOUT, ProcessorError};
 use crate::processor::shared::{Shared, State};
 use crate::{ErrorCode, OffsetAndMetadata, Result, TopicPartition};
 
-/// What the group has stored for each partition.
+/// What the group has stored for each partition; `None` if it has no committed offset.
 pub(crate) type Stored = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
 
 pub(crate) type Restored = std::result::Result<Stored, ProcessorError>;
@@ -45,6 +45,8 @@ async fn read_stored(shared: &Shared, partitions: impl Fn() -> Vec<TopicPartitio
         }
         match shared.consumer.committed(&names).await {
             Ok(stored) => return stored,
+            // `report` stops the processor if the error needs an operator. During a shutdown, the
+            // error is only logged and counted.
             Err(error) if shared.stopping.initialized() => shared.tolerate(error),
             Err(error) => shared.report(error),
         }
@@ -53,6 +55,7 @@ async fn read_stored(shared: &Shared, partitions: impl Fn() -> Vec<TopicPartitio
     }
 }
 
+/// Whether the broker has rejected a commit because of the length of its metadata.
 const fn is_metadata_too_large(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -63,6 +66,7 @@ const fn is_metadata_too_large(code: ErrorCode) -> bool {
 /// A shutdown's last commit, which may continue while the consumer closes.
 pub(crate) struct LastCommit<'a> {
     pub(crate) result: LocalBoxFuture<'a, Result<()>>,
+    /// How long the consumer's close may take.
     pub(crate) close_timeout: Duration,
 }
 
@@ -119,7 +123,9 @@ pub(crate) async fn finished_job(shared: &Shared, partitions: &[TopicPartition])
     offsets::commit_job(shared, partitions).await
 }
 
-/// Whether a drain should start the partition's waiting records, because the next owner would otherwise repeat finished ones.
+/// Whether a drain should start the partition's waiting records, because the next owner would
+/// otherwise repeat finished ones. That happens if a plain commit's metadata has no room to list
+/// them all. A transaction commits only the records that it can list.
 pub(crate) fn may_start_in_drain(shared: &Shared, state: &State, name: &TopicPartition) -> bool {
     !shared.settings.is_transactional()
         && offsets::encode(state, name).is_some_and(|(_, omitted)| omitted > 0)
@@ -138,7 +144,8 @@ pub(crate) async fn finally(
     }
 }
 
-/// Like [`finally`], for a shutdown. It returns by `close_at`.
+/// Like [`finally`], for a shutdown. It returns by `close_at`, when the consumer's close must
+/// begin.
 pub(crate) async fn at_shutdown(
     shared: &Shared,
     partitions: Vec<TopicPartition>,

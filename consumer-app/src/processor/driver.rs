@@ -1,5 +1,9 @@
 //! The task that owns the consumer. It does not run on the application's runtime, so that even handlers that block cannot delay a
 //! poll or a commit.
+//!
+//! A *drain* is the wait for running calls before the last commit. A *start position* is the offset
+//! that a reset to `latest` or `by_duration` has chosen, which must be committed before a record is
+//! delivered.
 
 pub(crate) mod control;
 pub(crate) mod exit_guard;
@@ -36,6 +40,7 @@ use crate::{Consumer, Error, ShareConsumer};
 
 /// The consumer that feeds the processor.
 pub(crate) enum Member {
+    /// A member of a consumer group, with the start positions that wait for their commit.
     Consumer(Box<Consumer>, Option<Box<HeldStarts>>),
     Share(Box<ShareConsumer>),
 }
@@ -49,6 +54,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
             Member::Share(consumer) => share_group::run(shared, consumer).await,
         }
     };
+    // Each service runs beside the consumer's loop, and ends with it.
     let run_with_services = async {
         tokio::select! {
             biased;
@@ -66,6 +72,7 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
         shared.fail(error.into());
         handover::release(shared, &shared.assigned());
     }
+    // No acknowledgement can arrive now. Dropping the senders ends the waits for dead letters.
     shared.with(|state| state.awaited_letters.clear());
     log::stopped(shared);
     shared.exit.driver_ended();
@@ -85,6 +92,7 @@ async fn run_group(
         handover::end_handlers(shared, &partitions, drain_timeout, CLOSE_TIMEOUT).await;
         commit::at_shutdown(shared, partitions, close_at).await
     };
+    // Polls, commits and the checks of the membership continue during the drain.
     let last = tokio::select! {
         biased;
         drained = drained => drained,

@@ -1,5 +1,11 @@
 //! The scheduler behind a lock, and the signals between the driver and the handlers. No application code runs under the lock.
 //! The producer's lock may be taken under it, but never the other way round.
+//!
+//! The *driver* is the task that polls and commits, and its *intake* copies polled records into the
+//! scheduler. A *worker* is a task that calls a handler. A *route* is a set of topics with one
+//! handler, and a *slot* is the right to run one of its concurrent calls. A record is *staged* from
+//! the end of its last call until its outputs are durable. A *ticket* identifies a record's outputs
+//! in the producer. A *job* is a processor that stops at the end of its topics.
 
 pub(crate) mod commit_state;
 pub(crate) mod exit;
@@ -43,15 +49,19 @@ const MIN_LETTER_WRITES: usize = 16;
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) consumer: ConsumerHandle,
+    /// Chooses the partition of an output from its key.
     pub(crate) partitioner: Partitioner,
     /// The application's runtime.
     pub(crate) runtime: Handle,
+    /// Shows the workers that the task of the shutdown signal is waiting to run.
     pub(crate) signal: Arc<Signal>,
+    /// Set when the shutdown begins.
     pub(crate) stopping: SetOnce<()>,
+    /// Lets a runtime that is being dropped wait for the driver.
     pub(crate) exit: Exit,
     /// More records are wanted, a partition can be resumed, or there are acknowledgements.
     pub(crate) intake_changed: Notify,
-    /// The producer has started, or the scheduler has withdrawn writes.
+    /// The producer has started, or the scheduler has withdrawn writes that the producer must drop.
     pub(crate) writes_changed: Notify,
     /// The earliest backoff has changed.
     pub(crate) retry_changed: Notify,
@@ -76,7 +86,8 @@ pub(crate) struct State {
     pub(crate) scheduler: Scheduler<Input>,
     /// The tasks that wait for the acknowledgements of dead letters.
     pub(crate) awaited_letters: BTreeMap<Ticket, oneshot::Sender<()>>,
-    /// The tasks that wait for the transactions of dead letters to commit.
+    /// The calls of `ProcessorHandle::dead_letter` that wait for their letter's transaction to
+    /// commit. The key identifies the record.
     pub(crate) staged_letters: BTreeMap<Receipt, oneshot::Sender<()>>,
     pub(crate) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
     /// How often partitions have been assigned. A task compares two readings to learn whether an
@@ -89,16 +100,20 @@ pub(crate) struct State {
     pub(crate) commits: CommitState,
     /// In a share group, the finished records that the consumer has yet to acknowledge.
     pub(crate) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
+    /// The counters of the metrics. `Shared::metrics` adds the scheduler's gauges to them.
     pub(crate) totals: ProcessorMetrics,
     /// For each route, the counts of its finished and given-up records.
     pub(crate) given_up: Vec<GivenUp>,
     pub(crate) outage_log: OutageLog,
+    /// When a connection failure was last tolerated, so that the log can recognize its repeats.
     last_connection_failure: Option<Instant>,
+    /// The first error that has stopped the processor, which becomes its result.
     pub(crate) error: Option<ProcessorError>,
     /// The processor's result if there is no other error: a signal has stopped a job before its
     /// end.
     pub(crate) interruption: Option<ProcessorError>,
-    /// The revision of the scheduler that the tasks in [`Shared::until`] have seen, if there are any.
+    /// The revision of the scheduler that the tasks in [`Shared::until`] have seen; `None` if no
+    /// task has checked since they were last woken.
     watched: Option<u64>,
     /// The conditions after the latest access, with which the next access compares its own.
     wake_conditions: WakeConditions,
@@ -120,10 +135,15 @@ impl State {
 /// The facts about the state whose change wakes a task.
 #[derive(Clone, Copy, Default)]
 struct WakeConditions {
+    /// The scheduler wants records, or a share group has acknowledgements to send.
     is_intake_due: bool,
+    /// The next transaction should not wait for the commit interval.
     is_commit_urgent: bool,
+    /// The scheduler has withdrawn writes, which the producer has yet to drop.
     has_withdrawals: bool,
+    /// When the scheduler's timer is due next, as for the end of a backoff.
     next_retry: Option<Instant>,
+    /// The routes that can start a call.
     startable: RouteSet,
 }
 
@@ -202,6 +222,7 @@ impl Shared {
                 .producer(self.settings.writes(), self.settings.topic_policy())
         };
         let producer = self.producer.get_or_try_init(start).await?;
+        // The driver may have limited the writes before the producer existed.
         if let Some(end) = lock(&self.state).writes_end {
             producer.write_until(end);
         }
@@ -242,7 +263,9 @@ impl Shared {
         self.access(Wake::NewlyStartable, access)
     }
 
-    /// Calls `check` now and after each [revision](Scheduler::revision) of the scheduler, until it returns a result. Cancel-safe.
+    /// Calls `check` now and after each [revision](Scheduler::revision) of the scheduler, until it
+    /// returns a result. The revision changes when a call or a transaction ends, when records are
+    /// discarded, and when a partition or a route stops. Cancel-safe.
     pub(crate) async fn until<R>(&self, mut check: impl FnMut(&mut State) -> Option<R>) -> R {
         loop {
             let changed = self.changed.notified();
@@ -258,7 +281,8 @@ impl Shared {
     }
 
     /// Like [`with`](Self::with), for a worker between two calls. `access` returns whether the
-    /// worker continues its partition's turn. No task is woken until that turn ends.
+    /// worker continues its partition's *turn*, a series of very short calls beside which no other
+    /// call of the route starts. No task is woken until that turn ends.
     #[inline]
     pub(crate) fn between_calls(&self, access: impl FnOnce(&mut State) -> bool) {
         let mut state = lock(&self.state);
@@ -316,8 +340,8 @@ impl Shared {
     }
 
     /// Ends a call whose records need no further call. If it has outputs, the producer must have
-    /// started. Returns the ticket of their write, unless they are staged for a transaction or
-    /// dropped.
+    /// started. Returns the ticket of their write; `None` if there are no outputs, or if they are
+    /// staged for a transaction or dropped.
     #[inline]
     pub(crate) fn finish(
         &self,
@@ -327,12 +351,16 @@ impl Shared {
         outputs: &[Message],
         now: Instant,
     ) -> Option<Ticket> {
+        // The health reports the records that `give_up_when_full` has given up before their last
+        // attempt.
         if how != Finish::Succeeded && work.is_given_up_early() {
             state.given_up[work.route().index()].early += 1;
         }
         if self.settings.is_transactional() {
             state.scheduler.stage(work, outputs, how, now);
         } else if outputs.is_empty() && !state.scheduler.follows_write(&work) {
+            // Neither this call nor an earlier record of its key has a write to wait for, so its
+            // records finish now.
             for pending in work.jobs() {
                 self.count(state, &pending.record, work.route(), how);
             }
@@ -352,7 +380,7 @@ impl Shared {
         None
     }
 
-    /// Counts the records that have waited for writes.
+    /// Counts the records that have finished after waiting for writes.
     pub(crate) fn count_written(&self, state: &mut State) {
         for Written { record, route, how } in state.scheduler.take_written() {
             self.count(state, &record, route, how);
@@ -382,8 +410,10 @@ impl Shared {
         self.with(|state| state.scheduler.stop(cause));
     }
 
-    /// Handles the completion of a shutdown source.
+    /// Begins the shutdown that a signal or the application's future has requested.
     pub(crate) fn request_shutdown(&self, stopper: Stopper) {
+        // A job that a signal stops has not reached its end, so it must not return `Ok`. A signal
+        // during a shutdown that has already begun leaves the result unchanged.
         if self.settings.is_bounded
             && stopper == Stopper::OperatingSystem
             && !self.stopping.initialized()
@@ -397,6 +427,8 @@ impl Shared {
     pub(crate) fn fail(&self, error: ProcessorError) {
         let group = self.group();
         error!(group, error = error.to_string(), "processor is stopping");
+        // After most errors the handler still works, so a stopping share group can run the records
+        // that it has acquired.
         let cause = match error {
             ProcessorError::HandlerUnavailable(_) => Stop::NoHandler,
             _ => Stop::Error,
@@ -426,6 +458,7 @@ impl Shared {
         self.count_error(error);
     }
 
+    /// Adds an error of the consumer to the metrics, without logging it.
     pub(crate) fn count_error(&self, error: Error) {
         self.with(|state| {
             state.totals.consumer_errors += 1;

@@ -1,4 +1,6 @@
 //! A call whose handler is an actor.
+//!
+//! A partition is *cancelled* when this member stops handling it, as at the end of a revocation.
 
 use std::pin::{Pin, pin};
 
@@ -30,11 +32,13 @@ impl Attempt {
     /// Sends the record to `actor`, and acts on the reply. Only the cancellation of the partition ends the wait. An operator cannot
     /// interrupt it, because the actor would still be working when the key's next record starts.
     pub(crate) async fn send_to(mut self, actor: &Recipient<Delivery>) {
+        // Dropping the meter reports the start of the call to the rate limits.
         self.meter = None;
         if self.is_cancelled() {
             return;
         }
         let record = self.first.clone();
+        // `Call::drop` must be able to read a reply even if tokio's budget for this task is spent.
         let reply = pin!(unconstrained(deliver(actor, record.clone())));
         let mut call = Call {
             attempt: Some(self),
@@ -50,16 +54,18 @@ impl Attempt {
 
 /// An attempt that awaits its reply.
 struct Call<'a, F: Future<Output = Result<(), BoxError>>> {
-    /// `None` once settled.
+    /// `None` once the reply has been acted on.
     attempt: Option<Attempt>,
     reply: Pin<&'a mut F>,
 }
 
 impl<F: Future<Output = Result<(), BoxError>>> Call<'_, F> {
+    /// Finishes or fails the attempt according to the actor's reply. Only the first call counts.
     fn settle(&mut self, reply: Result<(), BoxError>) {
         let Some(mut attempt) = self.attempt.take() else {
             return;
         };
+        // The call has waited for the actor, so it counts as a use of the handler's dependency.
         attempt.note_contact(true, |_| true);
         match reply {
             Ok(()) => attempt.finish(Finish::Succeeded),

@@ -1,4 +1,8 @@
 //! Acts on an error that names the bad records of a batch or of a sink's write.
+//!
+//! A *sink* is the handler of `run_sink`, and a *write* is one of its calls. A record is *given up*
+//! when it is skipped, becomes a dead letter or stops the processor. A *chain* has the records of
+//! one key that need no further write, in offset order, from the first one that is given up.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,6 +33,8 @@ impl ChainLink {
 impl Attempt {
     /// Settles each record of the call separately: it is finished, retried or given up. `errors`
     /// has the bad records by their index in the call, and `error` is the text for the log.
+    /// `are_others_written` means that the handler has stored the records that `errors` does not
+    /// name.
     pub(super) fn fail_bad_records(
         mut self,
         mut errors: BTreeMap<usize, Failure>,
@@ -41,6 +47,7 @@ impl Attempt {
         } else {
             self.log(error, "retrying or giving up the records that it names");
         }
+        // Only the records that have not failed can show that the handler's dependency works.
         self.note_contact(true, |index| !errors.contains_key(&index));
         let Some(work) = self.work.take() else {
             return;
@@ -54,6 +61,9 @@ impl Attempt {
         let marks = |error: &Failure| (error.mark(), error.delay());
         let mut results = Vec::with_capacity(work.len());
         for index in 0..work.len() {
+            // A `Hopeless` record may be given up without another write, and a `Faulty` one is
+            // retried alone. An `Unavailable` one joins a later write after its delay, and an
+            // `Unwritten` one joins the next write.
             let result = match errors.get(&index).map(marks) {
                 None if are_others_written => RecordResult::Written,
                 None => RecordResult::Unwritten,
@@ -65,13 +75,14 @@ impl Attempt {
         }
         let chains = shared.with(|state| {
             state.totals.retries += 1;
+            // The scheduler keeps the error for its reports on the unfinished records.
             state.scheduler.note_error(&work, error);
+            // The records that need another write return to their queues, and the others remain.
             let remains = state.scheduler.settle_each(work, results, now);
             for single in remains.finished {
                 shared.finish(state, single, Finish::Succeeded, &[], now);
             }
-            // A chain has the records of one key in offset order, and begins with one that is given
-            // up.
+            // Each record of a chain becomes an attempt of its own, with its error if it has one.
             let mut chains = Vec::with_capacity(remains.chains.len());
             for records in remains.chains {
                 let mut chain = Vec::with_capacity(records.len());
@@ -85,7 +96,8 @@ impl Attempt {
             chains
         });
         for mut chain in chains {
-            // The last record holds the key, so it ends last.
+            // The key's next record can start as soon as the chain's last one ends, so that one
+            // must end after the others.
             let Some(last) = chain.pop() else { continue };
             if chain.is_empty() {
                 last.finish();

@@ -1,4 +1,8 @@
 //! Carries out the scheduler's verdict on a failed call: a retry, a skip, a dead letter or a stop.
+//!
+//! A record is *given up* when no retry follows. Its handler's *last resort* is the setting that
+//! then chooses the skip, the dead letter or the stop. An error's *mark* says whether it is
+//! `Permanent` or an outage. A *sink* is the handler of `run_sink`.
 
 use std::collections::btree_map::Entry;
 
@@ -19,7 +23,9 @@ const UNTIL_BREAKER_CLOSES: &str =
     "the circuit breaker is open; retrying with backoff until a call succeeds";
 
 impl Attempt {
-    /// Separates the handler's own errors from those of the adapters for actors and services.
+    /// Acts on the error that a call has returned. The adapters for actors and services have two
+    /// errors of their own: `Unavailable` stops the processor, because no call can succeed, and
+    /// `ReplyDropped` is a failure for which the record is never skipped.
     pub(super) fn returned_error(self, error: BoxError) {
         if error.is::<Unavailable>() {
             self.shared.fail(ProcessorError::HandlerUnavailable(error));
@@ -38,6 +44,7 @@ impl Attempt {
         if self.is_cancelled() && !self.outlasts_deletion() {
             return;
         }
+        // A handler of several records can name the bad ones with `BadRecords`.
         let kind = self.shared.settings.kind_of(self.assignment().route);
         if matches!(kind, HandlerKind::Batch(_) | HandlerKind::Sink(..))
             && let Some(named) = failure.find::<BadRecordList>()
@@ -70,6 +77,7 @@ impl Attempt {
             }
             verdict
         });
+        // The scheduler keeps the records that it retries, and returns only one that is given up.
         self.work = verdict.given_up;
         let action = match verdict.next {
             Next::GiveUp => return self.give_up(failure),
@@ -113,6 +121,8 @@ impl Attempt {
         }
     }
 
+    /// Stops the processor, because the record's dead letter cannot be written. The record stays
+    /// unfinished.
     pub(crate) fn dead_letter_failed(self, cause: Failure) {
         self.shared.fail(ProcessorError::DeadLetterFailed {
             partition: self.assignment().partition.clone(),

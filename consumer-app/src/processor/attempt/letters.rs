@@ -1,4 +1,8 @@
 //! Writes dead letters, and checks their topics at the start.
+//!
+//! A *letter* is a dead letter. It goes to a topic or to the application's `DeadLetterSink`. Under
+//! exactly-once, a letter for a topic is *staged*: it waits in the scheduler until a transaction
+//! commits it. A *slot* is the right to run one of a handler's concurrent calls.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -21,7 +25,7 @@ use crate::processor::shared::Shared;
 /// What a letter for a [`DeadLetterSink`](crate::processor::DeadLetterSink) adds to its record's memory: its task and its error.
 const SINK_LETTER_BYTES: u64 = 2_500;
 
-/// A record whose last resort is a dead letter. Dropping it leaves the record unfinished.
+/// A record that is given up as a dead letter. Dropping it leaves the record unfinished.
 pub(crate) struct Letter {
     pub(crate) attempt: Attempt,
     pub(crate) destination: Destination,
@@ -40,6 +44,7 @@ impl Letter {
                 attempt.send_letter(&topic, failure, None);
             }
             Destination::Topic(topic) => {
+                // The producer starts on first use, and only a task can wait for that.
                 attempt.shared.runtime.clone().spawn(async move {
                     if let Some(attempt) = attempt.with_producer().await {
                         attempt.send_letter(&topic, failure, None);
@@ -53,7 +58,8 @@ impl Letter {
         }
     }
 
-    /// Returns whether the letter was written, or staged for a transaction.
+    /// Writes the letter and waits for the result. Returns whether the letter was written, or
+    /// staged for a transaction.
     pub(crate) async fn write(self) -> bool {
         let topic = match self.destination {
             Destination::Topic(topic) => topic,
@@ -67,6 +73,7 @@ impl Letter {
         let is_staged = attempt.shared.settings.is_transactional();
         let (caller, acknowledged) = oneshot::channel();
         attempt.send_letter(&topic, self.failure, Some(caller));
+        // The channel closes without a message if the write fails or is withdrawn.
         is_staged || acknowledged.await.is_ok()
     }
 }
@@ -118,6 +125,7 @@ impl Attempt {
     async fn store_letter(mut self, sink: Arc<AnySink>, failure: Failure) -> bool {
         if let Some(work) = &mut self.work {
             self.shared.with(|state| {
+                // The letter counts against the processor's memory, and `detach` frees the slot.
                 state.scheduler.set_extra_bytes(work, 0, SINK_LETTER_BYTES);
                 state.scheduler.detach(work, actor_kit::now());
             });
@@ -129,6 +137,7 @@ impl Attempt {
                 let _permit = self.shared.letter_writes.acquire().await;
                 sink(self.dead_letter(failure)).await
             };
+            // `handler_timeout` does not apply to a letter, and `write` has not been polled yet.
             self.supervise(pin!(Some(write)), None, false).await
         };
         // An interrupted record returns to its queue, and must not keep the letter's bytes there.

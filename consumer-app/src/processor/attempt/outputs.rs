@@ -1,4 +1,8 @@
 //! Acts on the results of the outputs and dead letters that are written outside a transaction.
+//!
+//! A *ticket* identifies the outputs of one input record. The scheduler *withdraws* a write that
+//! must no longer be sent, for example because its partition was lost, or because an earlier record
+//! of its key has stopped the processor.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,6 +34,7 @@ pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
             results = producer.output_results() => results,
             () = shared.writes_changed.notified() => Default::default(),
         };
+        // The scheduler finishes records fastest if their tickets ascend.
         results.written.sort();
         for tickets in results.written.chunks(RESULTS_PER_LOCK) {
             acknowledge(shared, tickets);
@@ -40,9 +45,12 @@ pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
             reject(shared, *ticket, error.clone());
         }
         let withdrawn = shared.with(|state| {
+            // The finished records have freed memory, which other partitions may be waiting for.
             state.scheduler.end_response();
             let mut withdrawn = state.scheduler.take_withdrawals();
+            // The producer also drops the remaining outputs of a record whose write has failed.
             withdrawn.extend(results.failed.iter().map(|(ticket, _)| *ticket));
+            // Dropping the sender shows a waiting task that its dead letter was not written.
             for ticket in &withdrawn {
                 state.awaited_letters.remove(ticket);
             }
@@ -56,6 +64,8 @@ pub(crate) async fn follow_writes(shared: &Arc<Shared>) -> Infallible {
     }
 }
 
+/// Reports acknowledged outputs to the scheduler, and wakes the tasks that wait for dead letters
+/// among them.
 fn acknowledge(shared: &Shared, tickets: &[Ticket]) {
     shared.with(|state| {
         state.scheduler.acknowledged(tickets, actor_kit::now());
@@ -77,6 +87,7 @@ fn reject(shared: &Arc<Shared>, ticket: Ticket, error: ProduceError) {
         let (work, how) = state.scheduler.write_failed(ticket, actor_kit::now())?;
         Some((Attempt::new(shared, state, work), how))
     });
+    // The scheduler no longer waits for this write, so its failure concerns no record.
     let Some((attempt, how)) = failed else {
         return;
     };
@@ -93,6 +104,7 @@ fn reject(shared: &Arc<Shared>, ticket: Ticket, error: ProduceError) {
 }
 
 impl Attempt {
+    /// Stops the processor with an error that names the record, which stays unfinished.
     pub(super) fn cannot_write(self, error: ProduceError) {
         let partition = &self.assignment().partition;
         let record = &self.first.received;

@@ -6,6 +6,8 @@ use tracing::{Span, info_span};
 use super::Attempt;
 use crate::processor::model::Failure;
 
+/// Creates the `process` span of an attempt. With the feature `opentelemetry`, it links to the span
+/// that produced each record.
 pub(crate) fn process(attempt: &Attempt) -> Span {
     let record = &attempt.first;
     let shared = &attempt.shared;
@@ -56,6 +58,7 @@ pub(crate) fn process(attempt: &Attempt) -> Span {
     span
 }
 
+/// Marks the span as failed, with the kind of the failure.
 pub(crate) fn failed(span: &Span, failure: &Failure) {
     let kind = match failure {
         Failure::Error(_) => "error",

@@ -1,4 +1,9 @@
-//! Commits the trackers' checkpoints.
+//! Commits finished records with OffsetCommit requests, for a processor without transactions.
+//!
+//! A partition's *tracker* knows which of its records are finished. Its *checkpoint* is the lowest
+//! unfinished offset, with the finished ranges after it, which go into the commit's metadata. A
+//! *renewal* commits an unchanged offset again, so that it does not expire. A *job* is a processor
+//! that stops at the end of its topics.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -21,6 +26,7 @@ use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Result, TopicPartit
 /// Commits overlap, so that a partition whose commit is being retried does not delay the others. The coordinator keeps their order.
 const MAX_PENDING: usize = 64;
 
+/// How often a shutdown checks whether its commit is waiting for a rebalance.
 const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The partitions that a commit did not store.
@@ -102,6 +108,7 @@ pub(super) async fn commit_finally(
     commit_by(shared, partitions, deadline).await
 }
 
+/// Commits the changed checkpoints at each commit interval, and renews offsets when that is due.
 pub(super) async fn commit_periodically(shared: &Shared) -> Infallible {
     let mut ticks = interval(shared.settings.commit_interval());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -180,7 +187,8 @@ async fn until_held(shared: &Shared) {
 }
 
 /// Commits these partitions. If the broker rejects metadata as too large, commits those partitions
-/// again with shorter metadata.
+/// again with shorter metadata. Without a `deadline`, the consumer's default timeout applies. The
+/// result has the partitions that were not stored.
 async fn commit(
     shared: &Shared,
     mut partitions: Vec<TopicPartition>,
@@ -193,6 +201,7 @@ async fn commit(
         if offsets.is_empty() {
             return Ok(failures);
         }
+        // This pass decides the result of each partition that it sends again.
         failures.retain(|partition, _| !offsets.contains_key(partition));
         // The length of each partition's metadata in this commit.
         let mut lengths: BTreeMap<_, _> = offsets
@@ -275,6 +284,8 @@ fn next_offset(
     let owned = shared.consumer.ports.shared.owned(partition)?;
     let topic_id = owned.topic_id();
     let has_group_offset = owned.group_offset().is_some();
+    // The tracker first follows any reset or seek. While the consumer looks the new position up,
+    // there is no checkpoint to commit.
     let has_position = synchronise(shared, partition);
     shared.with(|state| {
         let previous = state.commits.sent.get(partition).cloned();
@@ -287,6 +298,7 @@ fn next_offset(
                 return None;
             }
             let (next, omitted) = encode(state, partition)?;
+            // The health reports the partitions whose metadata omits finished records.
             if omitted == 0 {
                 state.commits.incomplete.remove(partition);
             } else {
@@ -319,6 +331,8 @@ pub(super) fn encode(
     let tracker = scheduler.tracker(partition)?;
     let mut commit = tracker.commit_long(partition, limit)?;
     let offset = commit.position.offset;
+    // With `delay`, the metadata also says when waiting records were first seen, so that the next
+    // owner need not wait for the whole delay again.
     scheduler.store_delay(partition, offset, &mut commit.metadata, limit);
     let next = OffsetAndMetadata {
         offset,
@@ -332,6 +346,7 @@ const fn is_too_large(error: &GroupError) -> bool {
     matches!(error, GroupError::OffsetRefused { error, .. } if is_metadata_too_large(*error))
 }
 
+/// Whether the commit has failed because its topic was deleted or recreated.
 const fn is_topic_gone(error: &GroupError) -> bool {
     matches!(
         error,

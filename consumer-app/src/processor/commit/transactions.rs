@@ -8,6 +8,9 @@
 //! each transaction takes, and when the next begins.
 //!
 //! A record is *staged* from the end of its last handler call until its outputs are durable.
+//!
+//! A *takeover* reads the commits of newly assigned partitions. A *renewal* commits unchanged
+//! offsets again, so that they do not expire.
 
 pub(super) mod rebalances;
 mod renewals;
@@ -40,15 +43,20 @@ use crate::producer::unknown_outcome::{Resolution, is_same};
 use crate::reports::TransactionWait;
 use crate::{OffsetAndMetadata, TopicPartition};
 
+/// How often the loop checks whether the member has joined its group, or has been confirmed in it.
 const JOIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One partition's part of a transaction.
 struct TransactionPart {
     partition: TopicPartition,
+    /// The input offset to commit, with the id of the topic that it was read from.
     offset: BoundOffset,
+    /// The staged records that the transaction takes. There are none if only the offset has
+    /// changed.
     selection: Selection<Input>,
 }
 
+/// Runs the loop of transactions, and stops the processor after a fatal error.
 pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
     let Err(error) = commit_until_failure(shared).await;
     let rounds = &shared.transactions.rounds;
@@ -61,6 +69,7 @@ pub(super) async fn run(shared: &Arc<Shared>) -> Infallible {
 async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, ProcessorError> {
     let transactions = &shared.transactions;
     let rounds = &transactions.rounds;
+    // The coordinator actor learns that this member's offsets are committed in transactions.
     if let Some(coordinator) = &shared.consumer.ports.coordinator {
         coordinator.do_send(UseTransactions::default());
     }
@@ -77,6 +86,7 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
     let mut planner = TransactionPlanner::new(actor_kit::now(), Jitter::new(fastrand::u64(..)));
     let mut check = TopicIdCheck::default();
     loop {
+        // A request for an early round does not shorten the backoff after an abort.
         let is_round_due = tokio::select! {
             biased;
             () = transactions.wanted.notified(), if !planner.is_backing_off() => true,
@@ -134,6 +144,7 @@ async fn await_refill(shared: &Shared, transaction_time: Duration) {
 async fn until_admitted(shared: &Shared) -> crate::Result<()> {
     let config = shared.consumer.config();
     if config.group_protocol() != GroupProtocol::Classic && config.group_instance_id().is_some() {
+        // Under KIP-848, the generation is the member epoch, which is positive once it has joined.
         while shared.consumer.group_metadata().await?.generation_id <= 0 {
             sleep(JOIN_CHECK_INTERVAL).await;
         }
@@ -174,9 +185,12 @@ async fn round(
     };
     let member = identity(shared).await?;
     let now = actor_kit::now();
+    // After such a rejection, the loop waits for a heartbeat or a new generation. It would
+    // otherwise write the same outputs again, only to abort them.
     if !planner.may_begin(&member, confirmed_at, now) {
         return Ok(NextTransaction::Backoff(now + JOIN_CHECK_INTERVAL));
     }
+    // This is true if records were already waiting for an unavailable output partition.
     let was_unavailable = planner.unavailable().is_some();
     let mut parts = select(shared, planner);
     // `LeaderUnknown` makes the metadata actor refresh, which reveals an input topic that was
@@ -193,9 +207,13 @@ async fn round(
         commit(shared, producer, member, &parts, planner.suspects()).await
     };
     if error.is_none() {
+        // The health learns that nothing waits for a commit, and by how much the commit may have
+        // preceded its confirmation.
         let write_time = writes.write_time.unwrap_or_default();
         health.settle_transactions(began.elapsed().saturating_sub(write_time));
     }
+    // The planner treats a denied input topic like an unknown one, and leaves its partitions out of
+    // the next transaction.
     let ending = match error.as_ref().and_then(denied_input) {
         Some(topic) => {
             let partitions = parts.iter().map(|part| part.partition.clone());
@@ -232,7 +250,9 @@ async fn confirmed_at(shared: &Shared) -> Option<std::time::Instant> {
     now.checked_sub(status.unconfirmed_for)
 }
 
-/// Runs the transaction of these parts, and returns why it did not commit.
+/// Runs the transaction of these parts, and returns why it did not commit. `suspects` are the
+/// output partitions that were unavailable in earlier transactions. The producer writes to them
+/// first, and aborts at their first failure.
 async fn commit(
     shared: &Shared,
     producer: &Producer,
@@ -248,6 +268,9 @@ async fn commit(
         Err(TransactionError::Unknown) => match resolve(shared, parts, writes.verdict).await {
             Resolution::Committed => None,
             Resolution::PartlyCommitted => {
+                // The records count as committed, because a retry would repeat the outputs that
+                // readers can see. The processor stops, so that the loss of the others is not
+                // hidden.
                 shared.fail(partly_committed(parts));
                 None
             }
@@ -280,6 +303,7 @@ async fn transact(
     shared.transactions.wait_for(wait, call).await
 }
 
+/// The member's current id and generation, with which the broker validates a transaction's offsets.
 async fn identity(shared: &Shared) -> crate::Result<Member> {
     shared.consumer.group_metadata().await.map(member_of)
 }
@@ -308,6 +332,7 @@ fn select_part(
     // The topic id is read before the position, so that a checkpoint of a deleted topic never gets
     // the id of its successor.
     let topic_id = shared.consumer.ports.shared.owned(partition)?.topic_id();
+    // While the consumer looks a new position up, the scheduler's offsets may name other records.
     if !synchronise(shared, partition) {
         return None;
     }
@@ -334,6 +359,8 @@ fn select_part(
         let scheduler = &mut state.scheduler;
         let (selection, mut next) =
             scheduler.take_staged(partition, is_in_order, planner, encode)?;
+        // With `delay`, the metadata also says when waiting records were first seen, so that the
+        // next owner need not wait for the whole delay again.
         scheduler.store_delay(partition, next.offset, &mut next.metadata, limit);
         let stored = state.commits.stored_for(partition, topic_id);
         let is_stored = stored.is_some_and(|stored| is_same(stored, &next));

@@ -1,4 +1,9 @@
 //! Changing a processor from other tasks: pauses, limits, and giving up a stuck record.
+//!
+//! A *control* is a pause or a limit. A *dismissal* is an operator's `skip` or `dead_letter`, which
+//! first *withdraws* its record from the scheduler. Under exactly-once, a record is *staged* while
+//! its outputs wait for a transaction, and the loop of transactions holds the *round lock* while it
+//! runs one. A *receipt* identifies a record, even if a rewind delivers its offset again.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -19,6 +24,7 @@ use crate::processor::model::{
 use crate::processor::shared::{Shared, State};
 use crate::producer_keys::transaction_timeout;
 
+/// How long a dismissal waits for an interrupted call to end.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a [`ProcessorHandle`] could not change its processor.
@@ -101,6 +107,7 @@ pub(crate) fn apply(
         None => None,
     };
     shared.with(|state| state.scheduler.control(scope, control));
+    // A higher concurrency may need more worker tasks.
     shared.workers_wanted.notify_one();
     // The intake's demand depends on the concurrency, and in a share group on all controls.
     shared.intake_changed.notify_one();
@@ -199,6 +206,7 @@ impl ProcessorHandle {
         self.control(Control::Rate(None))
     }
 
+    /// Applies a control, or keeps it for the start if the processor has not started yet.
     fn control(&self, control: Control) -> Result<(), ControlError> {
         let mut early = lock(&self.early);
         match self.shared() {
@@ -235,8 +243,11 @@ impl ProcessorHandle {
     /// [`ControlError::NotUnfinished`], [`ControlError::StillRunning`], [`ControlError::InTransaction`] or [`ControlError::Stopped`].
     pub async fn skip(&self, partition: &TopicPartition, offset: i64) -> Result<(), ControlError> {
         let shared = self.running(partition, offset)?;
+        // A revocation's last transaction waits for this guard, so that it includes the skip.
         let _dismissal = shared.transactions.begin_dismissal(partition);
         let (attempt, receipt, _) = withdraw(&shared, partition, offset).await?;
+        // The skip replaces any staged dead letter of the record, whose caller must not be notified
+        // of a commit.
         shared.with(|state| state.staged_letters.remove(&receipt));
         warn!(%partition, offset, "skipping a record at the application's request");
         attempt.finish(Finish::Skipped);
@@ -263,6 +274,7 @@ impl ProcessorHandle {
         let LastResort::DeadLetter(destination) = policy.last_resort().clone() else {
             return Err(ControlError::NoDeadLetters);
         };
+        // A revocation's last transaction waits for this guard, so that it includes the letter.
         let dismissal = shared.transactions.begin_dismissal(partition);
         let (attempt, receipt, last_error) = withdraw(&shared, partition, offset).await?;
         warn!(%partition, offset, "writing a dead letter at the application's request");
@@ -292,6 +304,7 @@ impl ProcessorHandle {
         });
         let mut is_written = write.await.unwrap_or(false);
         if is_written && is_staged {
+            // The letter is only staged so far, and its transaction should begin at once.
             shared.transactions.wanted.notify_one();
             // A revocation, a rewind or the processor's end may come before the commit.
             let has_left = |state: &mut State| {
@@ -317,6 +330,7 @@ impl ProcessorHandle {
     ) -> Result<Arc<Shared>, ControlError> {
         match self.shared() {
             Some(shared) if !shared.stopping.initialized() => Ok(shared),
+            // The sender still exists, so the processor has yet to start.
             None if self.started.has_changed().is_ok() => Err(not_unfinished(partition, offset)),
             _ => Err(ControlError::Stopped),
         }
@@ -337,6 +351,7 @@ async fn withdraw(
 ) -> Result<(Attempt, Receipt, Option<String>), ControlError> {
     let assignment = shared.assignment(partition);
     let assignment = assignment.ok_or_else(|| not_unfinished(partition, offset))?;
+    // While this guard exists, every call that has the record is interrupted.
     let _interrupt = assignment.interrupt(offset);
     let deadline = Instant::now() + WITHDRAWAL_TIMEOUT;
     let mut round_guard = None;
@@ -382,6 +397,7 @@ async fn withdraw(
             }
             _ => return Err(not_unfinished(partition, offset)),
         }
+        // The scheduler's revision changes when a call ends.
         let changed = shared.until(|state| (state.scheduler.revision() != revision).then_some(()));
         let _ = timeout_at(deadline, changed).await;
     }

@@ -42,8 +42,11 @@ fn begin_exits(runtime: Id) {
     }
 }
 
+/// Unless it has been disarmed, dropping it stops the processor and blocks the thread until the
+/// driver, the task that commits, has ended.
 struct ExitGuard {
     runtime: Id,
+    /// `None` once the guard is disarmed, because the processor has ended.
     processor: Option<Arc<ProcessorHandle>>,
 }
 

@@ -10,7 +10,8 @@ use crate::processor::shared::Shared;
 use crate::processor::shared::membership::{self, CHECK_INTERVAL};
 
 /// Checks the membership periodically. A removal from the group cancels all handlers. Once the
-/// session may have expired, no call starts and the producer sends no output.
+/// session may have expired, no call starts, and the producer sends no output outside a
+/// transaction.
 pub(crate) async fn watch_membership(shared: &Shared) -> Infallible {
     loop {
         sleep(CHECK_INTERVAL).await;

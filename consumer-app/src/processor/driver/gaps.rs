@@ -1,6 +1,8 @@
-//! Ends a job's partitions whose [last batches are gone](crate::gap).
+//! Ends a job's partitions whose [last batches are gone](crate::gap). A *job* is a processor that
+//! runs `until_end`. In such a partition, no record would ever take it to the end offset.
 //!
-//! The commit stays at the position, so a wrong conclusion would not make the next run skip a record.
+//! The commit stays at the position, so a wrong conclusion would not make the next run skip a
+//! record.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -21,11 +23,14 @@ use crate::processor::shared::Shared;
 /// time for which responses are sized, so that a slow response can arrive first.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Checks for gaps while all partitions that have yet to reach their end receive no records, and
+/// moves the end of each affected partition back to its position.
 pub(super) async fn run(shared: &Shared) -> Infallible {
     let mut gap = GapCheck::default();
     let limit = read_limit(shared.consumer.config());
     loop {
         sleep(CHECK_INTERVAL).await;
+        // With this predicate, the scheduler returns every partition that has yet to reach its end.
         let reading =
             shared.with(|state| BTreeMap::from_iter(state.scheduler.ends_to_look_up(|_| true)));
         if reading.is_empty() || !are_starved(shared, &reading, limit).await {
@@ -65,6 +70,7 @@ async fn are_starved(
         .all(|(partition, fetch)| {
             let read_ahead =
                 shared.with(|state| state.scheduler.tracker(partition.name())?.read_ahead());
+            // The fetch position equals the consumed one, `given`, if no record is buffered.
             read_ahead.is_none()
                 && !partition.is_paused()
                 && fetch.position == partition.offsets().given

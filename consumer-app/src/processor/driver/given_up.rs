@@ -1,4 +1,8 @@
-//! Notices when records keep becoming dead letters or being skipped. Each of them counts as progress, so no stall reveals that.
+//! Notices when records keep being *given up*: they become dead letters or are skipped. Each of
+//! them counts as progress, so no stall reveals that.
+//!
+//! A *route* is a set of topics with one handler, and an *excess* is a period in which a route has
+//! given up too many records.
 
 use std::collections::VecDeque;
 

@@ -12,7 +12,10 @@ use crate::reports::ProcessorMetrics;
 /// Observes and controls a processor; see [`Processor::handle`](crate::processor::Processor::handle). Cheap to clone.
 #[derive(Clone)]
 pub struct ProcessorHandle {
+    /// `None` until the processor has started. The channel closes without a value if the start
+    /// fails.
     pub(crate) started: watch::Receiver<Option<Arc<Shared>>>,
+    /// The pauses and limits that were set before the start.
     pub(crate) early: EarlyControls,
     /// The route to which this handle's controls are confined.
     pub(crate) route: Option<Arc<str>>,

@@ -1,4 +1,9 @@
 //! Follows the rebalances, and hands partitions back: drain, cancel, commit, release.
+//!
+//! A *drain* waits for a partition's running calls. To *cancel* a partition drops the calls that
+//! remain, and to *release* it makes the scheduler forget its records. A *takeover* reads the
+//! commit of a newly assigned partition. While a partition has fetched records, it keeps a *turn*
+//! at the handler's calls, for which others may have to wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,12 +42,14 @@ impl Callbacks for Listener {
     fn prepare(self: Arc<Self>, event: &RebalanceEvent) -> Option<Callback> {
         let shared = self.processor.shared()?;
         let event = event.clone();
+        // This internal event serves automatic commits, and changes no assignment.
         if event == RebalanceEvent::Checkpoint {
             return None;
         }
         Some(Box::pin(async move { rebalance(&shared, &event).await }))
     }
 
+    /// Calls the application's listener, if there is one.
     fn call(self: Arc<Self>, context: RebalanceContext, event: RebalanceEvent) -> Callback {
         Box::pin(async move {
             let shared = self.processor.shared();
@@ -81,9 +88,11 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
                 release(shared, partitions);
             }
             take_over(shared, partitions).await;
+            // The scheduler forgets the retry deadlines of the partitions that have not returned.
             shared.with(|state| state.scheduler.end_rebalance());
         }
         RebalanceEvent::Revoked(partitions) => {
+            // The drain gets at most half of the interval, and the commit another quarter.
             let drain_timeout = shared.settings.drain_timeout.min(interval / 2);
             let deadline = Instant::now() + drain_timeout + interval / 4;
             end_handlers(shared, partitions, drain_timeout, interval / 4).await;
@@ -113,11 +122,14 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
                 shared.fail(Error::from(error).into());
             }
             release(shared, partitions);
+            // Another member may own the partitions already, so this waits only for the cancelled
+            // calls to be dropped.
             drain(shared, partitions, CANCEL_TIMEOUT.min(interval / 8)).await;
         }
     }
     if let RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) = event {
         if !partitions.is_empty() {
+            // A transaction that is still open must not commit the offsets of these partitions.
             commit::revoke(shared).await;
         }
         // The consumer forgets the records that were delivered but not committed. The coordinator
@@ -163,6 +175,9 @@ async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) 
                 .assignments
                 .get(partition)
                 .is_some_and(|assignment| !assignment.is_cancelled());
+            // The goal says which waiting records still start. A cancelled partition starts none.
+            // Another starts all if its commit could not list every finished record, and otherwise
+            // only those that a sink has collected.
             let goal = match goals.get(partition) {
                 _ if !is_owned => Drain::Running,
                 Some(&(Drain::All, at)) if now < at + ENCODING_INTERVAL => Drain::All,
@@ -178,6 +193,7 @@ async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) 
             };
             state.scheduler.drain(partition, goal, &period, now)
         };
+        // While a partition of the latest check is active, the others need no check.
         let is_any_active =
             laggards.check_again(&mut is_active) || laggards.check_all(partitions, is_active);
         (!is_any_active).then_some(())

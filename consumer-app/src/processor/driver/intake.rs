@@ -1,4 +1,12 @@
 //! Polls the consumer and copies records into the scheduler, as far as each partition has demand and room.
+//!
+//! The consumer offers each partition's fetched records, its *lease*, once per *round*. The
+//! scheduler responds with a *quota*, the amount that the partition may take. The other records
+//! stay in the consumer as the partition's *backlog*. A *review* is a periodic check of those
+//! partitions.
+//!
+//! The scheduler keeps small records *packed* in shared buffers. The *overdraft* is the one record
+//! that it may hold beyond its memory. A *redrive* reads dead letters as their original records.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -33,13 +41,16 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 /// id for at most this long.
 const LONGEST_SESSION: Duration = Duration::from_secs(60);
 
+/// The driver's poll loop, which is also the reader's `Sink` and so receives each poll's records.
 pub(crate) struct Intake<'a> {
     shared: &'a Shared,
+    /// Hashes the keys by which records are ordered.
     hasher: RandomState,
     next_review: Instant,
     /// Whether a partition had a backlog at the last review or since.
     has_backlog: bool,
-    /// The buffer's current wait for memory, and when it was first seen.
+    /// While the consumer's buffer waits for memory: its count of Fetch responses, and since when
+    /// that count has been unchanged.
     shortage: Option<(u64, Instant)>,
     /// The delayed partitions whose log end has moved since the last review; `None` unless a route
     /// has a delay.
@@ -71,6 +82,8 @@ impl<'a> Intake<'a> {
         let shared = self.shared;
         loop {
             self.review(consumer);
+            // The scheduler pauses a partition whose backlog keeps others from being fetched. The
+            // consumer can then drop those records.
             let pauses = shared.with_quietly(|state| state.scheduler.take_pauses());
             for (partitions, is_paused) in pauses {
                 set_paused(consumer, &partitions, is_paused).await;
@@ -126,6 +139,7 @@ impl<'a> Intake<'a> {
         self.next_review = now + REVIEW_INTERVAL;
         let ports = &consumer.ports;
         let read_limit = read_limit(consumer.config());
+        // A shortage counts from the latest Fetch response, so a new count restarts its time.
         self.shortage = match (ports.memory.shortage(), self.shortage) {
             (None, _) => None,
             (Some(wait), Some((earlier, since))) if wait == earlier => Some((wait, since)),
@@ -152,6 +166,7 @@ impl<'a> Intake<'a> {
                 scheduler.see_log_end(name, *view);
             }
             if let Some(wall) = wall {
+                // If the system clock has jumped ahead, delayed records may have become due.
                 scheduler.compare_clocks(now, wall);
             }
             scheduler.review(now, shortage, is_caught_up);
@@ -208,7 +223,7 @@ impl<'a> Intake<'a> {
         hasher.finish()
     }
 
-    /// Gives the record its own allocation.
+    /// Prepares a record for the scheduler, in an allocation of its own.
     fn copy(&mut self, record: Record<'_>, assignment: &Arc<Assignment>) -> Arrival<Input> {
         let settings = &self.shared.settings;
         let key = self.order_key(record, settings.policy_of(assignment.route).order);
@@ -225,6 +240,7 @@ impl<'a> Intake<'a> {
         let epoch = record.leader_epoch();
         let bytes = received.record.size() as u64 + RECORD_OVERHEAD;
         let mut arrival = Arrival::new(Some(Arc::clone(&received)), offset, epoch, key, bytes);
+        // If the record gets stuck, a commit reads its key through this reference.
         arrival.keyed = Some(received);
         arrival
     }
@@ -246,9 +262,13 @@ impl Sink for Intake<'_> {
             if !state.assignments.contains_key(name) {
                 return Demand::Skip;
             }
+            // The partition's tracker must learn of a reset or a seek before the records that
+            // follow it.
             follow_jump(state, partition);
             match state.scheduler.quota(name, batch_bytes, view) {
                 Some(quota) => Demand::Take(quota),
+                // The consumer does not offer a deferred lease again until `recalled` returns its
+                // partition. That saves work in each round of a large assignment.
                 None if state.scheduler.park(name) => Demand::Defer,
                 None => Demand::Skip,
             }
@@ -285,6 +305,7 @@ impl Sink for Intake<'_> {
         self.shared.with(|State { scheduler, .. }| {
             let copy = |record| self.copy(record, &assignment);
             scheduler.admit_packed(partition.name(), arrivals, copy, now);
+            // The position also passes offsets without a record, such as transaction markers.
             for (name, next) in &next_offsets {
                 let position = Position::new(next.offset, next.leader_epoch);
                 scheduler.advance(name, position);
@@ -305,6 +326,7 @@ impl Sink for Intake<'_> {
             let epoch = record.leader_epoch();
             scheduler.oversized(name, offset, epoch, record.key(), bytes, now)
         });
+        // The scheduler gets a copy as its overdraft, and the consumer keeps the record.
         if verdict == Oversized::Overdraw
             && let Some(assignment) = self.shared.assignment(name)
         {
@@ -315,11 +337,13 @@ impl Sink for Intake<'_> {
         verdict == Oversized::Deliver
     }
 
+    /// Makes the partition wait until the `delay` of its next record has passed.
     fn undue(&mut self, partition: &PartitionState, record: Record<'_>) {
         let offset = record.offset();
         let timestamp = record.timestamp();
         let view = self.watch(partition);
         self.shared.with_quietly(|State { scheduler, .. }| {
+            // The epoch reveals whether a truncation has replaced records that were seen earlier.
             if let Some(epoch) = record.leader_epoch() {
                 scheduler.see_epoch(partition.name(), offset, epoch, view);
             }

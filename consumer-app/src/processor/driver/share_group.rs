@@ -7,6 +7,11 @@
 //!
 //! A *watch* is a ShareFetch request that stays open at an idle leader after its poll has returned.
 //! The *suspects* are the partitions that may have last deliveries; see [`LastDeliveries`].
+//!
+//! The *feed* is this module's poll loop. A *slot* is the right to run one of the handler's
+//! concurrent calls, and a *vacancy* is room for a record that could start at once. A partition is
+//! *slow* if its calls take much longer than another's. A *sink* is the handler of `run_sink`, and
+//! the *drain* is the time in which a shutdown lets calls end.
 
 mod last_deliveries;
 
@@ -34,6 +39,7 @@ use crate::{Result, ShareConsumer, TopicPartition};
 
 /// Polls carry the acknowledgements, so they are short while handlers run.
 const BUSY_POLL: Duration = Duration::from_millis(100);
+/// The timeout of a poll while no record is unfinished.
 const IDLE_POLL: Duration = Duration::from_millis(500);
 
 /// How long after its poll's timeout the response to a watch may take, before the feed continues without it.
@@ -50,6 +56,7 @@ const RESPONSE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// consumer.
 pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> Result<()> {
     let observer = Arc::clone(shared);
+    // Acknowledgements that the broker has not confirmed count as errors in the metrics.
     consumer.on_acknowledged(move |acknowledged| {
         if let Some(failure) = Unconfirmed::of(acknowledged) {
             observer.count_error(failure.into());
@@ -77,6 +84,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
     let deadline = Instant::now() + drain_timeout;
     // Half of the drain remains for the handlers of the last records that are admitted here.
     feed.take_leftovers(drain_timeout / 2).await;
+    // From now on, only calls that can end by the deadline start.
     shared.with(|state| state.scheduler.close_by(deadline.into_std()));
     feed.await_last_deliveries(deadline).await;
     if !feed.drain(deadline).await {
@@ -92,6 +100,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         );
     }
     handover::cancel(shared, &shared.assigned());
+    // This waits for the cancelled calls to be dropped, and acknowledges any that still finish.
     feed.drain(Instant::now() + CANCEL_TIMEOUT).await;
     handover::release(shared, &shared.assigned());
     consumer.close(CLOSE_TIMEOUT).await
@@ -100,6 +109,7 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
 /// An unfinished record, with its latest delivery.
 struct HeldRecord {
     received: Arc<Received>,
+    /// Identifies the delivery that the acknowledgement will name.
     receipt: Receipt,
     delivery_count: u16,
 }
@@ -108,9 +118,11 @@ struct Feed<'a> {
     shared: &'a Shared,
     consumer: &'a mut ShareConsumer,
     kind: HandlerKind,
+    /// The records that the scheduler has received and the feed has yet to acknowledge.
     held: BTreeMap<RecordId, HeldRecord>,
     /// The mean memory of the latest new records.
     record_bytes: u64,
+    /// Decides what each poll may acquire, so that last deliveries stay apart.
     last_deliveries: LastDeliveries,
     /// The partitions from which the consumer acquires nothing.
     excluded: BTreeSet<TopicPartition>,
@@ -126,7 +138,8 @@ struct Feed<'a> {
 }
 
 impl Feed<'_> {
-    /// Runs until shutdown. It never cancels a poll, which would waste delivery attempts.
+    /// Polls for as many records as can start, and passes them to the scheduler, until the
+    /// shutdown. It never cancels a poll, which would waste delivery attempts.
     async fn take_records(&mut self) {
         let shared = self.shared;
 
@@ -142,6 +155,8 @@ impl Feed<'_> {
             );
             // Nothing is acquired beside a last delivery, so a sink must not wait for a batch to fill.
             shared.with_quietly(|state| state.scheduler.set_flushing(allowed == Allowed::Nothing));
+            // An open watch could bring records that a restricted poll must not acquire, so the
+            // watches end first.
             if allowed != Allowed::All && self.watches_end.is_some() {
                 self.finish_watches().await;
                 continue;
@@ -168,12 +183,17 @@ impl Feed<'_> {
                 // `BUSY_POLL`.
                 0 if self.is_woken_by(polled_at + BUSY_POLL).await => continue,
                 0 => Duration::ZERO,
+                // The previous poll of these partitions could send no ShareFetch, so this one
+                // waits.
                 _ if self.last_deliveries.is_prolonged(allowed) => BUSY_POLL,
+                // The partitions that this poll leaves out may have records, so it does not wait.
                 _ if is_selective || self.last_deliveries.is_hurried(allowed) => Duration::ZERO,
                 _ if self.held.is_empty() => IDLE_POLL,
                 _ => BUSY_POLL,
             };
             let fetches = self.fetches_in_turn(allowed).await;
+            // With a backlog, the requested records are about to arrive. An adaptive limit counts
+            // them as load already.
             let has_backlog = self.full_poll_end.is_some();
             let requested = if has_backlog { count } else { 0 };
             shared.with_quietly(|state| state.scheduler.set_requested(requested));
@@ -304,7 +324,9 @@ impl Feed<'_> {
                 .is_some_and(|round_trip| time_left <= round_trip)
     }
 
-    /// Admits the records that were acquired but not polled: those of a late response, and those beyond a poll's count or memory.
+    /// Admits the records that were acquired but not polled: those of a late response, and those
+    /// beyond a poll's count or memory. It returns when no more are expected, when no further call
+    /// can start, or after `limit`.
     async fn take_leftovers(&mut self, limit: Duration) {
         let deadline = Instant::now() + limit;
         while Instant::now() < deadline
@@ -327,6 +349,8 @@ impl Feed<'_> {
         if count == 0 {
             return (0, false);
         }
+        // The scheduler holds a partition back while it must get no records, as after a run of
+        // records in backoff.
         let (mut excluded, slow) = self.shared.with(|State { scheduler, .. }| {
             let held_back = BTreeSet::from_iter(scheduler.held_back().cloned());
             (held_back, scheduler.slow_partitions())
@@ -337,6 +361,8 @@ impl Feed<'_> {
         if allowed != Allowed::OneOfSuspects
             && let Some(slow) = slow
         {
+            // Slow partitions would otherwise collect nearly all slots. `room` is the number of
+            // records that they may add before they have half of them.
             if slow.room > 0 && self.short_polls == 0 {
                 count = count.min(slow.room);
             } else {
@@ -361,6 +387,7 @@ impl Feed<'_> {
     /// The number of records that can start and are expected to fit into memory.
     fn demand(&self) -> usize {
         self.shared.with(|State { scheduler, .. }| {
+            // A stream has vacancies only while the application waits for its next item.
             let vacancies = if self.shared.settings.entry_point != EntryPoint::Stream {
                 scheduler.vacancies()
             } else if self.shared.is_stream_waiting.load(Ordering::Relaxed) {
@@ -379,6 +406,8 @@ impl Feed<'_> {
             return;
         }
         let now = actor_kit::now();
+        // At the first records, the scheduler must keep slots free for the partitions that it has
+        // not seen yet.
         let is_first = self.shared.with(|state| state.assignments.is_empty());
         if is_first && self.shared.consumer.assignment().len() > 1 {
             self.shared
@@ -446,6 +475,7 @@ impl Feed<'_> {
             delivery_count: delivered.delivery_count(),
         };
         self.held.insert(id, held);
+        // The record has no leader epoch to commit, and no key to be ordered by.
         Some(Arrival::new(Some(record), offset, None, None, bytes))
     }
 
@@ -465,7 +495,8 @@ impl Feed<'_> {
         }
     }
 
-    /// Acknowledges records as they finish, and returns whether all handlers ended in time.
+    /// Acknowledges records as they finish, and returns whether all handlers ended by `deadline`.
+    /// It returns earlier if the process is about to exit.
     async fn drain(&mut self, deadline: Instant) -> bool {
         loop {
             let is_busy = |state: &mut State| state.scheduler.is_busy(deadline.into_std());

@@ -12,6 +12,7 @@ use crate::processor::model::Stopper;
 pub(crate) struct ShutdownSources<S> {
     /// Completes at a signal. The mutex is never locked, and only keeps `Processor` `Sync`.
     signal: Option<Mutex<BoxFuture<'static, ()>>>,
+    /// The application's future, from `shutdown_on`.
     future: S,
     origin: Origin,
 }
@@ -39,6 +40,7 @@ impl ShutdownSources<Pending<()>> {
 }
 
 impl<S> ShutdownSources<S> {
+    /// Sets the application's future. If that replaces an earlier one, `violation` reports it.
     pub(crate) fn with_future<T>(self, future: T) -> ShutdownSources<T> {
         let origin = match self.origin {
             Origin::Placeholder => Origin::Application,
@@ -51,6 +53,8 @@ impl<S> ShutdownSources<S> {
         }
     }
 
+    /// Adds the signal. This discards any future of the application, which `violation` then
+    /// reports.
     pub(crate) fn with_signal(
         self,
         signal: impl Future<Output = ()> + Send + 'static,

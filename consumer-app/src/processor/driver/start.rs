@@ -1,4 +1,7 @@
 //! Checks a processor's settings, and starts its consumer and its driver.
+//!
+//! The *driver* is the task that polls and commits. A *route* is a set of topics with one handler.
+//! A *control* is a pause or a limit that a `ProcessorHandle` sets.
 
 use std::convert::Infallible;
 use std::future::Pending;
@@ -32,7 +35,10 @@ pub struct Processor<S = Pending<()>> {
     pub(crate) settings: Settings,
     /// The handlers of the routes.
     pub(crate) workers: Vec<Worker>,
+    /// Publishes the running processor to its handles. It is dropped without a value if the start
+    /// fails.
     pub(crate) started: watch::Sender<Option<Arc<Shared>>>,
+    /// The controls that handles have set before the start.
     pub(crate) early: EarlyControls,
     pub(crate) shutdown: ShutdownSources<S>,
 }
@@ -105,6 +111,7 @@ impl<S> Processor<S> {
                 "the consumer's thread cannot share a paused clock; call local() on the processor, and run the test with testing::run",
             ));
         }
+        // `Writes::DeadLetters` means that no handler returns outputs.
         if self.settings.writes() != Writes::DeadLetters {
             producer_keys::warn_of_java_partitioners(self.builder.settings());
         }
@@ -148,6 +155,7 @@ impl<S> Processor<S> {
         let member = match share_events {
             Some(events) => {
                 let mut consumer = ShareConsumer::new(consumer, events);
+                // The checks above have ensured that a share group has one route, and no pattern.
                 let topics = self.settings.routes[0].topics.listed();
                 consumer.subscribe(topics).await?;
                 Member::Share(Box::new(consumer))
@@ -155,13 +163,18 @@ impl<S> Processor<S> {
             None => {
                 if self.settings.has_delay() {
                     // Delayed records wait in the consumer's memory, where they must leave room for
-                    // the others.
+                    // the others. These messages make fetches smaller: those of all topics if there
+                    // is one route, and otherwise those of the delayed topics.
                     match self.settings.routes.len() {
                         1 => handle.ports.buffer.do_send(DivideBudget::default()),
                         _ => handle.ports.buffer.do_send(delayed_topics(&self.settings)),
                     }
                 }
+                // Where a reset leads depends on the commit's metadata, so the buffer resets a new
+                // partition only after the processor has read that.
                 handle.ports.buffer.do_send(AwaitTakeovers);
+                // After a reset to `latest` or `by_duration`, a partition waits until the driver
+                // has committed its position.
                 let starts = HeldStarts::new(&handle).map(Box::new);
                 topics::subscribe(&handle, &self.settings.routes).await?;
                 Member::Consumer(Box::new(consumer), starts)

@@ -2,6 +2,10 @@
 //!
 //! A record's age includes its time in the queue, so a slow but advancing partition has old records too. What counts is how long
 //! one record remains the lowest unfinished one. Sampling measures that without a cost per record.
+//!
+//! A record is *staged* while its outputs wait to become durable. An *intent* is a wait that the
+//! application has chosen, such as a pause, a sink's filling batch or a rate limit. A *route* is a
+//! set of topics with one handler, and a *slot* is the right to run one of its concurrent calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -27,6 +31,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const STUCK_INTERVALS: u32 = 6;
 const STUCK: Duration = SAMPLE_INTERVAL.saturating_mul(STUCK_INTERVALS);
 
+/// Samples the unfinished records, and provides the processor's part of each health check.
 pub(crate) struct StuckWatch {
     shared: Arc<Shared>,
     /// This lock is taken before the lock of the processor's state.
@@ -60,7 +65,7 @@ fn watched(state: &State, lowest: &UnfinishedRecord, now: Instant) -> (i64, Dura
 }
 
 impl Samples {
-    /// Returns when the current outage was first seen.
+    /// Starts, continues or ends the `Standstill`, and returns when it began.
     fn follow_outage(&mut self, metrics: &ProcessorMetrics) -> Option<Instant> {
         let is_down = metrics.failing_keys > 0 && !metrics.oldest_unfinished.is_empty();
         if !is_down {
@@ -96,7 +101,7 @@ impl Samples {
         for mut record in metrics.oldest_unfinished {
             (record.offset, record.age) = watched(state, &record, actor_kit::now());
             let id = (record.partition.clone(), record.offset);
-            // An intent is a reason for which the scheduler makes the partition wait on purpose.
+            // Only the time without an intent counts towards being stuck.
             match state.scheduler.intent(&record.partition, actor_kit::now()) {
                 None => {
                     let intervals = earlier.get(&id).map_or(0, |count| count + 1);
@@ -141,6 +146,7 @@ impl StuckWatch {
 
     /// Takes the samples, and logs stuck records and the end of an outage.
     pub(crate) async fn run(&self) -> Infallible {
+        // The intervals since the last warning. The first warning need not wait.
         let mut quiet_intervals = STUCK_INTERVALS;
         loop {
             sleep(SAMPLE_INTERVAL).await;
@@ -192,6 +198,7 @@ impl StuckWatch {
         Bounds {
             is_commit_incomplete: state.commits.incomplete.contains(name),
             waits_for_metadata: state.scheduler.waits_for_metadata(name),
+            // With `Order::Partition`, all records wait for one another by design.
             is_blocked_by_keys: order != Some(Order::Partition)
                 && state.scheduler.is_blocked_by_keys(name),
         }
@@ -234,6 +241,7 @@ impl Handlers for StuckWatch {
                 // interval before its first sample. Its age is checked too, because the latest
                 // sample can precede a recovery.
                 let is_stuck = age >= STUCK && intervals >= Some(&(STUCK_INTERVALS - 1));
+                // Unless the watched record is stuck, the report names the lowest one.
                 let (offset, age) = if is_stuck {
                     (offset, age)
                 } else {
@@ -242,6 +250,7 @@ impl Handlers for StuckWatch {
                 let unfinished = Unfinished {
                     offset,
                     age,
+                    // The health check fills this in from its own history.
                     oldest_for: Duration::ZERO,
                     is_stuck: is_stuck && intent.is_none(),
                     intent,

@@ -1,4 +1,8 @@
 //! Takes assigned partitions over from their last commit.
+//!
+//! A commit's metadata lists the finished records after its offset. A *takeover* restores that list
+//! into the partition's *tracker*, so that those records are not handled again. An offset is
+//! *stable* if no open transaction can change it. A *route* is a set of topics with one handler.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,6 +37,8 @@ pub(super) async fn take_over(shared: &Shared, partitions: &[TopicPartition]) {
     let may_split = !shared.settings.has_listener;
     let mut pending = partitions.to_vec();
     while !pending.is_empty() {
+        // All pending partitions are taken over together if their offsets arrive in time. Otherwise
+        // the stable ones go first.
         let next = async {
             let stable = tokio::select! {
                 biased;
@@ -64,6 +70,7 @@ async fn some_with_positions(
 ) -> Vec<TopicPartition> {
     let has_position = |name: &&TopicPartition| {
         let state = shared.consumer.ports.shared.get(name);
+        // `given` is the consumer's position, the next offset to deliver.
         state.is_some_and(|state| state.offsets().given.is_some())
     };
     loop {
@@ -123,7 +130,7 @@ fn report_read_ahead(shared: &Shared, partitions: &[RestoredPartition]) {
         .do_send(TakenOver(ends.collect()));
 }
 
-/// Lets the scheduler take the records of these partitions.
+/// Lets the scheduler take the records of these partitions, unless the shutdown has begun.
 fn assign(shared: &Shared, partitions: Vec<RestoredPartition>) {
     let names = Vec::from_iter(partitions.iter().map(|partition| partition.name.clone()));
     let clocks = if shared.settings.has_delay() {
@@ -145,6 +152,8 @@ fn assign(shared: &Shared, partitions: Vec<RestoredPartition>) {
                 committed,
                 tracker,
             } = partition;
+            // The commit lists finished records. They are compared with the log end once that is
+            // known, because a list from another log would skip records.
             if tracker.read_ahead().is_some() {
                 state.commits.unchecked.insert(name.clone());
             }
@@ -159,6 +168,7 @@ fn assign(shared: &Shared, partitions: Vec<RestoredPartition>) {
             if let Some(next) = next
                 && let Some((wall, now)) = clocks
             {
+                // The metadata may say when the previous owner first saw the delayed records.
                 scheduler.restore_delay(name, next.offset, &next.metadata, now, wall);
             }
         }

@@ -6,6 +6,9 @@
 //! waits for. A member's own end offsets are therefore final only if it has looked them up after
 //! all the ends of its backlog. This prevents a deadlock: among members that wait, the one with the
 //! oldest backlog is satisfied and leaves, and its partitions pass to the others.
+//!
+//! A *job* is a processor that runs `until_end`. An end that is not final is *provisional*, and may
+//! be raised later. An assignment is *settled* once the rebalance listeners have returned.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -24,7 +27,9 @@ use crate::processor::shared::Shared;
 use crate::processor::shared::position::synchronise;
 use crate::{Error, ErrorCode, TopicPartition};
 
+/// The time between two checks of the job's progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The time between two lookups of end offsets, and between two attempts to commit.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long the first records wait for the ends of the backlog. Without those, the member's own ends are provisional.
@@ -49,6 +54,8 @@ pub(crate) async fn run(shared: &Shared) -> Infallible {
             backlog: SharedBacklog::default(),
             is_waiting: Cell::new(false),
         };
+        // The survey looks up the backlog's ends and, while this member waits, the commits of the
+        // others.
         let survey = Survey::new(&shared.consumer, &job.backlog);
         tokio::select! {
             biased;
@@ -61,12 +68,15 @@ pub(crate) async fn run(shared: &Shared) -> Infallible {
                 Err(error) => shared.fail(error.into()),
             },
         }
+        // The health no longer reports that the job is waiting.
         shared.consumer.ports.registry.set_job_wait(None);
     }
     std::future::pending().await
 }
 
 impl Job<'_> {
+    /// Gives the scheduler the end offset of each assigned partition, for as long as the job runs.
+    /// It first waits up to `BACKLOG_WAIT` for the ends of the backlog.
     async fn look_up_ends(&self) -> Infallible {
         let shared = self.shared;
         let deadline = Instant::now() + BACKLOG_WAIT;
@@ -87,8 +97,12 @@ impl Job<'_> {
     async fn look_up_once(&self) {
         let shared = self.shared;
         let is_at_log_end = |name: &_| is_at_log_end(shared, name) == Some(true);
+        // A known end is looked up again if the consumer has reached the log end before it, which
+        // means that the log has shrunk.
         let mut wanted = shared.with(|state| state.scheduler.ends_to_look_up(is_at_log_end));
         while !wanted.is_empty() {
+            // This is read before the request, since an end is final only if its lookup follows
+            // those of the backlog.
             let has_all_ends = self.backlog.lock().has_all_ends();
             let cut = if has_all_ends {
                 Cut::Final
@@ -96,6 +110,7 @@ impl Job<'_> {
                 Cut::Provisional
             };
             let names = Vec::from_iter(wanted.iter().map(|(name, _)| name.clone()));
+            // The response may lack some partitions, which the next pass requests again.
             let ends = match shared.consumer.available_offsets(&names, END_SPEC).await {
                 Ok(ends) if ends.is_empty() => break,
                 Ok(ends) => ends,
@@ -121,8 +136,10 @@ impl Job<'_> {
         // Since when the member has had a settled assignment without partitions.
         let mut empty_since = None;
         let mut next_commit = Instant::now();
-        // The number of takeovers at which the finished partitions were committed.
+        // The count of assignments, `State::takeovers`, when the finished partitions were
+        // committed. A new assignment needs another commit.
         let mut committed_after = None;
+        // The partitions that were still reading at the latest full check.
         let mut reading = Laggards::default();
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -154,6 +171,7 @@ impl Job<'_> {
             } else {
                 empty_since = None;
             }
+            // The obstacle says what keeps the job from ending, and the health reports it.
             let obstacle = if is_finished {
                 let mut backlog = self.backlog.lock();
                 backlog.follow(shared.consumer.ports.status.inputs());
@@ -168,6 +186,7 @@ impl Job<'_> {
                     sleep(LOOKUP_INTERVAL).await;
                     continue;
                 }
+                // A member without partitions stays for `HANDOVER_WAIT`, since it may yet get some.
                 match empty_since {
                     None => info!(group, "all partitions have reached their end"),
                     Some(since) if now - since < HANDOVER_WAIT => continue,
@@ -244,6 +263,7 @@ fn is_at_log_end(shared: &Shared, name: &TopicPartition) -> Option<bool> {
 
 /// How far the job has come in one partition.
 fn progress(shared: &Shared, name: &TopicPartition) -> Progress {
+    // The partition is no longer assigned, or the consumer is looking its position up.
     if !synchronise(shared, name) {
         return Progress::Reading;
     }

@@ -1,4 +1,7 @@
 //! The tasks that call the handlers. A route gets more of them as it runs more calls, up to one for each slot.
+//!
+//! A *route* is a set of topics with one handler, and a *slot* is the right to run one of its
+//! concurrent calls.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -25,6 +28,7 @@ type WorkerTask = BoxFuture<'static, Infallible>;
 pub(crate) struct Worker {
     pub(crate) kind: HandlerKind,
     placement: Placement,
+    /// Creates one task, which makes the route's calls one after another.
     task: Box<dyn Fn(Arc<Shared>, RouteId) -> WorkerTask + Send + Sync>,
 }
 
@@ -36,6 +40,8 @@ enum Placement {
 }
 
 impl Worker {
+    /// A worker whose tasks call `handler` on the application's runtime. The handler returns the
+    /// outputs to write, if any.
     fn new<H, F, E>(kind: HandlerKind, handler: H) -> Self
     where
         H: Fn(&Attempt) -> F + Send + Sync + 'static,
@@ -88,6 +94,7 @@ impl Worker {
         })
     }
 
+    /// A worker for `run_transform`. An invalid output fails its input record permanently.
     pub(crate) fn for_outputs<H, F, O, E>(handler: H) -> Self
     where
         H: Fn(Delivery) -> F + Send + Sync + 'static,
@@ -122,7 +129,9 @@ impl Worker {
 }
 
 impl<S: Future> Processor<S> {
-    /// Runs the processor's own handler, or else those of its routes.
+    /// Starts the processor, spawns the workers' tasks as they are needed, and returns the
+    /// processor's result. `own` is the handler of a processor without routes; with `None`, the
+    /// routes' handlers run.
     pub(crate) async fn run_workers(mut self, own: Option<Worker>) -> Result<(), ProcessorError> {
         if let Some(own) = &own
             && let Some(route) = self.settings.routes.first_mut()

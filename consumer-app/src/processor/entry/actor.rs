@@ -40,6 +40,8 @@ impl<S: Future + 'static> Processor<S> {
     pub fn start_actor(self, actor: Recipient<Delivery>) -> Addr<ProcessorActor> {
         let processor = self.handle();
         let outcome = Arc::new(SetOnce::new());
+        // The guard blocks the arbiter's thread until the last commit. A local processor runs on
+        // that thread, so it could not commit meanwhile.
         if !self.settings.is_local {
             let outcome = Arc::clone(&outcome);
             exit_guard::spawn(self.handle(), async move {
@@ -57,6 +59,7 @@ impl<S: Future + 'static> Processor<S> {
         ProcessorActor { processor, outcome }.start()
     }
 
+    /// Runs the processor in a task of its own, so that a panic becomes its result.
     async fn run_in_arbiter(self, actor: Recipient<Delivery>) -> Result<(), ProcessorError> {
         self.reject_handler_timeout()?;
         let processor = self.handle();
@@ -79,6 +82,7 @@ impl<S: Future + 'static> Processor<S> {
 #[non_exhaustive]
 pub struct ProcessorActor {
     processor: ProcessorHandle,
+    /// The processor's result, once it has ended.
     outcome: Arc<SetOnce<Outcome>>,
 }
 

@@ -10,6 +10,7 @@ use crate::metrics::processor::{self, GROUP, HANDLER_TIME, HANDLER_TIME_MEANING}
 use crate::processor::driver::handle::ProcessorHandle;
 use crate::reports::ProcessorMetrics;
 
+/// The name and the labels of a series.
 type Key = (String, Vec<Label>);
 
 impl ProcessorHandle {
@@ -41,6 +42,8 @@ impl ProcessorHandle {
             };
             let mut export = || exporter.record(&handle.metrics());
             export();
+            // The consumer's export completes when the consumer has closed. One more export then
+            // reports the final totals.
             while tokio::time::timeout(every, &mut running).await.is_err() {
                 export();
             }
@@ -49,10 +52,13 @@ impl ProcessorHandle {
     }
 }
 
-/// Only differences are added to a total, because several processors may share its series.
+/// Passes snapshots of one processor's metrics to the recorder. Only differences are added to a
+/// total, because several processors may share its series.
 struct Exporter<'a> {
     client_id: &'a str,
+    /// Each counter's total at the previous export.
     counted: HashMap<Key, u64>,
+    /// The sum of the handler times at the previous export.
     handler_time: Duration,
 }
 
@@ -89,6 +95,7 @@ impl Exporter<'_> {
         (format!("kafka.{GROUP}.{name}"), labels)
     }
 
+    /// Raises a counter by what its `total` has gained since the previous export.
     fn count(&mut self, key: Key, meaning: &'static str, total: u64) {
         let previous = self.counted.insert(key.clone(), total).unwrap_or(0);
         describe_counter!(key.0.clone(), meaning);

@@ -212,6 +212,8 @@ impl<S: Future> Processor<S> {
                     *guard = Err(error.to_string());
                     return Err(BoxError::from(Unavailable(error)));
                 }
+                // The lock covers `poll_ready` and `call`, but not the response, so that calls
+                // overlap.
                 let call = service.call(record);
                 drop(guard);
                 call.await.map_err(Into::into)
@@ -220,6 +222,8 @@ impl<S: Future> Processor<S> {
         .await
     }
 
+    /// Fails the start of a stream or an actor that has a `handler_timeout`. The processor cannot
+    /// stop their work, so a retry would overlap the call that timed out.
     pub(crate) fn reject_handler_timeout(&self) -> Result<(), ProcessorError> {
         const RULE: &str =
             "handler_timeout cannot cancel the work of a stream or an actor; apply a timeout there";

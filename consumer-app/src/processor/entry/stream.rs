@@ -60,6 +60,7 @@ impl<S: Future + Send + 'static> Processor<S> {
                 stopper = Arc::clone(&shared.signal).watch(shutdown.first()) => shared.request_shutdown(stopper),
             }
         });
+        // The state becomes `None` after an error, which ends the stream.
         let deliveries = stream::unfold(Some((running, TimeSlice::new())), |state| async {
             let (mut running, mut slice) = state?;
             let shared = Arc::clone(&running.shared);
@@ -100,6 +101,7 @@ impl<S: Future + Send + 'static> Processor<S> {
 pub struct PendingDelivery {
     record: Delivery,
     span: Span,
+    /// `None` once the delivery has been acknowledged or has failed.
     attempt: Option<Attempt>,
 }
 
@@ -107,6 +109,8 @@ impl PendingDelivery {
     /// Marks the record as finished. Has no effect on commits once its partition has been released.
     pub fn ack(mut self) {
         if let Some(mut attempt) = self.attempt.take() {
+            // The application's work is not visible here, so it counts as a use of the dependency
+            // unless it has called `exclude_from_breaker`.
             attempt.note_contact(true, |_| true);
             attempt.finish(Finish::Succeeded);
         }

@@ -1,4 +1,6 @@
 //! One period of owning a partition, and the signals that interrupt its handlers.
+//!
+//! An *operator* is the caller of a handle's `skip` or `dead_letter`.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -23,6 +25,7 @@ pub(crate) struct Assignment {
     is_committing: AtomicBool,
     /// The offsets whose calls an operator wants to end.
     interrupted: Mutex<Vec<i64>>,
+    /// Wakes the tasks that wait for a cancellation or an interruption.
     changed: Notify,
 }
 
@@ -48,6 +51,7 @@ impl Assignment {
         })
     }
 
+    /// Ends the partition's handler calls, and any `skip` or `dead_letter` that is in progress.
     pub(crate) fn cancel(&self) {
         self.is_committing.store(false, Ordering::Release);
         self.is_cancelled.store(true, Ordering::Release);

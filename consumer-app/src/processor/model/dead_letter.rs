@@ -20,6 +20,7 @@ use crate::topic_name::is_topic_name;
 
 /// The prefix that brokers use for the dead letters of share groups (KIP-1191).
 const HEADER_PREFIX: &str = "__dlq.errors.";
+/// The longest text of a failure in a header or a log line.
 const MAX_MESSAGE_BYTES: usize = 1024;
 const GIVEN_UP_EARLY: &str = "given up early because failed records have filled the partition";
 
@@ -67,6 +68,7 @@ impl DeadLetter {
         headers
     }
 
+    /// The text of the header `message`.
     fn message(&self) -> String {
         if self.is_early {
             capped(format!("{GIVEN_UP_EARLY}; last error: {}", self.failure))
@@ -75,6 +77,7 @@ impl DeadLetter {
         }
     }
 
+    /// The record to write to the dead-letter topic, with the original key and value.
     pub(crate) fn to_message(&self, topic: &Arc<str>) -> Message {
         let record = &self.record;
         let key = record.key().map(Bytes::copy_from_slice);

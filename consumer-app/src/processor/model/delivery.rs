@@ -18,7 +18,8 @@ use crate::{Field, Headers, NotDecodable, OwnedRecord, TimestampType, TopicParti
 pub(crate) struct Received {
     pub(crate) assignment: Arc<Assignment>,
     pub(crate) record: PackedRecord,
-    /// The number of schema lookups that are running for this record.
+    /// The number of schema lookups that are running for this record. A `handler_timeout` during
+    /// one counts as an outage.
     pub(crate) lookups: AtomicU32,
     /// The handler has called [`Delivery::exclude_from_breaker`] for this record.
     pub(crate) is_excluded: AtomicBool,
@@ -28,7 +29,8 @@ pub(crate) struct Received {
     pub(crate) origin: Option<Box<Origin>>,
 }
 
-/// A record in the scheduler. `None` is a small one, which stays in its segment and is copied for each call.
+/// A record in the scheduler. `None` is a small one, which the scheduler keeps in a buffer with
+/// others, and which is copied for each call.
 pub(crate) type Input = Option<Arc<Received>>;
 
 impl Received {
@@ -213,6 +215,7 @@ impl Delivery {
     }
 }
 
+/// Keeps a record alive for the `Bytes` of its value.
 struct Value(Delivery);
 
 impl AsRef<[u8]> for Value {

@@ -1,4 +1,7 @@
 //! Why an attempt fails, and why a processor stops.
+//!
+//! A handler *marks* an error by wrapping it in `Permanent`, `Outage` or `Overloaded`. The mark
+//! decides whether the record is retried, and whether the failure uses an attempt.
 
 use std::any::Any;
 use std::error::Error as StdError;
@@ -97,6 +100,7 @@ impl ProcessorError {
     }
 }
 
+/// The cause of a failed write, with the input record whose outputs it concerns.
 #[derive(Debug, thiserror::Error)]
 #[error("{partition} at offset {offset}: {cause}")]
 struct OfInput {
@@ -137,6 +141,7 @@ impl Failure {
     pub(crate) fn mark(&self) -> Option<Mark> {
         match self.find::<Marked>() {
             Some(marked) => Some(marked.mark),
+            // With `RetryAfter`, the handler has requested a retry even of a decoding error.
             None if self.find::<Delayed>().is_some() => None,
             None => self.is_undecodable().then_some(Mark::Permanent),
         }
@@ -154,7 +159,7 @@ impl Failure {
         }
     }
 
-    /// The delay that the handler has chosen.
+    /// The delay that the handler has chosen, with `Outage::retry_after` or else with `RetryAfter`.
     pub(crate) fn delay(&self) -> Option<Duration> {
         let of_outage = self.find::<Marked>().and_then(|marked| marked.delay);
         let delay = match of_outage {
@@ -173,6 +178,7 @@ impl Failure {
     }
 }
 
+/// The error and all its sources, from the outermost.
 fn chain<'a>(
     error: &'a (dyn StdError + 'static),
 ) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
@@ -322,7 +328,9 @@ struct Marked {
     #[source]
     error: BoxError,
     mark: Mark,
+    /// The delay of [`Outage::retry_after`].
     delay: Option<Duration>,
+    /// Set by [`Overloaded`], whose mark is that of an outage.
     strain: Option<OverloadSignal>,
 }
 
@@ -360,7 +368,9 @@ pub(crate) struct ReplyDropped;
 #[derive(Debug, thiserror::Error)]
 #[error("the sink rejected {} of the records{}", .errors.len(), describe_first(.errors))]
 pub(crate) struct BadRecordList {
+    /// Each bad record's index in the batch, and its error.
     pub(crate) errors: Vec<(usize, RecordError)>,
+    /// The handler has stored the records that `errors` does not name.
     pub(crate) are_others_written: bool,
 }
 

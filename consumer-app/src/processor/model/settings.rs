@@ -1,4 +1,8 @@
 //! The processor's settings, their defaults and their limits.
+//!
+//! A *route* is a set of topics with one handler; a processor without `router()` has exactly one. A
+//! *sink* is the handler of `run_sink`. A *violation* is the text of a rule that the settings
+//! break, which fails the start.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -82,20 +86,25 @@ pub(crate) enum LastResort {
 /// How the records reach the application.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum EntryPoint {
+    /// One handler is called for all topics.
     #[default]
     Handler,
+    /// The application takes the records from a stream.
     Stream,
+    /// Each route has its own handler.
     Routes,
 }
 
 /// What a route's handler takes and returns.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandlerKind {
+    /// Takes one record.
     Record,
     /// Takes up to this many records of one partition.
     Batch(usize),
     /// Takes up to this many records of any partitions, and waits at most this long for them.
     Sink(usize, Duration),
+    /// Takes one record, and returns outputs to write.
     Transform,
 }
 
@@ -126,12 +135,14 @@ pub(crate) enum Guarantee {
 pub(crate) struct Policy {
     pub(crate) order: Option<Order>,
     pub(crate) concurrency: Option<usize>,
+    /// The highest acceptable median call time, from `adaptive_concurrency`.
     pub(crate) target_call_time: Option<Duration>,
     pub(crate) delay: Option<Duration>,
     pub(crate) max_attempts: Option<u32>,
     pub(crate) retry_for: Option<Duration>,
     pub(crate) backoff: Option<Backoff>,
     pub(crate) handler_timeout: Option<Duration>,
+    /// Whether the circuit breaker is on.
     pub(crate) breaker: Option<bool>,
     pub(crate) last_resort: Option<LastResort>,
 }
@@ -253,6 +264,8 @@ impl RouteSettings {
         }
     }
 
+    /// Fills in the processor's settings. A sink runs one write at a time, unless its route or the
+    /// processor sets a concurrency.
     pub(crate) fn inherit(&mut self, processor: &Policy) {
         self.policy.inherit(processor);
         if self.kind.is_sink() {
@@ -276,6 +289,7 @@ impl RouteSettings {
         }
     }
 
+    /// The route's settings in the form that the scheduler takes.
     pub(crate) fn limits(&self, processor: &Settings) -> RouteLimits {
         let mut limits = RouteLimits::new(self.policy.concurrency(), self.policy.backoff());
         limits.rate = self.rate;
@@ -289,6 +303,7 @@ impl RouteSettings {
         }
         limits.batch_size = Some(self.kind.batch_size());
         if let HandlerKind::Sink(_, wait) = self.kind {
+            // The scheduler counts a record with its overhead, which `max_batch_bytes` excludes.
             let overhead = if processor.is_share_group() {
                 RECORD_OVERHEAD + LOCK_OVERHEAD
             } else {
@@ -318,20 +333,27 @@ pub(crate) struct Settings {
     pub(crate) rate: Option<Rate>,
     pub(crate) entry_point: EntryPoint,
     pub(crate) guarantee: Guarantee,
+    /// Whether the records come from a consumer group or a share group.
     pub(crate) source: Source,
+    /// The limit of a sink's write, from `max_batch_bytes`.
     pub(crate) batch_bytes: Option<u64>,
     pub(crate) commit_interval: Option<Duration>,
+    /// The longest metadata of a commit, in bytes.
     pub(crate) max_metadata: usize,
     pub(crate) on_full_metadata: FullMetadata,
+    /// Whether failed records that fill a partition are given up early (`give_up_when_full`).
     pub(crate) when_full: WhenFull,
     pub(crate) drain_timeout: Duration,
     pub(crate) unwritable_topic: UnwritableTopic,
     /// The processor is a job, which stops at the end of its topics (`until_end`).
     pub(crate) is_bounded: bool,
+    /// The topics have dead letters, which are delivered as their original records.
     pub(crate) is_redrive: bool,
+    /// The processor starts no threads, and runs in the caller's `LocalSet`.
     pub(crate) is_local: bool,
     /// The application has a rebalance listener, which may block and seek.
     pub(crate) has_listener: bool,
+    /// Replaces the system clock in simulations.
     pub(crate) wall_clock: Option<fn() -> SystemTime>,
 }
 
@@ -345,11 +367,14 @@ impl Settings {
         }
     }
 
+    /// The scheduler's limits for all routes together. `bytes` is the memory for unfinished
+    /// records, and `poll_records` is `max.poll.records`.
     pub(crate) fn limits(&self, bytes: u64, poll_records: usize) -> Limits {
         let mut limits = Limits::new(bytes, poll_records);
 
         limits.rate = self.rate;
-        // A transaction already leaves out the records that its metadata cannot list.
+        // With `binding_metadata`, a partition holds only as many records as a commit can list. A
+        // transaction needs no such limit, because it leaves out the records that it cannot list.
         if self.waits_for_metadata() && !self.is_transactional() {
             limits.binding_metadata = Some(self.max_metadata);
         }
@@ -359,6 +384,7 @@ impl Settings {
         limits
     }
 
+    /// Whether a partition stops taking records when its commit metadata is full.
     pub(crate) fn waits_for_metadata(&self) -> bool {
         self.on_full_metadata == FullMetadata::Wait || self.gives_up_when_full()
     }
@@ -410,6 +436,7 @@ impl Settings {
         self.guarantee != Guarantee::AtLeastOnce
     }
 
+    /// What the producer is used for. Unless a handler returns outputs, that is only dead letters.
     pub(crate) fn writes(&self) -> Writes {
         match self.guarantee {
             _ if !self.has_kind(|kind| kind == HandlerKind::Transform) => Writes::DeadLetters,

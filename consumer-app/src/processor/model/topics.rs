@@ -34,6 +34,7 @@ impl Topics {
         }
     }
 
+    /// The topics that are given by name; a pattern has none.
     pub(crate) fn listed(&self) -> &[String] {
         match self {
             Self::Names(names) => names,
@@ -41,10 +42,12 @@ impl Topics {
         }
     }
 
+    /// Whether `topic` is given by name.
     pub(crate) fn names(&self, topic: &str) -> bool {
         self.listed().iter().any(|name| name == topic)
     }
 
+    /// Whether this is a pattern that matches `topic`.
     pub(crate) fn matches(&self, topic: &str) -> bool {
         matches!(self, Self::Pattern(_, Some(regex)) if regex.is_match(topic))
     }

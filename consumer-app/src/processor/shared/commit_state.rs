@@ -1,4 +1,8 @@
 //! What the processor remembers of each partition's commits.
+//!
+//! A commit's metadata lists the *ranges* of finished offsets after the committed one. A *takeover*
+//! reads that commit when a partition is assigned. A *jump* is a change of the consumer's position
+//! that no record explains, such as a reset or a seek.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,12 +30,14 @@ pub(crate) struct CommitState {
     limits: BTreeMap<TopicPartition, (usize, Instant)>,
     /// Under transactions, what the group has stored for each partition. An offset that a takeover has found has no topic id at first.
     pub(crate) stored: BoundOffsets,
+    /// When unchanged offsets must be committed again, so that they do not expire.
     pub(crate) renewal: RenewalSchedule,
     /// The partitions whose latest commit could not list all finished records.
     pub(crate) incomplete: BTreeSet<TopicPartition>,
     /// The partitions whose restored ranges have yet to be compared with the log end.
     pub(crate) unchecked: BTreeSet<TopicPartition>,
-    /// The number of takeovers at which a job has committed all its records.
+    /// The value of `State::takeovers` when a job (`until_end`) committed all its records. While
+    /// the two are equal, the shutdown has nothing to commit.
     pub(crate) completed_at: Option<u64>,
     /// The consumer's count of jumps when the latest periodic commit began.
     pub(crate) jumps: u64,

@@ -1,4 +1,8 @@
 //! The signals between the driver and a thread that waits for it before the process exits.
+//!
+//! The *driver* is the task that polls and commits. The *exit* begins when the runtime of a
+//! `start_actor` processor is dropped. A *drain* is the wait for running calls before the last
+//! commit.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -17,7 +21,9 @@ const LONGEST_DRAIN: Duration = Duration::from_secs(1);
 pub(crate) struct Exit {
     /// No other lock is taken under this one.
     has_driver_ended: Mutex<bool>,
+    /// Wakes the thread that waits for `has_driver_ended`.
     changed: Condvar,
+    /// When the exit began, in real time.
     began: SetOnce<Instant>,
 }
 

@@ -63,6 +63,7 @@ pub(crate) fn rebalance(shared: &Shared, event: &RebalanceEvent) {
 /// `default.api.timeout.ms`; those repeats are no new warnings.
 pub(super) fn tolerated(shared: &Shared, error: &Error) {
     let now = actor_kit::now();
+    // Failures that are at most two such timeouts apart belong to one outage.
     let gap = shared.consumer.config().default_api_timeout() * 2;
     let is_repeat = || {
         let last = shared.with_quietly(|state| state.last_connection_failure.replace(now));
@@ -76,6 +77,7 @@ pub(super) fn tolerated(shared: &Shared, error: &Error) {
     }
 }
 
+/// Whether the error means that the client could not connect to a broker.
 fn is_connection_failure(error: &Error) -> bool {
     let cause = match error {
         Error::Unreachable { .. } => return true,

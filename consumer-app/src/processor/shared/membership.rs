@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::Shared;
 
+/// The time between two checks of the membership.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Completes when the member learns that it was removed from the group.

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 /// The calls that are logged one by one at the beginning of an outage.
 const LOGGED_CALLS: u64 = 8;
+/// The shortest time between two summaries, and the time without a failure that ends an outage.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,6 +17,7 @@ pub(crate) enum Line {
 
 #[derive(Debug, Default)]
 pub(crate) struct OutageLog {
+    /// The calls that have failed since the outage began.
     failed_calls: u64,
     last_failure: Option<Instant>,
     last_summary: Option<Instant>,

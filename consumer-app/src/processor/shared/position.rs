@@ -1,4 +1,9 @@
 //! Keeps the trackers in step with the consumer's position.
+//!
+//! A partition's *tracker* knows which of its records are finished, and so what may be committed. A
+//! *jump* is a change of the position that no record explains: a reset, a seek, a truncation or a
+//! new topic id. *Restored ranges* are the finished offsets that the previous owner has listed in
+//! its commit metadata.
 
 use buffer_actor::{JumpCause, PartitionState};
 use tracing::warn;
@@ -30,6 +35,8 @@ pub(crate) fn follow_jump(state: &mut State, partition: &PartitionState) -> bool
 
 /// Warns if the consumer resumes at `offset` because the record at the committed offset is gone.
 fn warn_of_deleted_record(state: &State, partition: &TopicPartition, offset: i64) {
+    // `read_ahead` exists if the previous owner had finished records after its commit. It begins at
+    // the committed offset, whose record was then unfinished.
     if let Some(tracker) = state.scheduler.tracker(partition)
         && let Some(read_ahead) = tracker.read_ahead()
         && offset > read_ahead.start
@@ -70,6 +77,7 @@ pub(crate) fn take_uncommitted(shared: &Shared) -> Vec<TopicPartition> {
             state.commits.jumps = jumps;
             return state.assignments.keys().cloned().collect();
         }
+        // A lowered metadata limit rises with time, so these commits may now list more ranges.
         changed.extend(state.commits.limited().cloned());
         changed
     });

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use futures_util::task::AtomicWaker;
 use tokio::task::{coop, yield_now};
 
+/// The length of a time slice.
 const LENGTH: Duration = Duration::from_millis(5);
 
 /// A worker does not wait for the signal's task without limit, because the application may have stopped polling it.
@@ -34,6 +35,7 @@ impl TimeSlice {
         self.ends = now + LENGTH;
     }
 
+    /// Whether the worker should yield: its time is up, or the signal's task is waiting to run.
     pub(crate) fn is_over(&self, now: Instant, signal: &Signal) -> bool {
         now >= self.ends || signal.is_woken.load(Ordering::Relaxed)
     }
@@ -51,6 +53,8 @@ impl TimeSlice {
             now = actor_kit::now();
             self.restart(now);
         }
+        // The signal's task has not run after all these yields. Clearing the flag spares the next
+        // calls the same wait.
         signal.is_woken.store(false, Ordering::Relaxed);
         now
     }

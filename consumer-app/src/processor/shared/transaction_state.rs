@@ -1,6 +1,8 @@
 //! What the loop of transactions shares with the rebalance listener, the handlers and the health.
 //!
-//! A record is *staged* from the end of its last handler call until its outputs are durable.
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! *round* is one pass of the loop, which runs at most one transaction of staged records. A
+//! *dismissal* is an operator's `skip` or `dead_letter`.
 
 use tokio::sync::{Mutex, Notify, watch};
 
@@ -15,6 +17,7 @@ pub(crate) struct Transactions {
     /// The next round should begin at once.
     pub(crate) wanted: Notify,
     pub(crate) rounds: watch::Sender<Rounds>,
+    /// The call of the producer for which the loop is waiting, if any.
     wait: watch::Sender<Option<TransactionWait>>,
 }
 
@@ -60,6 +63,7 @@ pub(crate) struct Rounds {
     pub(crate) dismissing: Vec<TopicPartition>,
     /// The first round that includes all records that have been given up.
     pub(crate) after_dismissals: u64,
+    /// A fatal error has ended the loop, so no further round will begin.
     pub(crate) has_failed: bool,
 }
 
@@ -76,6 +80,7 @@ impl Drop for Dismissal {
             if let Some(index) = rounds.dismissing.iter().position(is_own) {
                 rounds.dismissing.swap_remove(index);
             }
+            // The current round may have selected its records before this one was staged.
             rounds.after_dismissals = rounds.begun + 1;
         });
     }

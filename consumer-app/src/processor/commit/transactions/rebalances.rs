@@ -1,6 +1,8 @@
 //! What an assignment, a revocation and a shutdown need from the transactions' loop.
 //!
-//! A record is *staged* from the end of its last handler call until its outputs are durable.
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! *round* is one pass of the loop, which commits staged records. A *dismissal* is an operator's
+//! `skip` or `dead_letter`.
 
 use std::collections::BTreeSet;
 
@@ -86,6 +88,9 @@ pub(crate) async fn commit_finally(
         assignment.begin_last_transaction();
     }
     let released = BTreeSet::from_iter(partitions);
+    // The wait needs a complete round that began after this call, and after the latest dismissal.
+    // That round must have left no record of these partitions for a retry, and none may be in a
+    // dismissal.
     let is_over = |rounds: &Rounds| {
         let needed = next_round.max(rounds.after_dismissals);
         if rounds.begun < needed {
@@ -110,6 +115,8 @@ pub(crate) async fn commit_finally(
     let error = tokio::select! {
         biased;
         () = committed => {
+            // Offsets that the transaction has not changed are committed again, so that their
+            // retention counts from now.
             renewals::renew_finally(shared, partitions, deadline).await;
             return Ok(());
         }

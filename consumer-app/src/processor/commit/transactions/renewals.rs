@@ -1,6 +1,9 @@
 //! Carries out the [renewals](renewal) of offsets, in transactions that have no outputs.
 //!
 //! A plain OffsetCommit would be cheaper. But no epoch fences one that is delayed, so it could undo a later transaction's offsets.
+//!
+//! A *renewal* commits an unchanged offset again, so that it does not expire. The *loop* is the
+//! task that runs all transactions, and holds the *round lock* during each of its passes.
 
 use std::time::Duration;
 
@@ -28,6 +31,7 @@ pub(super) async fn renew_if_due(
     producer: &Producer,
     are_records_failing: bool,
 ) -> Result<(), ProcessorError> {
+    // The kind decides the least time between two renewals.
     let kind = match shared.consumer.config().group_protocol() {
         GroupProtocol::Classic => RenewalKind::ClassicTransaction,
         _ => RenewalKind::Transaction,
@@ -42,6 +46,8 @@ pub(super) async fn renew_if_due(
     };
     loop {
         let member = identity(shared).await?;
+        // The broker checks only the generation, so the partitions that this member no longer owns
+        // are removed after that has been read.
         offsets.retain(|partition, _| shared.assignment(partition).is_some());
         if offsets.is_empty() {
             break;
@@ -64,6 +70,7 @@ pub(super) async fn renew_if_due(
         let Err(error) = result else { break };
         let denied = denied_input(&error);
         match &error {
+            // The processor stops, but the offsets of the other input topics are still renewed.
             _ if denied.is_some() => shared.fail(cannot_write(error.clone())),
             TransactionError::Fatal(_) => return Err(cannot_write(error)),
             TransactionError::Aborted(AbortCause::Membership(_) | AbortCause::Revoked) => {
@@ -163,6 +170,7 @@ pub(super) async fn renew_finally(
     if is_over() {
         return;
     }
+    // The loop renews the offsets at the beginning of its next pass.
     shared.with(|state| state.commits.renewal.request(began));
     shared.transactions.wanted.notify_one();
     let renewed = async {
@@ -178,6 +186,7 @@ pub(super) async fn renew_finally(
                 "cannot renew the offsets before releasing the partitions; their retention counts from the previous renewal"
             );
         },
+        // A removed member cannot commit, so there is nothing to wait for.
         () = membership::removal(shared) => {}
     }
 }

@@ -1,4 +1,8 @@
 //! Applies the outcome of a transaction to the scheduler, the metrics and the log.
+//!
+//! A record is *staged* while its outputs wait for a transaction. A *part* is one input partition's
+//! share of a transaction, and its *selection* has the staged records that were taken. A
+//! *rejection* names a record whose outputs cannot be committed, so that it must be given up.
 
 use std::sync::Arc;
 
@@ -56,6 +60,8 @@ pub(super) fn settle(
     });
     drop(outputs);
     for (attempt, how, cause) in rejected {
+        // The record is given up without another call of its handler. A rejected dead letter has no
+        // further destination, and stops the processor.
         let cause = match cause {
             RejectionCause::Output(error) => Permanent::new(error),
             cause => Permanent::new(cause),
@@ -78,6 +84,7 @@ pub(super) fn report(
     let Some(error) = error else { return Ok(()) };
     let group = shared.group();
     match error {
+        // The processor stops, but the loop continues, so that the other input topics can commit.
         _ if denied_input(&error).is_some() => shared.fail(cannot_write(error)),
         TransactionError::Fatal(_) => return Err(cannot_write(error)),
         // Every rebalance can cause this, and the next round has the new generation.
@@ -95,7 +102,8 @@ pub(super) fn report(
     Ok(())
 }
 
-/// Determines an unknown outcome from the offsets that the group has stored.
+/// Determines an unknown outcome from the offsets that the group has stored, and from `verdict`,
+/// which is what the transaction coordinator has reported since.
 ///
 /// A commit can go unnoticed if another owner has since advanced its partitions. The retry then has
 /// a stale generation, and the broker rejects it.
@@ -104,6 +112,8 @@ pub(super) async fn resolve(
     parts: &[TransactionPart],
     verdict: Verdict,
 ) -> Resolution {
+    // Another member may have committed a partition that this one has lost, so its offset is no
+    // evidence.
     let is_owned = |part: &&TransactionPart| {
         !part.selection.taken.is_empty()
             && shared.with(|state| state.scheduler.is_owned(&part.selection))
@@ -155,6 +165,8 @@ fn end(
             selection,
         } = part;
         let is_owned = state.scheduler.is_owned(&selection);
+        // The records stay staged. If the broker has found this partition's metadata too long, the
+        // next transaction gets a lower limit.
         if let Some(error) = error {
             if is_owned
                 && let TransactionError::Aborted(AbortCause::Offsets(codes)) = error
@@ -168,6 +180,8 @@ fn end(
             state.scheduler.aborted(selection);
             continue;
         }
+        // A partition that has been released meanwhile has no route, so its records count for the
+        // first one.
         let assignment = state.assignments.get(&partition);
         let route = assignment.map_or(RouteId::ONLY, |assignment| assignment.route);
         for record in &selection.taken {
@@ -185,6 +199,7 @@ fn end(
             state.commits.stored.insert(partition, offset);
         }
     }
+    // The committed records have freed memory, which other partitions may be waiting for.
     state.scheduler.end_transaction();
     if has_run {
         count(state, error);

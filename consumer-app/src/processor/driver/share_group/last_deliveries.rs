@@ -2,6 +2,10 @@
 //!
 //! A ShareFetch cannot be cancelled, so it can bring a last delivery after the room for it has gone: to a pause, a `retry_after`, a
 //! lower limit, or another leader's whole batch. A batch handler's poll can also bring more of them than there are slots.
+//!
+//! A *last delivery* is one that has reached the group's limit of delivery attempts. A *slot* is
+//! the right to run one of the handler's concurrent calls, and the *demand* is the number of
+//! records that can start.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +29,8 @@ impl Feed<'_> {
     /// Starts the last deliveries that a stop still has, and those of the responses that arrive by `deadline`.
     pub(super) async fn await_last_deliveries(&mut self, deadline: Instant) {
         loop {
+            // This is read first, so that the next line admits the records of a response that has
+            // just arrived.
             let is_fetching = self.consumer.is_fetching().await == Some(true);
             self.advance_last_deliveries();
             let is_halted = self.shared.with(|state| state.scheduler.is_halted());
@@ -41,6 +47,8 @@ impl Feed<'_> {
         }
     }
 
+    /// Exempts the unfinished last deliveries from every pause and limit, and warns if that affects
+    /// a new one.
     fn start_last_deliveries(&self) {
         let held = self.held.iter();
         let last = held.filter(|(_, held)| LastDeliveries::is_last(held.delivery_count));
