@@ -1,4 +1,8 @@
 //! The shell: sends the machine's requests on pooled connections and completes the callers' futures.
+//!
+//! The *machine* decides, and returns *effects* for this actor to perform. Callers' threads admit
+//! records to it directly, so it is behind a lock, inside the *intake*. An application gets a
+//! *receipt* for each record, which is the future of its result.
 
 pub(crate) mod commands;
 mod compression;
@@ -37,6 +41,7 @@ pub struct ProducerActor {
     verdicts: BTreeMap<CallId, oneshot::Sender<Verdict>>,
     /// The application's `begin` that waits until its transaction takes records.
     opening: Option<(CallId, oneshot::Sender<()>)>,
+    /// Publishes the failure that is being retried, for `Producer::retried_error`.
     pub(crate) retried_error: watch::Sender<Option<RetriedError>>,
     /// The transactions whose commit has begun. A close waits for them.
     committing: BTreeSet<CallId>,
@@ -56,6 +61,7 @@ pub struct ProducerActor {
     /// Receives the cluster's id, unless a consumer's metadata actor supplies that.
     cluster_check: Option<Arc<ClusterCheck>>,
     alarm: Alarm,
+    /// Reports a panic of this actor to its owner.
     vital: Vital,
 }
 
@@ -161,6 +167,7 @@ impl ProducerActor {
         });
     }
 
+    /// Compresses the batches without the lock, and passes the results to the machine.
     fn compress(&self, tasks: Vec<CompressionTask>, batches: Vec<Vec<Bytes>>) {
         let results = compression::compress(self.config.compression, &batches);
         // A batch can reuse its buffers only if it has the last reference.
@@ -172,6 +179,7 @@ impl ProducerActor {
         });
     }
 
+    /// Starts an effect's request, replies to its caller, or logs it.
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
         let config = &self.config;
         let timeout = self.config.silence_limit();
@@ -195,6 +203,7 @@ impl ProducerActor {
                 });
             }
             Effect::Connect(node, peer) => {
+                // `call` opens the connection, so there is nothing to send.
                 let check = async |client: &ControlClient| client.failure().map_or(Ok(()), Err);
                 self.call(ctx, leaders, peer, check, move |machine, result| {
                     machine.writer.connected(node, result);
@@ -203,6 +212,8 @@ impl ProducerActor {
             // `update` takes these effects out, and compresses their batches together.
             Effect::Compress(..) => {}
             Effect::Produce(id, node, peer, batches, protocol) => {
+                // The request is queued here and not in the spawned future, so that requests keep
+                // their order.
                 let sent = match self.leaders.open(&peer.address) {
                     Some((_, client)) => Ok(codec::produce(client, batches, protocol, config)),
                     None => Err(WireError::ShutDown { peer: peer.clone() }),
@@ -216,6 +227,8 @@ impl ProducerActor {
             Effect::CompleteSend(id, result) => reply(self.sends.remove(&id), result),
             Effect::Opened(id) => reply(self.take_opening(id), ()),
             Effect::CompleteTransaction(id, result, report) => {
+                // Dropping this reply tells a pending `begin` that its transaction has ended before
+                // it opened.
                 self.take_opening(id);
                 reply(self.transactions.remove(&id), (result, *report));
             }
@@ -235,6 +248,7 @@ impl ProducerActor {
         }
     }
 
+    /// Sends a request of a transaction, on the connections for the coordinators.
     fn coordinate(&mut self, call: Call, ctx: &mut Context<Self>) {
         let peer = call.peer.clone();
         let check = self.cluster_check.clone();

@@ -56,6 +56,7 @@ pub(crate) fn topic_name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
+/// A duration for a field of a request, limited to the largest value that the field can have.
 pub(crate) fn millis(duration: Duration) -> i32 {
     duration.as_millis().try_into().unwrap_or(i32::MAX)
 }
@@ -101,6 +102,7 @@ pub(crate) async fn metadata(
         .with_allow_auto_topic_creation(auto_create);
     let api = (ApiKey::Metadata, METADATA_VERSIONS);
     let response = call(client, api, request, timeout).await?;
+    // A broker that is starting lists no brokers, and its cluster id is ignored.
     if let Some(check) = check
         && !response.brokers.is_empty()
     {
@@ -120,10 +122,13 @@ pub(crate) async fn metadata(
     })
 }
 
+/// A broker's id and address; `None` if the port is not valid.
 pub(crate) fn broker(id: BrokerId, host: &str, port: i32) -> Option<(NodeId, Address)> {
     Some((NodeId(id.0), Address::new(host, port.try_into().ok()?)))
 }
 
+/// Converts a topic of a Metadata response. Its partitions may be listed in any order. The protocol
+/// uses a negative id for no leader, and the nil UUID for no topic id.
 fn leaders(topic: &MetadataResponseTopic) -> Result<Leaders, ErrorCode> {
     let code = ErrorCode(topic.error_code);
     if !code.is_ok() {
@@ -200,6 +205,7 @@ pub(crate) fn produce(
     }
 }
 
+/// Converts a Produce response. The meaning of some error codes depends on the request's `version`.
 fn produced(response: ProduceResponse, version: i16) -> Produced {
     let mut partitions = BTreeMap::new();
     for topic in &response.responses {
@@ -260,6 +266,7 @@ fn result_of(
             rejection.records.insert(position, error);
         }
     }
+    // The broker names the partition's new leader if it knows one (KIP-951).
     let hint = &response.current_leader;
     if hint.leader_id.0 >= 0 {
         rejection.leader = Some((NodeId(hint.leader_id.0), hint.leader_epoch));

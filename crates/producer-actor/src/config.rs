@@ -115,7 +115,7 @@ pub struct IntakeConfig {
     pub max_records: usize,
     /// `max.block.ms`.
     pub max_block: Duration,
-    /// `delivery.timeout.ms`.
+    /// `delivery.timeout.ms`; `None` if records have no deadline, as for the callers of `Producer`.
     pub deadline: Option<Duration>,
     /// `linger.ms`.
     pub linger: Duration,
@@ -124,6 +124,7 @@ pub struct IntakeConfig {
 }
 
 impl ProducerConfig {
+    /// The settings of the admin client, which serves the calls that write no records.
     pub(crate) fn cluster(&self) -> ClusterConfig {
         ClusterConfig {
             bootstrap: self.bootstrap.clone(),
@@ -134,9 +135,10 @@ impl ProducerConfig {
         }
     }
 
-    /// For how long a request on a leader's connection may make no progress. After
-    /// `delivery.timeout.ms`, all its records have expired, and waiting longer would only fail
-    /// later records on a connection that may be dead.
+    /// For how long a request on a leader's connection may make no progress: `request.timeout.ms`,
+    /// or `delivery.timeout.ms` if that is shorter. The latter counts as at least 1 s. After it,
+    /// all the request's records have expired, and waiting longer would only fail later records on
+    /// a connection that may be dead.
     pub(crate) fn silence_limit(&self) -> Duration {
         let deadline = self.intake.deadline.unwrap_or(Duration::MAX);
         self.request_timeout

@@ -142,6 +142,7 @@ pub enum RetriedError {
     Throttled(Duration),
 }
 
+/// The separator and the detail for the end of a message; empty if there is no detail.
 pub(crate) fn suffix(separator: &str, detail: Option<impl std::fmt::Display>) -> String {
     detail.map_or_else(String::new, |detail| format!("{separator}{detail}"))
 }
@@ -161,6 +162,7 @@ impl ProduceError {
         }
     }
 
+    /// The error for a broker's code. Only a code without a variant of its own keeps its `reason`.
     pub(crate) fn from_code(topic: &Arc<str>, code: ErrorCode, reason: Option<&str>) -> Self {
         let topic = Arc::clone(topic);
         match code {

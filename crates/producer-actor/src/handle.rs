@@ -1,4 +1,7 @@
 //! The sending side, usable from any thread.
+//!
+//! An *output* is a record that a processor writes for an input record, which the output's
+//! `Ticket` names.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -20,7 +23,9 @@ use crate::{
 #[derive(Debug, Clone)]
 pub struct Producer {
     actor: Addr<ProducerActor>,
+    /// The machine, which `write` and the other calls for outputs use without a message.
     shared: Arc<Shared>,
+    /// Numbers the calls of all clones.
     next_id: Arc<AtomicU64>,
     retried_error: watch::Receiver<Option<RetriedError>>,
 }
@@ -171,6 +176,8 @@ impl Producer {
         self.retried_error.borrow().clone()
     }
 
+    /// Queues a call of the transactional producer, and returns its id and the receiver of its
+    /// result.
     fn run(&self, call: TransactionCall) -> (CallId, oneshot::Receiver<Concluded>) {
         let id = self.next_id();
         let (reply, result) = oneshot::channel();
@@ -182,7 +189,8 @@ impl Producer {
         CallId(self.next_id.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Waits for a call's result; `None` if the actor has stopped.
+    /// Waits for a call's result; `None` if the actor has stopped. Dropping the future cancels the
+    /// call.
     async fn cancel_on_drop<T>(&self, id: CallId, result: oneshot::Receiver<T>) -> Option<T> {
         let guard = CancelOnDrop(&self.actor, id);
         let result = result.await.ok();

@@ -2,6 +2,10 @@
 //!
 //! A [`Sender`] encodes each record into its partition's open batch, under the lock around the machine. It wakes the actor only if
 //! the record needs a request sooner than the actor would run anyway. The actor publishes the results to the [`Receipt`]s.
+//!
+//! An *output* is a record that a processor writes for one of its input records. A *set* is the
+//! records that one caller waits for. An application's sets have ascending ids, so an id also marks
+//! a point in the order of its records.
 
 pub(crate) mod machine;
 pub(crate) mod results;
@@ -54,6 +58,7 @@ impl Shared {
         self.with_at(actor_kit::now(), change)
     }
 
+    /// Like `with`, for a caller that has read the clock already.
     fn with_at<R>(&self, now: Instant, change: impl FnOnce(&mut machine::Intake) -> R) -> R {
         let mut guard = lock(&self.intake);
         let (intake, (read_at, wall)) = &mut *guard;
@@ -106,11 +111,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// The writer's counters.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Totals {
+    /// The records in retried batches. Each retry counts a partition's first failed batch.
     pub retried: u64,
+    /// The batches in all Produce requests, including retries.
     pub batches: u64,
+    /// The size of those batches, after compression.
     pub batch_bytes: u64,
+    /// The Produce responses.
     pub responses: u64,
+    /// The sum of those responses' latencies.
     pub latency: Duration,
+    /// The sum of those responses' throttle times.
     pub throttle_time: Duration,
 }
 
@@ -128,10 +139,13 @@ pub struct Counts {
 pub struct Status {
     pub totals: Totals,
     pub counts: Counts,
+    /// What the batches count against `buffer.memory`.
     pub held_bytes: usize,
+    /// The age of the oldest record without a result.
     pub oldest_record: Option<Duration>,
     /// The longest wait of a sender for memory.
     pub blocked: Option<Duration>,
+    /// The latest error of the partition that has been retried for the longest.
     pub failing: Option<(Duration, ProduceError)>,
     /// The latest failure in a topic whose latest records have all failed.
     pub failed: Option<(Duration, Failure)>,
@@ -139,6 +153,8 @@ pub struct Status {
     pub silent: Option<(Duration, i32)>,
     /// The throttle time, while a quota delays requests.
     pub throttle: Option<Duration>,
+    /// The error of a coordinator request that is being retried, or of the transactions that have
+    /// failed since the last commit.
     pub transaction_error: Option<(Duration, String)>,
     /// No further transaction can begin.
     pub fatal_error: Option<String>,

@@ -23,6 +23,14 @@
 //! - Call `advance` after each input and at [`ProducerMachine::next_timeout`], and perform its effects. After `admit` or `admit_output`, it may wait
 //!   until the time that is returned.
 //! - Report the result of every request once, including failures and timeouts. The machine does not time requests out.
+//!
+//! # Terms
+//!
+//! The *shell* is the actor, which performs the effects. An application gets a *receipt* for each
+//! record, which is the future of its result. An *output* is a record that a processor writes for
+//! an input record, which the output's *ticket* names. To *withdraw* a record is to fail it because
+//! its caller no longer wants it written. An *isolating* transaction reports the records and
+//! partitions that have made it fail.
 
 mod batch;
 mod brokers;
@@ -112,7 +120,8 @@ pub(crate) enum Effect {
     Connect(NodeId, Peer),
     /// Ends with [`Writer::compressed`], before the machine advances again. Other threads may admit and withdraw records meanwhile.
     Compress(CompressionTask, Vec<Bytes>),
-    /// Must be sent on the open connection, in the order of the effects. Ends with [`Writer::produced`].
+    /// Must be sent on the open connection, in the order of the effects. Ends with
+    /// [`Writer::produced`]. The protocol is that of the running transaction, if there is one.
     Produce(RequestId, NodeId, Peer, Vec<Outgoing>, Option<Protocol>),
     /// Ends with [`ProducerMachine::coordinator_responded`].
     Coordinate(Call),
@@ -195,10 +204,13 @@ impl Rejection {
 pub(crate) struct ProducerMachine {
     pub(crate) writer: Writer,
     lists: Lists,
+    /// `None` unless the producer is transactional.
     transactions: Option<Transactions>,
 }
 
 impl ProducerMachine {
+    /// Creates an idle machine. `seed` determines the jitter of backoffs, and the first partition
+    /// for records without a key.
     pub(crate) fn new(time: Time, config: ProducerConfig, seed: u64) -> Self {
         Self {
             transactions: config.transactions.clone().map(Transactions::new),
@@ -289,10 +301,13 @@ impl ProducerMachine {
             let Event::Settled(settled) = event else {
                 continue;
             };
+            // The writer sends no batch until the processor has reacted to a failed output.
             if settled.has_failed() {
                 writer.failed_outputs.extend(&settled.tickets);
             }
             self.lists.settled(writer, &settled);
+            // Only the processor and receipts need this effect. Lists and transactions report their
+            // own results.
             let has_outputs = !settled.tickets.is_empty();
             if has_outputs || settled.runs.iter().any(|run| run.receipts.is_some()) {
                 writer.effects.push(Effect::Settle(settled));

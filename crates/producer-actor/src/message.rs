@@ -34,6 +34,7 @@ pub enum Placement {
     /// This number modulo the partition count.
     Hint(i32),
     ByKey(Partitioner),
+    /// This partition, whether or not the topic has it.
     Exact(i32),
 }
 
@@ -54,6 +55,7 @@ impl Placement {
 pub struct View<'a> {
     pub topic: &'a Arc<str>,
     pub placement: Placement,
+    /// Milliseconds since 1970; `None` for the time of the record's admission.
     pub timestamp: Option<i64>,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,

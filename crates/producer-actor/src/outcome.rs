@@ -42,10 +42,12 @@ const SLOW_LINK: &str = " without a broker's response; if the link cannot carry 
 #[derive(Debug, Clone, thiserror::Error)]
 #[doc(hidden)]
 pub enum Cause {
+    /// The producer's memory had no room, so the record was not admitted.
     #[error(
         "buffer.memory (64 MiB by default) or queue.buffering.max.messages has no room for it; check the health, raise that limit, or send more slowly"
     )]
     Full,
+    /// The record alone exceeds the `limit` of the configuration's `key`, so it was not admitted.
     #[error("it needs up to {size} bytes, and {key} allows {limit}")]
     TooLarge {
         size: usize,
@@ -55,6 +57,8 @@ pub enum Cause {
     /// The record has reached `delivery.timeout.ms`. The value is the latest error.
     #[error("delivery.timeout.ms has passed{}", .0.as_ref().map_or(SLOW_LINK.into(), |last| format!("; last error: {last}")))]
     Expired(Option<Box<ProduceError>>),
+    /// The record may be in the log, and the broker would not recognize another attempt as a
+    /// duplicate.
     #[error("an attempt got no result, and its batch cannot be sent again unchanged: {0}")]
     InDoubt(Box<ProduceError>),
     /// The record was withdrawn, because its transaction has failed or its caller no longer waits
@@ -63,6 +67,7 @@ pub enum Cause {
     Aborted,
     #[error("the producer is closed")]
     Closed,
+    /// The record has met this error, and is not retried.
     #[error(transparent)]
     Write(Box<ProduceError>),
 }
@@ -77,6 +82,7 @@ impl Cause {
     }
 }
 
+/// Why a record has failed, and whether it may be in the log.
 #[derive(Debug, Clone)]
 #[doc(hidden)]
 pub struct Failure {

@@ -3,6 +3,10 @@
 //! A handler's outputs are copied into that allocation, so that the originals can be freed at once
 //! by the thread that allocated them. Freeing them on another thread, after the commit, would cost
 //! far more CPU time.
+//!
+//! The allocation begins with the number of records. Each record then has the kind and the value of
+//! its placement, a flag and its timestamp if it has one, its topic, key and value, and the number
+//! of its headers followed by their names and values.
 
 use std::fmt;
 use std::sync::Arc;
@@ -78,6 +82,7 @@ impl PackedMessages {
                 let has_timestamp = reader.number() == 1;
                 let timestamp = has_timestamp.then(|| reader.number() as i64);
                 let name = reader.field().unwrap_or_default();
+                // Consecutive records of one topic share the allocation of its name.
                 if name != topic.as_bytes() {
                     topic = String::from_utf8_lossy(name).into();
                 }
@@ -123,6 +128,7 @@ fn put_field(bytes: &mut Vec<u8>, field: Option<&[u8]>) {
     bytes.extend_from_slice(field.unwrap_or_default());
 }
 
+/// Reads what `put_number` and `put_field` have written.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {

@@ -50,12 +50,14 @@ impl Partitioner {
     }
 }
 
+/// The 32-bit FNV-1a hash.
 fn fnv1a(key: &[u8]) -> u32 {
     key.iter().fold(0x811c_9dc5, |hash, byte| {
         (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
     })
 }
 
+/// The 32-bit MurmurHash2, with the seed of Java's `Utils.murmur2`.
 fn murmur2(key: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;

@@ -1,4 +1,7 @@
 //! How a processor identifies its outputs, and learns their results.
+//!
+//! An *output* is a record that a processor writes for one of its input records. The processor
+//! *withdraws* an output that must no longer be written.
 
 use crate::ProduceError;
 

@@ -50,7 +50,9 @@ pub(crate) enum Command {
     End(CallId, Ending),
     /// The member is about to release input partitions.
     Revoke,
+    /// Requests the state for the health and the metrics.
     Describe(Reply<Status>),
+    /// Creates a topic. The result is `false` if it existed.
     CreateTopic(NewTopic, Reply<Result<bool, RequestError>>),
     CountPartitions(Arc<str>, Reply<Result<usize, RequestError>>),
     /// Stops the actor when all records have their results, or after this time.
@@ -88,6 +90,7 @@ impl Handler<Command> for ProducerActor {
                 ctx.spawn(wrap_future::<_, Self>(task).map(move |(), actor, ctx| {
                     actor.committing.remove(&id);
                     actor.verdicts.remove(&id);
+                    // A close may have been waiting for this commit.
                     actor.advance(ctx);
                 }));
             }
@@ -110,6 +113,7 @@ impl Handler<Command> for ProducerActor {
             }
             Command::Close(timeout) => {
                 self.close_at = earlier(self.close_at, Some(now() + timeout.min(LONGEST_CLOSE)));
+                // A close aborts every transaction whose commit has not begun.
                 let ids = self.transactions.keys().copied();
                 let aborted = Vec::from_iter(ids.filter(|id| !self.committing.contains(id)));
                 self.update(ctx, |intake| {

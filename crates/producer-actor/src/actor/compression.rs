@@ -35,6 +35,7 @@ pub(super) fn compress(codec: Compression, batches: &[Vec<Bytes>]) -> Vec<Vec<u8
     compress_on(threads, codec, batches)
 }
 
+/// Like `compress`, on this many threads, which include the caller's.
 fn compress_on(threads: usize, codec: Compression, batches: &[Vec<Bytes>]) -> Vec<Vec<u8>> {
     let results = Vec::from_iter(batches.iter().map(|_| OnceLock::new()));
     let next = AtomicUsize::new(0);
@@ -59,6 +60,8 @@ fn compress_on(threads: usize, codec: Compression, batches: &[Vec<Bytes>]) -> Ve
     Vec::from_iter(results.map(|result| result.expect("the threads have taken every batch")))
 }
 
+/// Compresses one batch. The result has no spare capacity, which would count against
+/// `buffer.memory`.
 fn compress_one(codec: Compression, batch: &[Bytes]) -> Vec<u8> {
     let parts = Vec::from_iter(batch.iter().map(|part| &**part));
     let mut bytes = compress_parts(codec, &parts);

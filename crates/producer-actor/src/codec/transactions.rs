@@ -38,6 +38,7 @@ pub(crate) async fn coordinate(
 ) -> Result<Response, WireError> {
     let api = request.api();
     let transactional_id = text(&id).into();
+    // The version of the request tells the broker which transaction protocol the producer uses.
     let of_protocol = |protocol, min| match protocol {
         Protocol::V1 => (api, versions(min, V2 - 1)),
         Protocol::V2 => (api, versions(V2, V2)),
@@ -50,6 +51,8 @@ pub(crate) async fn coordinate(
             .await?
             .map(Response::Coordinator),
         Request::Init(current, transaction_timeout) => {
+            // With -1, the coordinator assigns an epoch without checking the producer's current
+            // one.
             let (id, epoch) = current.map_or((-1, -1), |current| (current.id, current.epoch));
             let request = InitProducerIdRequest::default()
                 .with_transactional_id(Some(transactional_id))
@@ -141,6 +144,7 @@ pub(crate) async fn coordinate(
             let response = call(client, of_protocol(protocol, 0), request, timeout).await?;
             match protocol {
                 Protocol::V1 => done(response.error_code),
+                // In version 2, each EndTxn returns the id and the epoch for the next transaction.
                 Protocol::V2 => valid_id(
                     response.error_code,
                     response.producer_id.0,

@@ -1,4 +1,9 @@
 //! The state behind the lock: the machine, and the senders, receipts and flushes that wait for it. It does no I/O.
+//!
+//! An application gets a *receipt* for each record, which is the future of its result. A *set* is
+//! records whose receipts share one *promise*, through which they get their results. Sets have
+//! ascending ids, and a *run* is the part of one that is consecutive in a batch. An *output* is a
+//! record that a processor writes for an input record, which its *ticket* names.
 
 mod outputs;
 mod waiters;
@@ -22,7 +27,9 @@ use crate::{Cause, FailedRecord, Failure, Outcome, OutputResults, RetriedError, 
 
 pub(crate) struct Intake {
     pub(crate) machine: ProducerMachine,
+    /// Whether a close has begun, so that no further record is admitted.
     is_closed: bool,
+    /// The senders that wait for memory.
     waiters: Waiters,
     /// When the actor advances next, unless it is woken.
     alarm: Option<Instant>,
@@ -31,6 +38,7 @@ pub(crate) struct Intake {
     counts: Counts,
     /// The topics whose latest result is a failure.
     failing: BTreeMap<Arc<str>, Streak<Failure>>,
+    /// The failures that a flush may still have to report.
     pub(super) unreported: Arc<Mutex<Unreported>>,
     /// Whether failures are counted for the next flush. They are not while a transaction is ending,
     /// because its own result reports them.
@@ -101,6 +109,7 @@ impl Intake {
         let precedence = self.waiters.precedence(writer, record, sender);
         let promise = |set| Promise::new(set, record.topic, &self.unreported);
         let admitted = writer.admit(record, precedence, promise);
+        // The memory is full, and lingering records would only delay its release.
         if let (Err(Cause::Full), Precedence::After(_)) = (&admitted, precedence) {
             self.hurry();
         }
@@ -126,6 +135,8 @@ impl Intake {
         lock(&self.unreported).hold(end)
     }
 
+    /// Stops admitting records. The waiting senders are woken to fail, and the admitted records no
+    /// longer linger.
     pub(super) fn close(&mut self) {
         self.is_closed = true;
         self.waiters.wake_all(&mut self.woken);
@@ -175,6 +186,7 @@ impl Intake {
         let has_ended_linger = self.serve_waiters();
         let machine = &self.machine;
         self.alarm = earlier(machine.next_timeout(), self.waiters.next_timeout());
+        // The machine has advanced already, so it must advance again to send those records.
         if has_ended_linger {
             self.alarm = earlier(self.alarm, Some(machine.writer.now));
         }
@@ -188,10 +200,12 @@ impl Intake {
         }
     }
 
-    /// Returns whether a sender that still lacks memory has ended the linger of other records.
+    /// Ends the waits that are over, and grants free memory to waiting senders. Returns whether a
+    /// sender that still lacks memory has ended the linger of other records.
     fn serve_waiters(&mut self) -> bool {
         self.waiters
             .expire(self.machine.writer.now, &mut self.woken);
+        // The transaction takes no further record, so the senders are woken to fail.
         if !self.machine.takes_records() {
             self.waiters.wake_all(&mut self.woken);
             return false;
@@ -212,6 +226,7 @@ impl Intake {
             Effect::Repartitioned(topic) => {
                 self.waiters.regroup(&self.machine.writer.cluster, &topic)
             }
+            // A flush in the new transaction reports only that transaction's failures.
             Effect::Opened(_) => {
                 self.tally_failures(true);
                 return Some(effect);
@@ -264,6 +279,7 @@ impl Intake {
         if self.tallies_failures {
             lock(&self.unreported).add(run.set, failure, count);
         }
+        // An abort or a close says nothing about the topic's health.
         if !matches!(failure.cause, Cause::Aborted | Cause::Closed) {
             let earlier = self.failing.remove(&failure.topic);
             // An application may write to any number of topics, so the ended streaks are removed
@@ -294,6 +310,7 @@ impl Intake {
         unreported.rest()
     }
 
+    /// The machine's status, with what only the intake knows.
     pub(crate) fn status(&self) -> Status {
         let writer = &self.machine.writer;
         let failing = self.failing.iter().filter_map(|(topic, streak)| {

@@ -1,4 +1,9 @@
 //! Carries results to receipts, and counts the failures that a flush has yet to report.
+//!
+//! A *receipt* is the future of one record's result. A *set* is records that were admitted
+//! together, and whose receipts share one *promise*. Sets have ascending ids, so an id also marks a
+//! point in the order of the records. A *run* is a part of a set whose records are consecutive in
+//! one batch, and get one result.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,6 +20,7 @@ use crate::{Cause, FailedRecord, Failure, Outcome, Written};
 pub struct Tally {
     pub not_written: u64,
     pub unknown: u64,
+    /// The first failure that was counted.
     pub first: Option<Failure>,
 }
 
@@ -63,6 +69,7 @@ impl Unreported {
         new
     }
 
+    /// Adds a holder to the mark at the frontier, and returns its position.
     pub(super) fn hold_frontier(&mut self) -> CallId {
         self.hold(self.frontier)
     }
@@ -88,7 +95,8 @@ impl Unreported {
         }
     }
 
-    /// Returns the failures in `range`, whose ends must be held, and moves the cursor past them.
+    /// Returns the failures in `range`, whose ends must be held. The sender's `cursor` and the
+    /// frontier move past them, unless they are further already.
     pub(super) fn report(&mut self, cursor: &mut CallId, range: Range<CallId>) -> Tally {
         let mut tally = Tally::default();
         for (_, mark) in self.marks.range(range.clone()) {
@@ -97,6 +105,7 @@ impl Unreported {
         let former_cursor = *cursor;
         let former_frontier = self.frontier;
         let end = range.end.max(former_cursor);
+        // The new marks are held before the former ones are released, because they may be the same.
         *cursor = self.hold(end);
         self.frontier = self.hold(end.max(former_frontier));
         self.release(former_cursor);
@@ -164,6 +173,7 @@ type Stored = Result<Written, (Arc<Failure>, Option<FailedRecord>)>;
 
 #[derive(Default)]
 struct ReceiptState {
+    /// The results so far, each with the indices of its records in the set.
     runs: Vec<(Indices, Stored)>,
     /// For each record, the index of the only entry of `runs` that can contain it. For the records
     /// beyond the end of this list, that index is 0.
@@ -175,6 +185,7 @@ struct ReceiptState {
 }
 
 impl ReceiptState {
+    /// Stores the result of the records at `indices`.
     fn insert(&mut self, indices: Indices, result: Stored) {
         let entry = self.runs.len() as u32;
         if entry == 0 {
@@ -211,6 +222,7 @@ impl Promise {
         }))
     }
 
+    /// The receipt of the set's record at `index`, whose own timestamp is `timestamp`.
     pub(crate) fn receipt(&self, index: usize, timestamp: i64) -> Receipt {
         Receipt {
             results: Arc::clone(&self.0),
@@ -220,6 +232,7 @@ impl Promise {
         }
     }
 
+    /// Whether the application still holds a receipt of this set.
     pub(crate) fn has_receipts(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
@@ -282,6 +295,7 @@ impl Future for Receipt {
         let failure = match state.find(index) {
             Some((skipped, Ok(first))) => {
                 let mut written = first.advanced(skipped);
+                // The broker reports a timestamp only for a topic with `LogAppendTime`.
                 if written.timestamp < 0 {
                     written.timestamp = own.timestamp;
                 }
@@ -291,6 +305,7 @@ impl Future for Receipt {
                 record: first.as_ref().map(|first| first.advanced(skipped)),
                 ..Failure::clone(failure)
             },
+            // A panic has dropped the record without a result.
             None if state.is_final => Failure::new(&results.topic, Cause::Closed, Outcome::Unknown),
             None => {
                 if state.wakers.len() <= index {

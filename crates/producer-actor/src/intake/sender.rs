@@ -1,4 +1,8 @@
 //! The application's handle. Nothing in it needs a runtime.
+//!
+//! A *set* is records that were admitted together. Sets have ascending ids, so an id also marks a
+//! point in the order of the records. `Unreported` sums the failures between such points, which are
+//! its *marks*. Its *frontier* is the furthest point up to which any flush has reported.
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
@@ -23,6 +27,7 @@ pub struct Sender {
     reported: Arc<Cursor>,
 }
 
+/// What all clones of a `Sender` share.
 pub(super) struct Core {
     pub(super) actor: Addr<ProducerActor>,
     pub(super) shared: Arc<Shared>,
@@ -31,7 +36,9 @@ pub(super) struct Core {
     pub(super) transaction_lock: Arc<tokio::sync::Mutex<u64>>,
     /// The failure of a commit whose caller had stopped waiting. The next `begin` returns it.
     pub(super) late_failure: Arc<Mutex<Option<TransactionError>>>,
-    linger_on_drop: Duration,
+    /// For how long the admitted records may still be written after the last clone has been
+    /// dropped.
+    close_timeout_on_drop: Duration,
 }
 
 /// Holds a mark in [`Unreported`], and releases it when dropped.
@@ -58,6 +65,7 @@ impl Drop for Cursor {
 /// Removes a sender from its line for memory when its future is dropped.
 struct WaitGuard<'a> {
     core: &'a Core,
+    /// `None` unless the sender is waiting.
     waiter_id: Option<WaiterId>,
 }
 
@@ -83,10 +91,11 @@ impl Core {
 
 impl Drop for Core {
     fn drop(&mut self) {
-        self.close(self.linger_on_drop);
+        self.close(self.close_timeout_on_drop);
     }
 }
 
+/// A clone's flushes omit the failures that another flush has reported before the clone was made.
 impl Clone for Sender {
     fn clone(&self) -> Self {
         Self {
@@ -100,7 +109,7 @@ impl Sender {
     /// Starts the actor, within a `LocalSet` or an actix arbiter.
     pub fn start(actor: ProducerActor) -> Self {
         let shared = Arc::clone(&actor.shared);
-        let linger_on_drop = actor.config.intake.deadline.unwrap_or(Duration::MAX);
+        let close_timeout_on_drop = actor.config.intake.deadline.unwrap_or(Duration::MAX);
         let reported = shared.with(|intake| Cursor::at_frontier(&intake.unreported));
         Self {
             core: Arc::new(Core {
@@ -108,7 +117,7 @@ impl Sender {
                 shared,
                 transaction_lock: Arc::default(),
                 late_failure: Arc::default(),
-                linger_on_drop,
+                close_timeout_on_drop,
             }),
             reported,
         }
@@ -162,6 +171,7 @@ impl Sender {
         let reported = Arc::clone(&self.reported);
         let start = lock(&reported.unreported).hold(*lock(&reported.at));
         let end = self.core.with(Intake::begin_flush);
+        // These release the two marks, also if the future is dropped.
         let marks = [start, end].map(|at| Cursor {
             at: Mutex::new(at),
             unreported: Arc::clone(&reported.unreported),

@@ -18,9 +18,11 @@ use crate::{AbortCause, InputOffset, Member, ProducerActor, TransactionError, Ve
 pub struct OpenTransaction {
     actor: Addr<ProducerActor>,
     id: CallId,
+    /// Keeps other calls of `begin` waiting. It is `None` after `end_turn`.
     transaction_lock: Option<OwnedMutexGuard<u64>>,
     result: oneshot::Receiver<Concluded>,
     is_in_doubt: bool,
+    /// The error that the sender's next `begin` returns.
     late_failure: Arc<Mutex<Option<TransactionError>>>,
 }
 
@@ -35,6 +37,7 @@ impl Sender {
         let actor = self.core.actor.clone();
         let id = CallId(*transaction_lock);
         actor.do_send(Command::Open(id, called, opened, reply));
+        // The handle exists before the wait, so that dropping this future aborts the transaction.
         let mut transaction = OpenTransaction {
             actor,
             id,
@@ -48,6 +51,8 @@ impl Sender {
             // The transaction has ended before it could open, and its result has the cause.
             Err(_) => transaction.result().await,
         };
+        // An earlier commit has failed after its caller had stopped waiting. Returning drops the
+        // new transaction, which aborts it.
         if let Some(error) = self.take_late_failure() {
             return Err(error);
         }

@@ -5,6 +5,11 @@
 //! A *set* is the records that one caller waits for: those of a `send_all` call or of a processor's
 //! transaction, or an application's consecutive records for one partition. A [`Run`] is the part of
 //! a set that is consecutive in one batch.
+//!
+//! An application gets a *receipt* for each record, which is the future of its result. An *output*
+//! is a record that a processor writes for an input record, which the output's *ticket* names. All
+//! outputs with tickets form one set. A *list* is the records of a `send_all` call or of a
+//! processor's transaction.
 
 mod encoded;
 mod indices;
@@ -53,7 +58,10 @@ pub(crate) struct Run {
     pub(crate) indices: Indices,
     /// The index of the first record in the batch.
     pub(crate) position: usize,
+    /// When the first record was admitted. The deadline and the linger count from then.
     pub(crate) admitted: Instant,
+    /// How the records' partition is chosen. Their bytes do not say that, and the records may have
+    /// to move to another partition or be returned with an error.
     pub(super) placement: Placement,
     /// Whether the caller has set the timestamps.
     is_timestamped: bool,
@@ -96,6 +104,7 @@ impl Run {
 pub(super) struct Entry<'a> {
     /// The record. Its timestamp is always set.
     pub(super) record: View<'a>,
+    /// A run of only this record. `Batch::push` sets its position.
     pub(super) run: Run,
     /// Set for a processor's output.
     pub(super) ticket: Option<Ticket>,
@@ -148,8 +157,11 @@ pub(super) struct Batch {
     tickets: Vec<Ticket>,
     /// Whether some records in the bytes have a result already, and so belong to no run.
     has_gaps: bool,
+    /// The encoded records, without the batch's header.
     chunks: Chunks,
+    /// The fields of the header, which is encoded for each attempt.
     fields: BatchFields,
+    /// The size of the records before compression.
     uncompressed_bytes: usize,
     /// The memory that is counted for this batch apart from the bytes of its records.
     overhead: usize,
@@ -213,7 +225,8 @@ impl Batch {
         !self.is_closed && self.size() + size <= limit
     }
 
-    /// The most memory that an application's record adds to `batch`, or takes in a new one.
+    /// The most memory that an application's record of `size` bytes adds to `batch`, or takes in a
+    /// new one. A record that `starts_set` also needs a run and the state of the set's receipts.
     pub(super) fn cost(batch: Option<&Self>, size: usize, starts_set: bool) -> usize {
         let buffers = match batch {
             Some(batch) => batch.chunks.growth(size),
@@ -251,6 +264,7 @@ impl Batch {
         fields.last_offset_delta = at;
         fields.record_count = at + 1;
         let delta = timestamp.wrapping_sub(fields.base_timestamp);
+        // Only a processor's output has a ticket. `Growth` explains why its buffers differ.
         let growth = match entry.ticket {
             Some(_) => Growth::Blocks,
             None => Growth::Doubling,
@@ -259,6 +273,7 @@ impl Batch {
         write_record(put, delta, at, record.key, record.value, record.headers);
         self.uncompressed_bytes = self.chunks.len();
 
+        // An output's index is that of its ticket in this batch, so it changes with each rebuild.
         if let Some(ticket) = entry.ticket {
             run.indices = Indices::single(self.tickets.len());
             self.tickets.push(ticket);
@@ -273,6 +288,7 @@ impl Batch {
             return;
         }
         self.overhead += RUN_OVERHEAD;
+        // A new run that ends its set is also the set's first, so the receipts are counted here.
         if run.ends_set {
             self.overhead += RECEIPTS_OVERHEAD;
         }
@@ -363,6 +379,7 @@ impl Batch {
         let mut records = decoded.records();
         let mut position = 0;
         for run in runs {
+            // The records between two runs are skipped.
             let own = records.by_ref().skip(run.position - position);
             for (index, stored) in (0..run.count()).zip(own) {
                 let record = View {
@@ -389,6 +406,7 @@ impl Batch {
     pub(super) fn rebuild(self, pool: &mut BatchPool, limit: usize, first: usize) -> Vec<Self> {
         let mut batches = Vec::new();
         let mut last = Self::new(pool);
+        // The topic is not part of the encoded record, so an empty name will do.
         self.read(&Arc::default(), &self.runs, |entry| {
             let is_first_full = batches.is_empty() && last.len() == first;
             if last.len() > 0 && (is_first_full || !last.has_room(entry.record.size(), limit)) {
@@ -425,6 +443,8 @@ impl Batch {
         encoded
     }
 
+    /// The codec is the only attribute that a batch stores. The transactional flag is added to each
+    /// transmission.
     pub(super) const fn is_compressed(&self) -> bool {
         self.fields.attributes != 0
     }
@@ -448,7 +468,10 @@ impl Batch {
         (self.fields.clone(), self.chunks.share())
     }
 
+    /// Returns the batch's buffers to the pool, except those to which a connection or an error
+    /// still refers.
     pub(super) fn recycle(self, pool: &mut BatchPool) {
+        // This reference would keep the buffers from being reused.
         drop(self.shared_with_errors);
         self.chunks.recycle(pool);
     }

@@ -12,7 +12,8 @@ use super::{Produced, RequestId};
 /// A broker recognizes a retry only among a partition's last five batches.
 pub(super) const MAX_IN_FLIGHT: usize = 5;
 
-/// The size of a request until the link has proved faster. No record has its result before its whole request has arrived.
+/// The size limit of a request until the link has proved faster. No record has its result before
+/// its whole request has arrived.
 const FIRST_LIMIT: usize = 4 << 20;
 /// A response within this time permits requests of [`GROWTH`] times its request's size.
 const PROMPT: Duration = Duration::from_secs(1);
@@ -30,13 +31,16 @@ const DISTANT: Duration = Duration::from_millis(5);
 /// A broker that needs this long for a write gets its next request after that time divided by [`GATHERING_DIVISOR`].
 const SLOW: Duration = Duration::from_millis(100);
 const GATHERING_DIVISOR: u32 = 20;
+/// The limit of that delay, however slow the broker is.
 const LONGEST_GATHERING: Duration = Duration::from_millis(25);
 
+/// A Produce request whose result has not been applied yet.
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) id: RequestId,
     pub(super) batches: Vec<(QueueId, BatchId)>,
     pub(super) sent: Instant,
+    /// The total size of the batches.
     pub(super) bytes: usize,
     /// The result, while it waits for those of earlier requests. The shell may report results in
     /// any order.
@@ -55,7 +59,9 @@ pub(super) enum Backlog {
 
 #[derive(Debug, Default)]
 pub(super) struct Broker {
+    /// The requests in the order in which they were sent.
     pub(super) in_flight: VecDeque<InFlight>,
+    /// When the pending connection attempt began, if there is one.
     pub(super) connecting_since: Option<Instant>,
     /// The time of the latest failure, if there has been no response since.
     pub(super) failed_at: Option<Instant>,
@@ -63,6 +69,7 @@ pub(super) struct Broker {
     throttle: Option<(Instant, Duration)>,
     /// The time from the request to its response, for the latest response.
     pub(super) latency: Option<Duration>,
+    /// The time of the latest response.
     responded_at: Option<Instant>,
     /// Until when a small backlog waits for more records; see [`gather`](Self::gather).
     gathers_until: Option<Instant>,
@@ -82,10 +89,10 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    /// Whether the broker throttles the producer, or has failed within the last `memory`. After
+    /// Whether the broker throttles the producer, or has failed within the last `period`. After
     /// that time, records without a key try it again.
-    pub(super) fn is_unavailable(&self, now: Instant, memory: Duration) -> bool {
-        self.failed_at.is_some_and(|at| now < at + memory) || self.throttle(now).is_some()
+    pub(super) fn is_unavailable(&self, now: Instant, period: Duration) -> bool {
+        self.failed_at.is_some_and(|at| now < at + period) || self.throttle(now).is_some()
     }
 
     /// When the oldest request in flight was sent, or else when the pending connection attempt
@@ -135,9 +142,11 @@ impl Broker {
             (None, _) => now,
             // An abort cannot withdraw requests, so a long queue at the broker would use up the next transaction's time too.
             _ if latency * MAX_IN_FLIGHT as u32 > timeout / 4 => return None,
+            // A closed batch gains nothing by waiting.
             (Some(_), Backlog::Closed) => now,
             (Some(spaced), Backlog::Large) => spaced,
             (Some(spaced), Backlog::Small) if is_distant => spaced,
+            // The records wait for the response, and then share one request.
             (Some(_), Backlog::Small) => return None,
         };
         match self.throttle {
@@ -146,10 +155,13 @@ impl Broker {
         }
     }
 
-    /// When the next request would follow those in flight at an even distance. If all five left together, later records would wait
-    /// for their responses, and take two round trips.
+    /// When the next request would follow those in flight at an even distance; `None` if none is in
+    /// flight. If all five left together, later records would wait for their responses, and take
+    /// two round trips.
     fn spaced(&self) -> Option<Instant> {
         let last_sent = self.in_flight.back()?.sent;
+        // The distance counts from a response that has released memory, if that is later. The
+        // senders that waited for the memory can then add their records first.
         let latest = self
             .refilled_from
             .map_or(last_sent, |refilled| refilled.max(last_sent));
@@ -162,6 +174,7 @@ impl Broker {
         if let Some((until, _)) = self.throttle(now) {
             return Some(until);
         }
+        // A near broker gets no timer. Its backlog is checked again at the next response.
         if self.latency? < DISTANT {
             return None;
         }
@@ -173,6 +186,7 @@ impl Broker {
     /// alternate, and each would wait for the other's write.
     pub(super) fn gather(&mut self, now: Instant, round_trip: Duration) {
         let latency = self.latency.unwrap_or_default();
+        // This estimates the broker's own work, with twice the round trip allowed for the network.
         let write_time = latency.saturating_sub(2 * round_trip);
         self.gathers_until = if write_time >= SLOW {
             Some(now + LONGEST_GATHERING.min(write_time / GATHERING_DIVISOR))
@@ -193,6 +207,7 @@ impl Broker {
         self.largest_accepted = self.largest_accepted.max(request.bytes);
         let is_cautious = self.cautious_until.is_some_and(|until| now < until);
         let growth = if is_cautious { 1 } else { GROWTH };
+        // A slow or throttled response takes back any growth beyond the first limit.
         let limit = if latency.max(throttle) <= PROMPT {
             self.request_limit().max(request.bytes * growth)
         } else {

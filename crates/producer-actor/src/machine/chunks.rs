@@ -1,4 +1,7 @@
 //! The memory of a batch: a list of buffers that never move, so that a record is copied only once.
+//!
+//! A *chunk* is a buffer of a large batch, and a *block* is one of a small batch of outputs. An
+//! *output* is a record that a processor writes for one of its input records.
 
 use std::ops::Range;
 
@@ -64,6 +67,7 @@ pub(super) struct BatchPool {
     /// Idle buffers of small batches of outputs. The allocator would keep them for the thread that
     /// has allocated them, so each thread that sends would add its own peak.
     blocks: Idle<BLOCK>,
+    /// The id of the newest batch.
     latest_id: BatchId,
 }
 
@@ -79,6 +83,7 @@ impl BatchPool {
         self.blocks.limit(bytes - self.chunks.bytes());
     }
 
+    /// Returns an empty buffer of this capacity. Only chunks and blocks come from the pool.
     fn take(&mut self, capacity: usize) -> Vec<u8> {
         // A new block frees an idle chunk. Outputs wait for their topic's metadata in large
         // batches, whose chunks would otherwise stay beside the blocks of many partitions.
@@ -93,6 +98,7 @@ impl BatchPool {
         idle.unwrap_or_else(|| Vec::with_capacity(capacity))
     }
 
+    /// Keeps a chunk or a block for reuse, and frees a buffer of any other size.
     fn put(&mut self, mut buffer: Vec<u8>) {
         buffer.clear();
         match buffer.capacity() {
@@ -107,8 +113,11 @@ impl BatchPool {
 /// small batches take little memory.
 #[derive(Default)]
 pub(super) struct Chunks {
+    /// The buffers that take no further bytes, and that requests can share.
     full: Vec<Bytes>,
+    /// The buffer to which the next bytes are appended.
     last: Vec<u8>,
+    /// The bytes in all buffers.
     len: usize,
     capacity: usize,
 }
@@ -153,7 +162,8 @@ impl Chunks {
         }
     }
 
-    /// Appends a part that does not fit into the last buffer, and adds buffers as needed.
+    /// Appends a part that does not fit into the last buffer, and adds buffers as needed. `record`
+    /// is the range of the batch's bytes that the part's whole record takes at most.
     #[cold]
     fn append_across(
         &mut self,
@@ -171,6 +181,8 @@ impl Chunks {
             if part.is_empty() {
                 return;
             }
+            // The batch is getting its second buffer. One allocation of the list covers the next
+            // ones too.
             if self.len > 0 && self.full.is_empty() {
                 self.full.reserve(GROWING_BUFFERS);
             }
@@ -191,6 +203,7 @@ impl Chunks {
         self.full.clone()
     }
 
+    /// The contents of the buffers, in order.
     pub(super) fn parts(&self) -> Vec<&[u8]> {
         let full = self.full.iter().map(|chunk| &**chunk);
         full.chain([&*self.last]).collect()

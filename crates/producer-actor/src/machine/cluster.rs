@@ -1,4 +1,7 @@
 //! The brokers and leaders that the producer knows, and the choice of a record's partition.
+//!
+//! A *lookup* is a Metadata or FindCoordinator request, which any broker can serve. Records without
+//! a key stay in one partition for a *turn*.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -21,8 +24,12 @@ pub(crate) struct Leaders {
 
 #[derive(Debug)]
 pub(super) struct Topic {
+    /// The topic's id, if the brokers report one.
     pub(super) id: Option<Uuid>,
+    /// The leader and the leader epoch of each partition. The leader is `None` if the partition has
+    /// none, or if a failure has put it in question.
     leaders: Vec<(Option<NodeId>, i32)>,
+    /// The brokers that led a partition at the latest lookup.
     distinct_leaders: BTreeSet<NodeId>,
     /// When the topic was last looked up.
     pub(super) updated: Instant,
@@ -30,6 +37,7 @@ pub(super) struct Topic {
     pub(super) used: Instant,
     /// The most bytes in a batch of several records. It shrinks when a broker rejects a batch as too large.
     pub(super) batch_size: usize,
+    /// Chooses the partitions of records without a key.
     pub(super) spread: Spread,
     /// Whether the topic's latest batch was acknowledged. Metadata cannot show that writes succeed,
     /// because a principal may have Describe without Write.
@@ -37,6 +45,7 @@ pub(super) struct Topic {
 }
 
 impl Topic {
+    /// The partition count; `None` if the response has listed no partition.
     pub(super) fn count(&self) -> Option<i32> {
         i32::try_from(self.leaders.len())
             .ok()
@@ -80,7 +89,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Stores a topic's leaders. For a new topic, `random` selects the first partition for records without a key.
+    /// Stores a topic's leaders. For a new topic, `batch_size` is the size limit of batches, and
+    /// `random` selects the first partition for records without a key. A known topic keeps both.
     pub(super) fn set_leaders(
         &mut self,
         now: Instant,
@@ -99,6 +109,7 @@ impl Cluster {
         {
             leaders.extend(known.leaders.iter().skip(leaders.len()));
         }
+        // An acknowledgement by a deleted topic says nothing about its successor.
         let is_accepting = known
             .as_ref()
             .is_some_and(|known| known.is_accepting && known.id == id);
@@ -106,6 +117,7 @@ impl Cluster {
             Some(known) => (known.used, known.batch_size, known.spread),
             None => (now, batch_size, Spread::new(now, random as usize)),
         };
+        // The partition of the current turn may have lost its leader.
         spread.doubt_turn();
         self.topics.insert(
             Arc::clone(name),
@@ -122,6 +134,7 @@ impl Cluster {
         );
     }
 
+    /// Replaces the known brokers, unless the list is empty. A broker that is starting lists none.
     pub(crate) fn set_brokers(&mut self, brokers: BTreeMap<NodeId, Address>) {
         if !brokers.is_empty() {
             self.brokers = brokers;
@@ -157,12 +170,12 @@ impl Cluster {
 
     /// Whether the partition is known to exist.
     pub(super) fn has(&self, to: &Destination) -> bool {
-        self.slot(to).is_some()
+        self.leader_and_epoch(to).is_some()
     }
 
     /// The leader, if its address is known.
     pub(super) fn leader(&self, to: &Destination) -> Option<NodeId> {
-        let (leader, _) = self.slot(to)?;
+        let (leader, _) = self.leader_and_epoch(to)?;
         leader.filter(|node| self.brokers.contains_key(node))
     }
 
@@ -175,7 +188,7 @@ impl Cluster {
     }
 
     /// The leader and the leader epoch of a partition that is known to exist.
-    fn slot(&self, to: &Destination) -> Option<&(Option<NodeId>, i32)> {
+    fn leader_and_epoch(&self, to: &Destination) -> Option<&(Option<NodeId>, i32)> {
         self.topics.get(&to.topic)?.leaders.get(to.index()?)
     }
 
@@ -211,6 +224,8 @@ impl Cluster {
         // A broker that `is_usable` rejects as busy does not count as tried.
         let has_tried_all = self.peers(&[]).all(|peer| self.unanswered.contains(&peer));
         if !has_tried_all && self.untried(&[], &is_usable).is_none() {
+            // Every usable broker has had its place in this rotation. The next rotation skips only
+            // those that have been tried since the last response.
             self.avoided.clone_from(&self.unanswered);
             // If only brokers that have failed are free, the lookup waits. Retrying those would
             // keep a busy one from ever being tried.
@@ -220,6 +235,7 @@ impl Cluster {
         let peer = match self.untried(bootstrap, &is_usable) {
             Some(peer) => peer,
             None => {
+                // No usable peer is left, so the rotation begins again.
                 self.avoided.clear();
                 self.untried(bootstrap, &is_usable)?
             }
@@ -229,6 +245,7 @@ impl Cluster {
         Some(peer)
     }
 
+    /// Makes lookups try the other peers before this one.
     pub(super) fn avoid(&mut self, peer: &Peer) {
         self.avoided.insert(peer.clone());
     }
@@ -238,6 +255,8 @@ impl Cluster {
         !self.unanswered.is_empty()
     }
 
+    /// Notes a response to a lookup. The rotation of the brokers continues, but that of the
+    /// bootstrap servers, which have no node id, begins again.
     pub(super) fn lookup_succeeded(&mut self) {
         self.unanswered.clear();
         self.avoided.retain(|peer| peer.node.is_some());

@@ -24,6 +24,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// The session that the coordinator has after it has aborted the transaction by itself.
     pub(super) const fn with_next_epoch(mut self) -> Self {
         self.producer.epoch = self.producer.epoch.saturating_add(1);
         self
@@ -54,6 +55,7 @@ pub(super) enum Epochs {
 #[derive(Debug)]
 pub(super) struct Identity {
     pub(super) mode: Mode,
+    /// Where the cluster has rejected idempotence, so that `mode` does not apply.
     pub(super) refusals: Refusals,
 }
 

@@ -1,6 +1,9 @@
 //! Waits for the results of lists. A list has the records of one `send_all`.
 //!
 //! A list succeeds when all its records are written. Its first failure is its result, and withdraws its other records.
+//!
+//! To *withdraw* a record is to fail it without a further attempt. A *run* is consecutive records
+//! of one batch, and its `set` is the id of their list.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +20,7 @@ pub(super) struct Lists {
 }
 
 impl Lists {
+    /// Passes a list's records to the writer. An empty list succeeds at once.
     pub(super) fn add(&mut self, writer: &mut Writer, id: CallId, messages: &[Message]) {
         if messages.is_empty() {
             writer.effects.push(Effect::CompleteSend(id, Ok(())));
@@ -38,6 +42,7 @@ impl Lists {
     /// Completes the lists that have their result now.
     pub(super) fn settled(&mut self, writer: &mut Writer, settled: &Settled) {
         for run in &settled.runs {
+            // The run belongs to another kind of caller, or to a list that has ended.
             let Some(left) = self.pending.get_mut(&run.set) else {
                 continue;
             };
@@ -48,6 +53,8 @@ impl Lists {
                 Some(Cause::Write(error)) => {
                     Err(SendFailure::new(run.indices.first(), *error.clone()))
                 }
+                // A list's records have no deadline and may be repeated, so any other cause means
+                // that the producer has stopped.
                 Some(_) => Err(SendFailure::new(run.indices.first(), ProduceError::Closed)),
             };
             self.end(run.set);

@@ -65,8 +65,10 @@ enum Fate {
 /// A batch's attempt in the current round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Attempt {
+    /// The batch has not been sent in this round.
     Due,
     InFlight,
+    /// The attempt has ended without an acknowledgement, and the round has not ended yet.
     Failed,
 }
 
@@ -218,7 +220,7 @@ impl Pipeline {
         self.failure.is_some()
     }
 
-    /// The batch in doubt that is sent again next.
+    /// The batch that is sent next as a retry: the first whose attempt is due, or its substitute.
     pub(super) fn next_retry(&self) -> Option<&Batch> {
         let last = self.sent.last()?;
         if last.attempt != Attempt::Due {
@@ -252,6 +254,8 @@ impl Pipeline {
             // Without sequence numbers, the broker cannot keep the order of two batches.
             return false;
         };
+        // A batch can follow only one that may still succeed, and only with the next number in the
+        // same epoch.
         if last.attempt != Attempt::InFlight || counter.next(mode) != Ok(Some(end)) {
             return false;
         }
@@ -276,6 +280,7 @@ impl Pipeline {
             "a new batch must directly follow those in flight"
         );
         if let Some(sequence) = sequence {
+            // The batch starts an epoch, of which the broker has acknowledged nothing yet.
             if *counter != Counter::Next(sequence) {
                 *proof = None;
             }
@@ -320,11 +325,14 @@ impl Pipeline {
         let index = self.sent.iter().position(|it| it.batch.id() == id)?;
         let written = self.sent.remove(index);
         self.memory -= written.batch.memory();
+        // Responses are applied in order, so the attempts of any earlier batches have failed.
         for earlier in &mut self.sent[..index] {
             if earlier.fate == Fate::NotAppended {
                 earlier.fate = Fate::Overtaken;
             }
         }
+        // No failure precedes this acknowledgement. It also decides what a substitute or a search
+        // was sent to find out.
         if index == 0 {
             self.numbering.proof = if written.sequence.is_some() {
                 Some((node, now))
@@ -368,6 +376,8 @@ impl Pipeline {
             sent.fate = Fate::InDoubt;
         }
         self.numbering.proof = None;
+        // Only the first batch can be the probe of a search, which tests whether the broker has the
+        // batch before it.
         if index == 0 {
             self.end_probe(&rejection.error);
         }
@@ -411,6 +421,7 @@ impl Pipeline {
                 last_in_doubt.map_or(0, |index| index + 1)
             }
         };
+        // A rejected batch that stays keeps its numbers like those in doubt.
         for sent in self.sent[..kept].iter_mut().filter(|it| is_rejected(it)) {
             sent.fate = Fate::InDoubt;
         }

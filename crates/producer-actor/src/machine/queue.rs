@@ -1,4 +1,9 @@
 //! The unacknowledged records of each partition.
+//!
+//! A queue's *pipeline* has the batches that are in flight or *in doubt*, which means that the
+//! broker may have appended them. The last unsent batch is *open* while it takes records. A *set*
+//! is the records that one caller waits for, and a *run* is the part of a set that is consecutive
+//! in one batch.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -50,6 +55,7 @@ pub(super) enum QueueState {
 /// Consecutive failures.
 #[derive(Debug)]
 pub(super) struct Failing {
+    /// The time of the first failure.
     pub(super) since: Instant,
     pub(super) last: ProduceError,
     /// Since when every failure has been the same ambiguous error, such as a missing topic.
@@ -65,7 +71,10 @@ pub(super) struct Queue {
     unsent: VecDeque<Batch>,
     unsent_memory: usize,
     pub(super) state: QueueState,
+    /// The consecutive failures, which determine the backoff.
     pub(super) failures: u32,
+    /// The failures that are being retried. The wait for a previous transaction's markers counts
+    /// only in `failures`.
     pub(super) failing: Option<Failing>,
 }
 
@@ -103,7 +112,8 @@ impl Queue {
         self.unsent.back().filter(|it| it.has_room(size, limit))
     }
 
-    /// Appends a record, and returns the memory that this has added.
+    /// Appends a record to the open batch, or to a new one if that would exceed `limit` bytes.
+    /// Returns the memory that this has added.
     pub(super) fn push(&mut self, pool: &mut BatchPool, entry: Entry<'_>, limit: usize) -> usize {
         if self.open_for(entry.record.size(), limit).is_none() {
             match self.unsent.back_mut() {
@@ -242,6 +252,8 @@ pub(crate) struct QueueId(usize);
 
 #[derive(Debug, Default)]
 struct TopicQueues {
+    /// The queue of each partition. `None` is the key for the records that wait for the partition
+    /// count.
     ids: BTreeMap<Option<i32>, QueueId>,
     /// The partition of the topic's latest record, and the first set that was admitted since the
     /// last record for another partition.
@@ -252,6 +264,7 @@ struct TopicQueues {
 pub(super) struct Queues {
     topics: BTreeMap<Arc<str>, TopicQueues>,
     all: Slab<Queue>,
+    /// Who starts a new epoch, for the pipelines of new queues.
     epochs: Epochs,
     /// The sequence counters of the partitions that have no queue at present.
     numberings: BTreeMap<Destination, Numbering>,
@@ -339,7 +352,9 @@ impl Queues {
         })
     }
 
-    /// The first of the partition's sets that no record of another partition has followed.
+    /// The first of the partition's sets that no record of another partition has followed; `None`
+    /// if the topic's latest record went to another. Records from that set on can move to other
+    /// partitions without ending up behind later ones.
     pub(super) fn first_trailing_set(&self, destination: &Destination) -> Option<CallId> {
         let (partition, set) = self.topics.get(&destination.topic)?.latest?;
         (Some(partition) == destination.partition).then_some(set)
@@ -355,6 +370,8 @@ impl Queues {
                 }
                 let queue = self.all.remove(*key);
                 let numbering = queue.pipeline.numbering();
+                // The broker remembers the sequence numbers, so the partition's next queue must
+                // continue them.
                 if numbering != Numbering::default() {
                     self.numberings.insert(queue.destination, numbering);
                 }

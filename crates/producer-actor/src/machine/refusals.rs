@@ -49,12 +49,14 @@ struct KnownRefusal {
 
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
+    /// The failure of InitProducerId, which concerns all topics.
     of_cluster: Option<KnownRefusal>,
+    /// The topics that have rejected a batch because it had sequence numbers.
     of_topics: BTreeMap<Arc<str>, KnownRefusal>,
 }
 
 impl Refusals {
-    /// Returns whether the refusal is new.
+    /// Stores a refusal, or renews the validity of a known one. Returns whether it is new.
     pub(super) fn insert(&mut self, now: Instant, refusal: Refusal) -> bool {
         let entry = KnownRefusal {
             refusal,
@@ -115,6 +117,7 @@ impl Refusals {
             .is_some_and(|entry| entry.valid_until.is_some())
     }
 
+    /// The refusal that the health reports: the cluster's, or else that of some topic.
     pub(super) fn first(&self) -> Option<&Refusal> {
         let mut entries = self.of_cluster.iter().chain(self.of_topics.values());
         entries.next().map(|entry| &entry.refusal)

@@ -26,6 +26,7 @@ pub(super) enum PartitionRank {
     /// The partition's oldest record has waited for much longer than the topic's fastest leader
     /// needs.
     Behind,
+    /// Nothing is known to delay the partition.
     Prompt,
 }
 
@@ -37,6 +38,7 @@ enum StickyState {
     /// The turn has placed this many bytes, but the next record must check the partition's rank
     /// again.
     Unconfirmed(usize),
+    /// The next record begins a new turn.
     Ended,
 }
 
@@ -47,6 +49,7 @@ pub(super) struct Spread {
     turn: StickyState,
     /// How many more bytes each partition has received than the one that was chosen last had. It is empty until the first record.
     leads: Vec<usize>,
+    /// When the leads were last halved.
     halved_at: Instant,
 }
 
@@ -61,7 +64,8 @@ impl Spread {
         }
     }
 
-    /// Places a record of `bytes` in the current turn, unless the turn has ended or needs a decision.
+    /// Places a record of `bytes` in the current turn. Returns `None` if the turn has ended, has
+    /// placed `batch_size` bytes or is unconfirmed. The caller must then use `choose`.
     pub(super) fn continue_turn(&mut self, bytes: usize, batch_size: usize) -> Option<i32> {
         match self.turn {
             StickyState::Running(placed) if placed < batch_size.max(1) => {
@@ -71,8 +75,9 @@ impl Spread {
         }
     }
 
-    /// Places a record of `bytes` in one of `count` partitions. The turn continues unless another
-    /// partition has a better rank.
+    /// Places a record of `bytes` in one of `count` partitions. An unconfirmed turn with fewer than
+    /// `batch_size` bytes continues, unless another partition has a better rank. Otherwise the best
+    /// partition gets a new turn.
     pub(super) fn choose(
         &mut self,
         now: Instant,
@@ -88,6 +93,7 @@ impl Spread {
             }
             _ => None,
         };
+        // No rank is better, so the other partitions need not be rated.
         if let Some((placed, PartitionRank::Prompt)) = unfinished {
             return self.place(placed, bytes);
         }
@@ -106,6 +112,7 @@ impl Spread {
         self.place(0, bytes)
     }
 
+    /// Halves the leads once for each `HALF_LIFE` that has passed.
     fn fade(&mut self, now: Instant) {
         let halvings = (now - self.halved_at).div_duration_f32(HALF_LIFE) as u32;
         if halvings > 0 {
@@ -124,9 +131,11 @@ impl Spread {
         let mut best = first;
         let mut best_rank = rank(first);
         for index in (first + 1..count).chain(0..first) {
+            // No partition can be better than a prompt one without a lead.
             if best_rank == (PartitionRank::Prompt, Reverse(0)) {
                 break;
             }
+            // A partition is rated only if it could win with the rank `Prompt`.
             if (PartitionRank::Prompt, Reverse(self.leads[index])) > best_rank
                 && let own = rank(index)
                 && own > best_rank
@@ -138,6 +147,8 @@ impl Spread {
         (best, best_rank.0)
     }
 
+    /// Counts a record of `bytes` for the current turn, which has `placed` bytes so far, and
+    /// returns the turn's partition.
     fn place(&mut self, placed: usize, bytes: usize) -> i32 {
         self.turn = StickyState::Running(placed + bytes);
         self.leads[self.current] += bytes;
@@ -152,6 +163,7 @@ impl Spread {
     /// Makes the next record check the rank of its partition.
     pub(super) const fn doubt_turn(&mut self) {
         self.turn = match self.turn {
+            // `take_back` has left this turn empty, because its partition had no room.
             StickyState::Running(0) => StickyState::Ended,
             StickyState::Running(placed) => StickyState::Unconfirmed(placed),
             other => other,

@@ -13,6 +13,11 @@
 //! whose new epoch fences delayed requests to the coordinator. The abort comes first because older coordinators fence a
 //! producer whose own InitProducerId finds its transaction open. [`abort`] describes `Drain`, and the steps that can
 //! replace `Abort`. These steps are retried indefinitely, unless there has been a fatal error.
+//!
+//! The *writer* batches and sends the records. A *session* is the producer id and epoch that
+//! InitProducerId has assigned, with the version of the protocol. A transaction is *settled* once
+//! it is known to have ended at its coordinator. An *isolating* transaction reports the records and
+//! partitions that have made it fail.
 
 mod abort;
 mod blocking;
@@ -54,7 +59,9 @@ enum Step {
     Route,
     /// Takes an application's records, until it requests the commit.
     Open,
+    /// Sends AddOffsetsToTxn, if the transaction has offsets and uses protocol version 1.
     AddOffsets,
+    /// Sends TxnOffsetCommit, once all records have been acknowledged.
     CommitOffsets,
     /// Waits for the acknowledgement of all records.
     Flush,
@@ -62,6 +69,7 @@ enum Step {
     Commit,
     /// Waits for the responses to the Produce requests of a transaction that has failed.
     Drain,
+    /// Sends the EndTxn that aborts.
     Abort,
     /// Repeats an `Add` request, which succeeds only while the epoch is the producer's.
     CheckEpoch,
@@ -69,6 +77,7 @@ enum Step {
     Fence,
     /// Repeats the abort with the next epoch, to find out who fenced the producer.
     Probe,
+    /// Sends InitProducerId, to acquire the transactional id or to get a new epoch.
     Init,
 }
 
@@ -108,6 +117,7 @@ enum Feed {
 #[derive(Debug)]
 struct Active {
     call: CallId,
+    /// Whether the caller still waits for the result, and since when.
     caller: Caller,
     /// The group member whose offsets the transaction commits; `None` without offsets.
     member: Option<Member>,
@@ -116,6 +126,7 @@ struct Active {
     offsets: Vec<Arc<BTreeMap<TopicPartition, InputOffset>>>,
     /// The start of the transaction's timeout. It is no later than the start of the coordinator's.
     started: Instant,
+    /// What the caller learns about the writes, together with the result.
     report: WriteReport,
     /// Finds the causes of a failure. Only an isolating transaction has one.
     monitor: Option<WriteMonitor>,
@@ -186,6 +197,7 @@ pub(super) struct Transactions {
     config: TransactionConfig,
     /// The calls after the current one.
     pub(super) calls: VecDeque<(CallId, TransactionCall)>,
+    /// The current transaction, until it is settled. Its caller may have its result earlier.
     active: Option<Active>,
     /// An application's transaction whose outcome is unknown, until its handle is dropped. The handle's owner may still have to rewind
     /// the inputs, and a transaction that began earlier could commit offsets beyond them.
@@ -193,6 +205,7 @@ pub(super) struct Transactions {
     /// Since when the producer has waited for the brokers without progress; `None` while it is idle or waits for the application.
     stalled_since: Option<Instant>,
     step: Step,
+    /// `None` until the first InitProducerId has succeeded.
     session: Option<Session>,
     /// Whether the session needs a new epoch before the next transaction.
     needs_init: bool,
@@ -200,13 +213,18 @@ pub(super) struct Transactions {
     is_epoch_stale: bool,
     /// The producer was fenced or has abandoned an abort, so every later call fails with this error.
     stopped_by: Option<FatalError>,
+    /// The transaction coordinator; `None` if it must be looked up.
     coordinator: Option<Peer>,
+    /// The group that was last looked up, and its coordinator.
     group_coordinator: Option<(Arc<str>, Peer)>,
     in_flight: Option<Call>,
+    /// The end of the backoff before the next request.
     retry_at: Option<Instant>,
     /// Consecutive failures of the current step.
     failures: u32,
+    /// The latest of those failures.
     last_error: Option<WireError>,
+    /// The time of the first of those failures.
     failing_since: Option<Instant>,
     /// The transactions that have failed since the last commit.
     failed: Option<Streak<TransactionError>>,
@@ -266,6 +284,7 @@ impl Transactions {
         });
     }
 
+    /// When a backoff, the transaction's time or an application's wait ends.
     pub(super) fn next_timeout(&self, writer: &Writer) -> Option<Instant> {
         let blocked_until = self.blocked_until(writer);
         if self.in_flight.is_some() {
@@ -297,6 +316,7 @@ impl Transactions {
     fn fail(&mut self, writer: &mut Writer, error: TransactionError) {
         if let Some(active) = &mut self.active {
             writer.fail_where(|_| true, &Cause::Aborted);
+            // Without a session, the writer sends no further batch.
             writer.identity.mode = Mode::Transactional(None);
             let error = match error {
                 // An EndTxn without a result may have committed, so the caller must not assume an
@@ -318,6 +338,7 @@ impl Transactions {
         let producer = session.producer;
         let is_v2 = session.protocol == Protocol::V2;
         let has_begun = self.step > Step::Route && active.feed != Feed::Unused;
+        // In protocol version 1, these partitions need AddPartitionsToTxn before their first batch.
         let unannounced = writer.unannounced();
         let request = match self.step {
             // The brokers know nothing of the transaction, so there is nothing to abort.
@@ -332,6 +353,8 @@ impl Transactions {
                     Some(_) => writer.leader(queue).is_some(),
                     None => writer.cluster.has(&queue.destination),
                 });
+                // An isolating transaction also waits for the end of a throttle, which would use up
+                // its time at the coordinator.
                 if !is_ready || self.throttled_until(writer).is_some() {
                     return false;
                 }
@@ -401,6 +424,7 @@ impl Transactions {
     /// whether the state has changed.
     fn take_step_between_transactions(&mut self, writer: &mut Writer) -> bool {
         if self.step == Step::Init {
+            // The calls that needed the id have been cancelled or have failed.
             if self.calls.is_empty() {
                 return self.enter(Step::Idle);
             }
@@ -410,6 +434,7 @@ impl Transactions {
         if self.needs_init && self.stopped_by.is_none() && !self.calls.is_empty() {
             return self.enter(Step::Init);
         }
+        // The application may still have to rewind the inputs of a transaction in doubt.
         if self.unsettled.is_some() {
             return false;
         }
@@ -473,7 +498,8 @@ impl Transactions {
         true
     }
 
-    /// Lets the writer send the transaction's records.
+    /// Lets the writer send the transaction's records, and starts the transaction's timeout. Always
+    /// returns `true`, like `enter`.
     fn open(&mut self, writer: &mut Writer) -> bool {
         writer.identity.mode = Mode::Transactional(self.session);
         writer.announced = self.is_v1().then(BTreeSet::new);
@@ -487,7 +513,8 @@ impl Transactions {
         self.enter(Step::Open)
     }
 
-    /// Ends the current transaction.
+    /// Ends the current transaction, and sends its result unless the caller has one. An application
+    /// whose result was in doubt gets the verdict now.
     fn finish(&mut self, writer: &mut Writer) {
         writer.identity.mode = Mode::Transactional(None);
         if let Some(active) = &mut self.active
@@ -540,6 +567,7 @@ impl Transactions {
             Some(TransactionError::Fatal(_)) => active.evidence.may_have_committed,
             Some(TransactionError::Aborted(_)) | None => false,
         };
+        // An application's next transaction must wait until this one's handle is dropped.
         if active.feed != Feed::List && active.report.is_in_doubt {
             self.unsettled = Some(active.call);
         }
@@ -558,7 +586,8 @@ impl Transactions {
         self.active.is_some()
     }
 
-    /// Sends `request` to its coordinator, or looks that coordinator up.
+    /// Sends `request` to its coordinator, or looks that coordinator up. It does nothing during a
+    /// backoff.
     fn send(&mut self, writer: &mut Writer, request: Request) {
         if self.retry_at.is_some() {
             return;

@@ -2,6 +2,11 @@
 //!
 //! Each partition has a queue of batches. A transient failure makes the queue back off and look its leader up again. The writer knows
 //! a record only by its set and its index there. Receipts, lists, processors and transactions wait for sets, and learn of them through [`Event`]s.
+//!
+//! A *set* is the records that one caller waits for. An application gets a *receipt* for each
+//! record, and a *list* is the records of one `send_all` call. An *output* is a record that a
+//! processor writes for one of its input records. The processor *withdraws* an output that must no
+//! longer be written.
 
 mod admission;
 mod failures;
@@ -47,6 +52,7 @@ pub(crate) struct Writer {
     pub(crate) wall: i64,
     pub(crate) cluster: Cluster,
     pub(super) jitter: Jitter,
+    /// What the shell must do, since the machine last advanced.
     pub(super) effects: Vec<Effect>,
     /// The only partitions that a transaction may write, in protocol version 1.
     pub(super) announced: Option<BTreeSet<TopicPartition>>,
@@ -57,10 +63,12 @@ pub(crate) struct Writer {
     /// The failed outputs that the processor has not withdrawn yet. No batch is sent meanwhile: if the failure stops the processor,
     /// it must be able to withdraw the outputs that are ordered after it.
     pub(super) failed_outputs: BTreeSet<Ticket>,
+    /// Until when a processor's outputs may be sent.
     pub(crate) window: SendWindow,
     pub(super) queues: Queues,
     pub(super) brokers: BTreeMap<NodeId, Broker>,
     pub(super) identity: Identity,
+    /// The count of the records without a result, and the events that have yet to be dispatched.
     pub(super) results: Results,
     /// The memory of all batches. It is counted again before each round of requests.
     held: usize,
@@ -73,13 +81,16 @@ pub(crate) struct Writer {
     /// The ids of an application's sets that may still take records. The sets below the range take
     /// none and do not linger, and the ids above it are unused.
     open_sets: std::ops::Range<CallId>,
+    /// The Metadata requests.
     lookups: Lookups,
+    /// The InitProducerId requests of an idempotent producer.
     id_requests: IdRequests,
     /// The topics that have been missing for a whole delivery timeout, and when each is forgotten. Their records fail after one lookup.
     /// Otherwise a caller that writes one record at a time would wait for the whole timeout for each.
     missing_topics: BTreeMap<Arc<str>, Instant>,
     /// When the next Produce request is due.
     next_request: Option<Instant>,
+    /// The number of the latest `RequestId`.
     requests: u64,
     totals: Totals,
 }
@@ -184,6 +195,7 @@ impl Writer {
         required.flatten().chain(optional).min()
     }
 
+    /// The writer's part of the health and the metrics.
     pub(super) fn status(&self) -> Status {
         let failing = self.queues.iter().filter_map(|it| it.failing.as_ref());
         let failing = failing.min_by_key(|failing| failing.since);
@@ -197,6 +209,7 @@ impl Writer {
             held_bytes: self.held,
             oldest_record: oldest.map(|run| self.now - run.admitted).max(),
             failing: failing.map(|failing| (self.now - failing.since, failing.last.clone())),
+            // A request whose records all have their results holds up no caller.
             silent: if self.has_records() { busy.max() } else { None },
             throttle: self.throttle().map(|(_, time)| time),
             refusal: self.identity.refusals.first().cloned(),

@@ -1,4 +1,7 @@
 //! Takes a processor's outputs, and collects their results until the processor takes them.
+//!
+//! An *output* is a record that a processor writes for an input record, which the output's *ticket*
+//! names. Its *prospect* says whether the processor can expect an acknowledgement.
 
 use std::collections::BTreeSet;
 use std::task::{Poll, Waker};
@@ -24,6 +27,8 @@ impl Intake {
         worst
     }
 
+    /// Drops the outputs of these tickets. The actor is woken, because batches may have been
+    /// waiting for the withdrawal of a failed output.
     pub(crate) fn withdraw(&mut self, tickets: &BTreeSet<Ticket>) {
         self.machine.writer.withdraw(tickets);
         self.needs_actor(Some(self.machine.writer.now));
@@ -38,6 +43,7 @@ impl Intake {
         }
     }
 
+    /// Takes the results so far, or registers `task` for the next ones.
     pub(crate) fn poll_outputs(&mut self, task: &Waker) -> Poll<OutputResults> {
         if self.output_results.is_empty() {
             self.output_waker = Some(task.clone());
@@ -46,6 +52,7 @@ impl Intake {
         Poll::Ready(std::mem::take(&mut self.output_results))
     }
 
+    /// Collects the result of some outputs, and wakes the processor's task.
     pub(super) fn settle_outputs(&mut self, mut settled: Settled) {
         match settled.result.map_err(|(failure, _)| failure.cause) {
             Ok(_) => {
@@ -55,6 +62,8 @@ impl Intake {
             // The processor has withdrawn these outputs, and expects no result.
             Err(Cause::Aborted) => {}
             Err(Cause::Write(error)) => self.fail_outputs(settled.tickets, &error),
+            // Outputs have no deadline and may be repeated, so any other cause means that the
+            // producer has stopped.
             Err(_) => self.fail_outputs(settled.tickets, &ProduceError::Closed),
         }
     }

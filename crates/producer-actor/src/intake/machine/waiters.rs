@@ -31,6 +31,7 @@ const WOKEN_AT_LAPSE: usize = 1_000;
 /// How often the producer checks again whether a sender's memory is being released, or another partition would take its record.
 const RECHECK: Duration = Duration::from_secs(1);
 
+/// Identifies a waiting sender. A lower id has waited for longer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WaiterId(u64);
 
@@ -46,6 +47,8 @@ pub(crate) enum SenderKind {
     Waiting(WaiterId),
 }
 
+/// A waiting sender, with what is needed to find its record's line again when the partition count
+/// changes.
 struct Waiter {
     line: LineId,
     placement: Placement,
@@ -53,13 +56,16 @@ struct Waiter {
     size: usize,
     /// The partition in which its record without a key has found no room despite a grant, and until when it expects the same.
     full_partition: Option<(i32, Instant)>,
+    /// When the sender began to wait.
     since: Instant,
+    /// When the sender reaches `max.block.ms`; `None` if that time cannot be represented.
     until: Option<Instant>,
     waker: Waker,
 }
 
 #[derive(Default)]
 struct Line {
+    /// The senders that can get a grant, which are all that are not absent.
     present: BTreeSet<WaiterId>,
     /// The senders that have not been polled since a grant lapsed.
     absent: BTreeSet<WaiterId>,
@@ -68,6 +74,7 @@ struct Line {
     passing: BTreeSet<WaiterId>,
     /// The size of the records of all senders in the line.
     bytes: usize,
+    /// The memory that is kept for one sender. A line has at most one grant at a time.
     grant: Option<Grant>,
 }
 
@@ -97,6 +104,7 @@ impl Line {
             .is_some_and(|it| it.waiter_id == waiter_id)
     }
 
+    /// Ends the line's grant, if it has one, and subtracts it from the sum of all grants.
     fn end_grant(&mut self, reserved: &mut Reserved) {
         if let Some(grant) = self.grant.take() {
             reserved.bytes -= grant.bytes;
@@ -119,6 +127,7 @@ pub(super) struct Waiters {
     foremost: Option<(WaiterId, Limit)>,
     /// When a grant lapses or the memory must be checked again, at the earliest.
     alarm: Option<Instant>,
+    /// The id of the sender that has joined last.
     last: WaiterId,
 }
 
@@ -132,6 +141,7 @@ struct LineId {
 }
 
 impl LineId {
+    /// The line for a record of `size` bytes, by the topic's current partition count.
     fn of(
         cluster: &Cluster,
         topic: &Arc<str>,
@@ -184,6 +194,7 @@ impl Waiters {
             (Some(line), SenderKind::Waiting(own)) if line.next() != Some(own) => {
                 Precedence::Behind
             }
+            // The grant was made with the other senders' reservations in mind.
             (Some(line), SenderKind::Waiting(own)) if line.is_granted_to(own) => {
                 Precedence::After(Reserved::default())
             }
@@ -195,7 +206,8 @@ impl Waiters {
         }
     }
 
-    /// What a sender must leave to the others.
+    /// What a sender must leave to the others: all grants, and the limit of an older sender that
+    /// awaits released memory. `own` is `None` for a sender that is in no line.
     fn reserved_before(&self, own: Option<WaiterId>, topic: &str) -> Reserved {
         let earlier = self
             .foremost
@@ -207,10 +219,13 @@ impl Waiters {
         }
     }
 
+    /// Since when the oldest present sender has waited.
     pub(super) fn oldest(&self) -> Option<Instant> {
         Some(self.all[self.present.first()?].since)
     }
 
+    /// When a wait ends, a grant lapses or the memory must be checked again; `None` if no sender is
+    /// present.
     pub(super) fn next_timeout(&self) -> Option<Instant> {
         earlier(self.all[self.present.first()?].until, self.alarm)
     }
@@ -294,6 +309,7 @@ impl Waiters {
                     lapses,
                 });
             }
+            // Only the oldest sender that awaits released memory limits the later ones.
             Room::Coming(limit)
                 if self
                     .foremost
@@ -340,9 +356,11 @@ impl Waiters {
         line
     }
 
+    /// Puts a new sender at the end of its record's line.
     fn join(&mut self, writer: &Writer, record: &View<'_>, waker: &Waker) -> WaiterId {
         self.last.0 += 1;
         let waiter = Waiter {
+            // `place` replaces this with the record's line.
             line: LineId::first(record.topic),
             placement: record.placement,
             key: record.key.map(Box::from),
@@ -370,6 +388,7 @@ impl Waiters {
         if let Some(line) = self.lines.get_mut(&waiter.line)
             && line.absent.remove(&waiter_id)
         {
+            // The later senders must yield to this one again.
             line.passing.retain(|passing| *passing <= waiter_id);
             line.present.insert(waiter_id);
             self.present.insert(waiter_id);
@@ -405,6 +424,7 @@ impl Waiters {
         }
     }
 
+    /// Removes a sender with its grant, and its line if that is empty afterwards.
     fn remove(&mut self, waiter_id: WaiterId) -> Option<Waiter> {
         let waiter = self.all.remove(&waiter_id)?;
         self.present.remove(&waiter_id);
@@ -433,6 +453,7 @@ impl Intake {
         waiter_id: &mut Option<WaiterId>,
         waker: &Waker,
     ) -> Poll<Result<Receipt, Cause>> {
+        // The sender's entry is gone, because it has waited for `max.block.ms`.
         if let Some(own) = *waiter_id
             && !self.waiters.polled(own, waker)
         {
@@ -454,6 +475,7 @@ impl Intake {
         Poll::Pending
     }
 
+    /// Removes a sender whose future has been dropped.
     pub(in crate::intake) fn leave(&mut self, waiter_id: WaiterId) {
         self.pass_on(waiter_id);
         // The sender's grant may be what another line waits for.
@@ -473,6 +495,7 @@ impl Intake {
             return;
         };
         let writer = &mut self.machine.writer;
+        // The sender's limit has applied to other lines too, so any of them may have room now.
         if was_foremost {
             self.waiters.serve(writer, &mut self.woken);
         } else {

@@ -1,4 +1,8 @@
 //! Reads records back from the bytes of a batch.
+//!
+//! The producer keeps no other copy of a record, so it decodes the batch to rebuild it, and to
+//! return a failed record to the application. A *run* is consecutive records of a batch that belong
+//! to one caller.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -47,6 +51,7 @@ pub(super) fn headers(record: &Record<'_>) -> Vec<(Bytes, Option<Bytes>)> {
 pub(crate) struct Encoded(Mutex<Form>);
 
 enum Form {
+    /// The header's fields and the encoded records, until a caller asks for a record.
     Buffers(BatchFields, Vec<Bytes>),
     /// The decoded batch, and the cursor before every [`STRIDE`]th record.
     Decoded(DecodedBatch, Vec<RecordCursor>),
@@ -86,8 +91,11 @@ impl fmt::Debug for Encoded {
 #[doc(hidden)]
 pub struct FailedRecord {
     batch: Arc<Encoded>,
+    /// The index of the record in the batch.
     position: usize,
     placement: Placement,
+    /// Whether the caller has set the timestamp. Otherwise the batch has the producer's, and the
+    /// record is returned without one.
     is_timestamped: bool,
 }
 

@@ -1,4 +1,7 @@
 //! Which records of a set a run has.
+//!
+//! A *set* is the records that one caller waits for, and a record's index is its place in that set.
+//! A *run* is the part of a set that is consecutive in one batch.
 
 use std::ops::Range;
 

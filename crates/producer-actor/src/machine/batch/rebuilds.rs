@@ -53,10 +53,13 @@ struct Pending {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Owner {
+    /// The id of a call, and the record's index among that call's records.
     Set(CallId, usize),
+    /// A processor's output, whose ticket names its input record.
     Output(Ticket),
 }
 
+/// The owner of each record of `runs`, in order.
 fn owners<'a>(batch: &Batch, runs: impl IntoIterator<Item = &'a Run>) -> Vec<Owner> {
     let of = |run: &Run| match batch.tickets(run) {
         [] => Vec::from_iter(run.indices.iter().map(|index| Owner::Set(run.set, index))),
@@ -107,6 +110,7 @@ pub fn check_rebuild(choices: &[u8]) {
     }
 }
 
+/// Builds a batch of up to 64 records of several callers, and the list of what it must contain.
 fn fill(choices: &mut Choices<'_>, pool: &mut BatchPool) -> (Batch, Vec<Pending>) {
     let mut batch = Batch::new(pool);
     let time = (actor_kit::now(), WALL_CLOCK);
@@ -129,6 +133,7 @@ fn fill(choices: &mut Choices<'_>, pool: &mut BatchPool) -> (Batch, Vec<Pending>
     (batch, pending)
 }
 
+/// Compresses the batch, if the next choice is the id of a codec.
 fn compress(batch: &mut Batch, choices: &mut Choices<'_>, pool: &mut BatchPool) {
     if let Some(codec) =
         Compression::from_id(choices.below(8) as u8).filter(|it| *it != Compression::None)

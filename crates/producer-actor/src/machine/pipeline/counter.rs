@@ -1,4 +1,7 @@
 //! A partition's sequence numbers.
+//!
+//! An epoch is *spent* in a partition once it may number no further batch there. The
+//! pipeline decides when that is.
 
 use crate::machine::identity::{Mode, ProducerId, Session};
 
@@ -29,6 +32,7 @@ impl Sequence {
 /// What a partition lacks before it can number another batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::machine) enum Lack {
+    /// No broker has assigned a producer id yet, or the partition has spent the id's last epoch.
     ProducerId,
     /// No transaction is running.
     Transaction,
@@ -39,6 +43,7 @@ pub(in crate::machine) enum Lack {
 /// The sequence number that a partition's next new batch gets.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) enum Counter {
+    /// The partition has had no batch with sequence numbers.
     #[default]
     Unused,
     /// No transmission that a broker may append has had this number, or a later one.
@@ -58,6 +63,7 @@ impl Counter {
             Mode::Transactional(Some(Session { producer, .. })) => match self {
                 Self::Next(next) if next.producer == producer => Ok(Some(next)),
                 Self::Spent(spent) if spent == producer => Err(Lack::Epoch),
+                // The partition has had no batch in the session's epoch.
                 _ => Ok(Some(Sequence::start(producer))),
             },
         }

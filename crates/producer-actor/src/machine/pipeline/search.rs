@@ -10,6 +10,10 @@
 //! If the broker has rejected every record of the batch, the next batch in doubt is sent unchanged, as a *probe*. The broker
 //! acknowledges it only if it has the batch before it. Otherwise the probe is out of order, and the gap has kept it and all later
 //! batches out of the log. This assumes that the broker does not accept a late copy of a record that it has just rejected.
+//!
+//! A batch is *in doubt* if the broker may have appended it without the producer knowing. A *round*
+//! is one attempt for each batch in flight. A batch *has gaps* if some of its records have their
+//! results already, and a rebuild omits those.
 
 use kafka_types::ErrorCode;
 
@@ -34,7 +38,9 @@ pub(super) struct Search {
 pub(in crate::machine) struct Undecidable;
 
 impl Pipeline {
-    /// Divides the first batch further if it is a part that awaits its attempt, and has smaller parts that can be sent.
+    /// Divides the first batch further if it is a part that awaits its attempt, and has smaller
+    /// parts that can be sent. Each has at most `limit` bytes, and the first at most
+    /// `first_records` records.
     pub(in crate::machine) fn shrink_part(
         &mut self,
         pool: &mut BatchPool,
@@ -47,6 +53,8 @@ impl Pipeline {
                 && first.batch.len() > 1
                 && !first.batch.has_gaps()
         });
+        // The division may have to shorten the first part to one record, so no transmission in
+        // doubt may end there.
         let is_safe = |search: &Search| search.ends.iter().all(|end| *end != search.start.after(1));
         if is_divisible && self.search.as_deref().is_none_or(is_safe) {
             self.divide_first(pool, limit, first_records)
@@ -54,7 +62,10 @@ impl Pipeline {
         }
     }
 
-    /// Between rounds, replaces the first batch with the result of its [rebuild](super::Batch::rebuild).
+    /// Between rounds, replaces the first batch with the result of its
+    /// [rebuild](super::Batch::rebuild): parts of at most `limit` bytes, of which the first has at
+    /// most `first_records` records. After an error, the caller must release all batches from the
+    /// pipeline.
     pub(in crate::machine) fn divide_first(
         &mut self,
         pool: &mut BatchPool,
@@ -85,6 +96,8 @@ impl Pipeline {
         if let Some(start) = whole.sequence {
             let ends = Vec::new();
             let search = self.search.get_or_insert(Box::new(Search { start, ends }));
+            // A part with no attempt of its own in doubt is not in the log, so another may end
+            // there.
             if whole.fate == Fate::InDoubt {
                 search.ends.push(start.after(whole.batch.len()));
             }

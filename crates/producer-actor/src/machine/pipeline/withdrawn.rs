@@ -15,6 +15,9 @@
 //! An *output* is a record that a processor writes for one of its input records. The processor
 //! *withdraws* an output that must no longer be written, for example because its input partition
 //! was revoked.
+//!
+//! A batch is *in doubt* if the broker may have appended it without the producer knowing. It *has
+//! gaps* if some of its records have their results already, as withdrawn outputs do.
 
 use std::sync::Arc;
 
@@ -56,6 +59,8 @@ impl Pipeline {
         self.substitute().is_some_and(|batch| batch.id() == id)
     }
 
+    /// The tickets of all outputs in the pipeline that have no result, in order. A ticket names an
+    /// output's input record.
     fn pending_tickets(&self) -> impl Iterator<Item = Ticket> {
         self.sent.iter().flat_map(|it| it.batch.pending_tickets())
     }
@@ -92,7 +97,8 @@ impl Pipeline {
         !substitute.pending_tickets().eq(first_remaining)
     }
 
-    /// Between rounds, leaves the withdrawn outputs out of the next attempt.
+    /// Between rounds of attempts, leaves the withdrawn outputs out of the next one. After an
+    /// error, the caller must release all batches from the pipeline.
     pub(in crate::machine) fn omit_withdrawn(
         &mut self,
         pool: &mut BatchPool,
@@ -106,6 +112,7 @@ impl Pipeline {
             let can_substitute = self.search.is_none() && self.sent[0].sequence.is_some();
             match self.unused_length(&earlier.batches) {
                 Some(length) if can_substitute => self.add_substitute(pool, earlier, length),
+                // No substitute can be in the log, so a search can take over.
                 _ if earlier.batches.is_empty() => {
                     self.divide_first(pool, usize::MAX, usize::MAX)?
                 }
@@ -161,6 +168,8 @@ impl Pipeline {
         unused.min_by_key(|length| later_starts.contains(length))
     }
 
+    /// Begins the attempt for the latest substitute, if there is one. It counts as the attempt of
+    /// the first batch.
     pub(super) fn transmit_substitute(&mut self) -> Option<Transmission> {
         let substitutes = self.substitutes.as_mut()?;
         let batch = substitutes.batches.last_mut()?;
@@ -177,6 +186,8 @@ impl Pipeline {
     /// removed from their original batches, and it is returned with only those.
     pub(super) fn substitute_acknowledged(&mut self) -> Option<Batch> {
         let mut batch = self.substitutes.take()?.batches.pop()?;
+        // Outputs may have been withdrawn since the copy was made. Those that remain are the first
+        // ones of the pipeline, in the same order.
         let is_pending = {
             let mut pending = self.pending_tickets().peekable();
             let own = batch.pending_tickets();
@@ -189,6 +200,8 @@ impl Pipeline {
             written -= sent.batch.take_first(written).len();
             sent.attempt = Attempt::Due;
         }
+        // The broker has the substitute under the first number, so it has none of the original
+        // batches.
         self.rule_out_all();
         Some(batch)
     }

@@ -12,6 +12,9 @@
 //! Like Java, `Drain` waits for the responses. If one is missing, `Fence` makes the coordinator abort as it does at a
 //! timeout, with markers whose higher epoch rejects the late batch. That request would also abort a successor's
 //! transaction, so `CheckEpoch` precedes each attempt.
+//!
+//! A *successor* is another instance that has acquired the transactional id. `Probe` repeats the
+//! abort with the next epoch, to tell a successor from the coordinator's own abort.
 
 use super::{Active, Evidence, Step, Transactions};
 use crate::FatalError;
@@ -21,7 +24,10 @@ impl Evidence {
     /// The first step of the abort; `None` while it waits for a batch in flight. `is_writing` says
     /// whether there is such a batch, and `may_wait` whether there is time to wait for it.
     pub(super) const fn after_drain(&self, is_writing: bool, may_wait: bool) -> Option<Step> {
-        // A commit follows the acknowledgement of every batch, so a leader recognizes a late copy by its sequence number.
+        // No write needs a fence in two cases. Without a successful `Add` request, either the
+        // protocol is version 2, whose markers have a higher epoch, or nothing was written. And a
+        // commit follows the acknowledgement of every batch, so a leader recognizes a late copy by
+        // its sequence number.
         if self.last_add.is_none() || self.may_have_ended {
             Some(Step::Abort)
         } else if self.lost_write || (is_writing && !may_wait) {
@@ -55,6 +61,7 @@ impl Transactions {
             && !evidence.has_probed
         {
             let is_aborting = matches!(self.step, Step::Abort | Step::CheckEpoch);
+            // The transaction was open, and no EndTxn of this producer can have ended it.
             let stayed_open = evidence.opened && !evidence.may_have_ended;
             // Besides the timeout, a delayed InitProducerId of our own makes the coordinator abort.
             let may_have_been_open = evidence.may_have_opened || evidence.lost_response;
@@ -65,10 +72,14 @@ impl Transactions {
             };
             if can_probe {
                 evidence.has_probed = true;
+                // Outside the abort, the rejected request is InitProducerId, and the next epoch may
+                // be a successor's.
                 evidence.may_share_epoch = !is_aborting;
                 self.enter(Step::Probe);
                 return;
             }
+            // The responses fit both a timeout and a successor. Only InitProducerId can tell which
+            // it was.
             if is_aborting && may_have_been_open {
                 return self.start_init();
             }

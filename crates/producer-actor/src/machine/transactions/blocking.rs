@@ -1,6 +1,8 @@
 //! Limits how long an application waits in `begin`, `commit` and `abort`, as Java does with `max.block.ms`.
 //!
 //! The call returns what is known by then. The machine continues to settle the transaction, and the next one waits for that.
+//!
+//! A transaction is *settled* once it is known to have ended at its coordinator.
 
 use std::time::Instant;
 
@@ -25,6 +27,7 @@ pub(super) enum Caller {
 }
 
 impl Caller {
+    /// Restarts the wait of a blocked caller, because a broker has acknowledged something.
     pub(super) const fn note_progress(&mut self, now: Instant) {
         if let Self::BlockedSince(since) = self {
             *since = now;
@@ -61,8 +64,10 @@ impl Transactions {
     fn note_stall(&mut self, now: Instant) {
         self.stalled_since = match self.active.as_ref().map(|active| active.caller) {
             Some(Caller::BlockedSince(since)) => Some(since),
+            // An application that keeps its transaction open causes no stall.
             Some(Caller::WithoutDeadline) => None,
             None if self.calls.is_empty() && self.unsettled.is_none() => None,
+            // The producer is acquiring the id, or an earlier transaction is not over yet.
             Some(Caller::Returned) | None => self.stalled_since.or(Some(now)),
         };
     }
@@ -79,10 +84,12 @@ impl Transactions {
         let after = writer.config.intake.max_transaction_block();
         let last = self.retried_error(writer).map(Box::new);
         if let Some(Caller::BlockedSince(_)) = self.active.as_ref().map(|active| active.caller) {
+            // No EndTxn has been sent, so the transaction can still be aborted for certain.
             if self.step < Step::Commit {
                 let cause = AbortCause::Transient(TransientCause::Blocked { after, last });
                 self.fail(writer, TransactionError::Aborted(cause));
             }
+            // The commit continues, and may succeed after the call has returned.
             let is_undecided = self.step == Step::Commit;
             self.report(writer, is_undecided.then_some(TransactionError::Unknown));
         } else if let Some((call, _)) = self.calls.pop_back() {

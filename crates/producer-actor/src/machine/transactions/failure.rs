@@ -1,4 +1,7 @@
 //! Classifies the errors of a transaction's requests (KIP-1050).
+//!
+//! A code is *unexplained* if it is retried although the protocol defines no meaning for it. It is
+//! *ambiguous* if it becomes final when it lasts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,6 +49,7 @@ const fn is_recoverable(code: ErrorCode) -> bool {
         || code.is_unexplained()
 }
 
+/// Whether the code says that the member's identity in its group is not current.
 const fn is_membership(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -133,6 +137,8 @@ impl RequestFailure {
             _ if api == ApiKey::InitProducerId && is_fenced(code) => {
                 TransactionError::Fatal(FatalError::Fenced)
             }
+            // These requests belong to no transaction that an abort could cure, so they are
+            // repeated.
             _ if is_recoverable(code) && outside_transaction => return Self::Retry(source),
             // These codes show nothing about the transaction's state, and EndTxn must reach a result.
             _ if code.is_unexplained() && api == ApiKey::EndTxn => return Self::Retry(source),
@@ -146,6 +152,7 @@ impl RequestFailure {
     }
 
     /// The failure of AddPartitionsToTxn or TxnOffsetCommit; `None` if no partition was rejected.
+    /// `feed` tells a processor's transaction from an application's.
     pub(super) fn of_partitions(
         call: &Call,
         feed: Option<Feed>,
@@ -156,6 +163,8 @@ impl RequestFailure {
         // another partition has failed.
         let (partition, &code) = rejected.iter().max_by_key(|(_, code)| match **code {
             ErrorCode::OPERATION_NOT_ATTEMPTED => 0,
+            // The arms below can end the transaction for these codes, so a retriable one must not
+            // hide them.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             | ErrorCode::UNKNOWN_TOPIC_ID
             | ErrorCode::OFFSET_METADATA_TOO_LARGE => 2,

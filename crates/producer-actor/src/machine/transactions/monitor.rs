@@ -24,6 +24,7 @@ pub(super) struct WriteMonitor {
     blamed: BTreeMap<Destination, Unavailable>,
     /// When the writes began, until they end.
     pub(super) writing_since: Option<Instant>,
+    /// `transaction.timeout.ms`.
     timeout: Duration,
 }
 
@@ -60,6 +61,7 @@ impl WriteMonitor {
         settled: &Settled,
         report: &mut WriteReport,
     ) -> bool {
+        // The last record has its result, so the writes have ended.
         if !writer.has_records()
             && let Some(since) = self.writing_since.take()
         {
@@ -131,6 +133,7 @@ impl WriteMonitor {
                     let is_unwritable = writer
                         .policy_of(queue)
                         .is_some_and(|policy| policy != UnwritableTopic::Fail);
+                    // Any other partition must have failed repeatedly, and for long enough.
                     let has_lasted = queue.failures > 1 && writer.now - failing.since >= longest;
                     is_unwritable || is_suspect || has_lasted
                 }
@@ -152,6 +155,8 @@ impl WriteMonitor {
         for id in blamed {
             let queue = &writer.queues[id];
             let (to, mut found) = by_destination(unavailable(writer, &queue.destination));
+            // Each abort empties the queue, so a suspect carries its failures from one transaction
+            // to the next.
             let earlier = writer.suspects.get(&to);
             let earlier_since = earlier.and_then(|suspect| suspect.ambiguous_since);
             let earlier_failures = earlier.map_or(0, |suspect| suspect.failures);
@@ -163,6 +168,8 @@ impl WriteMonitor {
             let has_lasted = found
                 .ambiguous_since
                 .is_some_and(|since| writer.now - since >= limit);
+            // `retries_end` is `None` if the policy makes the records wait, or if a request is in
+            // flight.
             if has_lasted
                 && writer.retries_end(queue).is_some()
                 && let Some(error) = &found.error

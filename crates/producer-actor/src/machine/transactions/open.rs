@@ -14,6 +14,7 @@ use crate::{AbortCause, InputOffset, Member, TransactionError};
 /// How the application ends an open transaction.
 #[derive(Debug)]
 pub(crate) enum Ending {
+    /// Commits the records, and the offsets of the inputs that this group member has read, if any.
     Commit(Option<(Member, BTreeMap<TopicPartition, InputOffset>)>),
     Abort(AbortCause),
 }
@@ -42,7 +43,10 @@ impl Transactions {
     /// an abort has no effect.
     pub(in crate::machine) fn end(&mut self, writer: &mut Writer, call: CallId, ending: Ending) {
         self.follow_records(writer);
+        // If the outcome of this transaction is unknown, its handle has now been dropped, and the
+        // next one may begin.
         self.unsettled.take_if(|unsettled| *unsettled == call);
+        // The transaction may not have begun yet, as when the future of `begin` is dropped.
         let requested = TransactionError::Aborted(AbortCause::Requested);
         self.dismiss(writer, &requested, |waiting, _| waiting == call);
         let is_open = self.takes_records();
@@ -53,6 +57,7 @@ impl Transactions {
             active.caller = Caller::BlockedSince(writer.now);
         }
         match ending {
+            // The transaction has failed, or its commit has been requested.
             _ if !is_open => {}
             Ending::Abort(cause) => self.fail(writer, TransactionError::Aborted(cause)),
             Ending::Commit(inputs) => {
@@ -61,6 +66,7 @@ impl Transactions {
                 active.offsets = requests::by_identification(offsets.unwrap_or_default());
                 let was_unused = active.feed == Feed::Unused;
                 active.feed = Feed::Complete;
+                // The brokers know nothing of an empty transaction, so it needs no request.
                 if was_unused && active.offsets.is_empty() {
                     self.finish(writer);
                 }
@@ -79,6 +85,7 @@ impl Transactions {
             let duration = streak.duration(now, self.is_active())?;
             Some((duration, streak.error.to_string()))
         });
+        // The condition that has lasted longer is reported.
         status.transaction_error = retried.max(failed);
     }
 }

@@ -1,4 +1,8 @@
 //! How a transaction reacts to the results of its records.
+//!
+//! An *isolating* transaction reports the records and partitions that have made it fail. Only such
+//! a transaction has a *monitor*, which finds them. It continues to write after a *rejected*
+//! record, which is one that is itself the cause of its failure.
 
 use std::collections::BTreeMap;
 
@@ -60,10 +64,12 @@ impl Transactions {
         }
         let error = match settled.cause() {
             Some(Cause::Write(error) | Cause::InDoubt(error)) if !is_rejected => {
+                // An application's records have receipts, and no index in a list of the caller's.
                 let listed = settled.runs.first().filter(|run| run.receipts.is_none());
                 let index = listed.map_or(0, |run| run.indices.first());
                 failure::of_output(&self.config.id, SendFailure::new(index, *error.clone()))
             }
+            // The record has expired, or the producer is closing.
             Some(_) if !is_rejected => {
                 TransactionError::Aborted(AbortCause::Incomplete(EXPIRED.into()))
             }
@@ -95,6 +101,8 @@ impl Transactions {
             let queue = writer.queues.find(partition.topic(), partition.partition());
             (queue, error)
         }));
+        // The topic's policy can make denied records wait, or let an isolating transaction report
+        // them as rejected.
         let is_fatal = |(_, error): &(_, ProduceError)| {
             !(writer.is_retried(error) || (writer.is_rejection(error) && monitor.is_some()))
         };

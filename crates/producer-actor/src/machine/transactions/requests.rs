@@ -10,6 +10,7 @@ use kafka_types::{ErrorCode, Peer, TopicPartition};
 use crate::machine::{ProducerId, Session};
 use crate::{InputOffset, Member};
 
+/// A request, with the broker that gets it and the time that it may take.
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
     pub(crate) peer: Peer,
@@ -22,6 +23,7 @@ pub(crate) struct Call {
 #[derive(Debug, Clone)]
 pub(crate) enum Request {
     FindTransactionCoordinator,
+    /// FindCoordinator, with the group id.
     FindGroupCoordinator(Arc<str>),
     /// InitProducerId, with the producer id whose epoch is to be bumped, and the transaction
     /// timeout.
@@ -29,7 +31,9 @@ pub(crate) enum Request {
     AddPartitions(ProducerId, Vec<TopicPartition>),
     /// AddOffsetsToTxn, with the group id.
     AddOffsets(ProducerId, Arc<str>),
+    /// TxnOffsetCommit.
     CommitOffsets(Session, Member, Arc<BTreeMap<TopicPartition, InputOffset>>),
+    /// EndTxn, which aborts unless `commit` is set.
     End {
         session: Session,
         commit: bool,
@@ -87,10 +91,13 @@ pub(super) fn by_identification(
 
 #[derive(Debug)]
 pub(crate) enum Response {
+    /// The success of FindCoordinator.
     Coordinator(Peer),
     /// The success of InitProducerId, or of EndTxn in protocol version 2.
     Session(Session),
+    /// The code of each partition of AddPartitionsToTxn or TxnOffsetCommit.
     Partitions(BTreeMap<TopicPartition, ErrorCode>),
+    /// The success of AddOffsetsToTxn, or of EndTxn in protocol version 1.
     Done,
     Error(ErrorCode),
 }

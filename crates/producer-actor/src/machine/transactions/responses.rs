@@ -1,4 +1,8 @@
 //! How a transaction reacts to the coordinators' responses.
+//!
+//! `Step` describes the steps, and the module `abort` the order of those after a failure. A
+//! *session* is the producer id and epoch that the coordinator has assigned. A *successor* is
+//! another instance that has acquired the transactional id.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +28,8 @@ impl Transactions {
             return;
         };
         self.record_evidence(&call, &response);
+        // A known broker has responded, so later lookups need not fall back to the bootstrap
+        // servers.
         if response.is_ok()
             && call.peer.node.is_some()
             && call.request.api() == ApiKey::FindCoordinator
@@ -55,6 +61,7 @@ impl Transactions {
                 if self.split_offsets(&call.request, &rejected) {
                     return;
                 }
+                // The topic may have been deleted, so its next record must look it up again.
                 for (partition, code) in &rejected {
                     if *code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
                         writer.forget_topic(partition.topic());
@@ -72,6 +79,8 @@ impl Transactions {
                     RequestFailure::of_partitions(&call, feed, rejected)
                 }
             }
+            // The steps after `Commit` settle a failure, and must find out who has raised the
+            // epoch. In an earlier step, the same code only makes the transaction fail.
             Ok(Response::Error(code)) if is_fenced(code) && self.step > Step::Commit => {
                 return self.fenced(writer);
             }
@@ -80,6 +89,8 @@ impl Transactions {
                 writer.cluster.avoid(&call.peer);
                 self.forget_coordinator(&call);
                 let is_lookup = call.request.api() == ApiKey::FindCoordinator;
+                // One misconfigured broker must not fail the call, so even a permanent error is
+                // retried at the others.
                 if is_lookup && !writer.tried_all_peers(self.failures) {
                     Some(RequestFailure::Retry(source))
                 } else {
@@ -103,6 +114,8 @@ impl Transactions {
             Some(RequestFailure::End(error)) => match self.step {
                 // There may be nothing to abort. InitProducerId shows whether the failure lasts.
                 Step::Abort | Step::CheckEpoch => self.start_init(),
+                // The coordinator has no aborted transaction at the next epoch. `fenced` probes
+                // only once, and now draws its conclusion.
                 Step::Probe if matches!(error, TransactionError::Aborted(_)) => self.fenced(writer),
                 Step::Probe | Step::Fence | Step::Init => self.stop(writer, error),
                 _ => self.fail(writer, error),
@@ -170,6 +183,7 @@ impl Transactions {
     fn succeeded(&mut self, writer: &mut Writer, request: Request) {
         let is_v1 = self.is_v1();
         if matches!(self.step, Step::Fence | Step::Init) {
+            // If a successor may have got the same epoch, a second InitProducerId moves past it.
             self.needs_init = match &mut self.active {
                 Some(active) => std::mem::take(&mut active.evidence.may_share_epoch),
                 None => false,
@@ -189,6 +203,7 @@ impl Transactions {
             active.caller.note_progress(writer.now);
         }
         if let Request::AddPartitions(..) | Request::AddOffsets(..) = request {
+            // `Step::CheckEpoch` repeats this request.
             active.evidence.last_add = Some(request.clone());
         }
         if let Request::AddPartitions(_, partitions) = request
@@ -207,12 +222,15 @@ impl Transactions {
             Step::CheckEpoch => self.step = Step::Fence,
             Step::Abort => self.start_init(),
             Step::Probe => {
+                // The abort has succeeded at the next epoch, so InitProducerId must name that one.
                 self.session = self.session.map(Session::with_next_epoch);
                 self.start_init();
             }
             // Version 1 keeps the epoch, so a delayed request would act on the next transaction (KAFKA-17754).
             Step::Commit if is_v1 && active.evidence.lost_response => self.start_init(),
             Step::Commit => self.finish(writer),
+            // The transaction has failed while the request was in flight. Its next step is the
+            // drain.
             _ if active.error.is_some() => {}
             Step::AddOffsets => {
                 self.enter(Step::CommitOffsets);
@@ -285,6 +303,7 @@ impl Transactions {
         self.failures = self.failures.saturating_add(1);
     }
 
+    /// Makes the next request look up the coordinator that `call` was meant for.
     fn forget_coordinator(&mut self, call: &Call) {
         match call.request {
             Request::CommitOffsets(..) | Request::FindGroupCoordinator(_) => {
@@ -299,11 +318,13 @@ impl Evidence {
     /// Recognizes the coordinator's own abort in the responses to EndTxn, in protocol version 2.
     fn note_end(&mut self, is_commit: bool, response: &Response) {
         match (is_commit, response) {
+            // The coordinator rejects the commit of a transaction that it has aborted.
             (true, Response::Error(ErrorCode::INVALID_TXN_STATE)) => {
                 self.verdict = Verdict::Aborted
             }
             // Since KAFKA-20785, that abort has the same code as a successor. But a successor fences our following abort too.
             (true, Response::Error(code)) if is_fenced(*code) => self.is_commit_fenced = true,
+            // The abort was not fenced, so the newer epoch was not a successor's.
             (false, Response::Session(_) | Response::Error(ErrorCode::INVALID_TXN_STATE))
                 if self.is_commit_fenced =>
             {

@@ -2,6 +2,10 @@
 //!
 //! Like Java, the producer repeats a commit until the coordinator reports a result, even beyond the transaction's
 //! timeout.
+//!
+//! An *isolating* transaction reports the records and partitions that have made it fail, which its
+//! *monitor* finds. In the step `Route`, a transaction waits for the partitions of its records, and
+//! the brokers know nothing of it. In `Drain`, a failed one waits for its Produce responses.
 
 use std::time::{Duration, Instant};
 
@@ -38,9 +42,12 @@ impl Transactions {
         if !is_timed || (self.step == Step::Route && is_excused()) {
             return None;
         }
+        // The timeout of an application's transaction begins with its first record.
         if active.feed == Feed::Unused {
             return None;
         }
+        // A transaction with a rejected record cannot commit. If the brokers do not know it yet, it
+        // ends at once. Otherwise it gets some time to find further such records.
         let limit = match active.rejection() {
             Some(_) if self.step == Step::Route => Duration::ZERO,
             Some(_) => SEARCH_TIME.min(self.config.timeout / 2),
@@ -74,6 +81,7 @@ impl Transactions {
     /// Ends what has reached its [`deadline`](Self::deadline), and an isolating transaction that should not wait for it.
     pub(super) fn expire(&mut self, writer: &mut Writer) {
         let throttled_until = self.throttled_until(writer);
+        // The timeout begins only when a throttle that delays the transaction's start has ended.
         if let Some(active) = &mut self.active
             && self.step == Step::Route
             && let Some(until) = throttled_until
@@ -82,6 +90,7 @@ impl Transactions {
         }
         let deadline = self.deadline(writer);
         let is_due = deadline.is_some_and(|deadline| deadline <= writer.now);
+        // The abort after a fatal error has not succeeded in time, and is abandoned.
         if is_due && let Some((error, _)) = self.fatal().cloned() {
             return self.stop_permanently(writer, error);
         }
@@ -114,6 +123,8 @@ impl Transactions {
         }
     }
 
+    /// What holds up the transaction: a request to a coordinator, or else a partition that is being
+    /// retried, or else a quota.
     pub(in crate::machine) fn retried_error(&self, writer: &Writer) -> Option<RetriedError> {
         // The failures of the abort must not hide its cause from a caller that stops waiting.
         let own = match self.fatal() {

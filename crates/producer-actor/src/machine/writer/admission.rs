@@ -1,6 +1,12 @@
 //! Appends each record to the open batch of its partition.
 //!
 //! An application's record needs [room](super::memory). A processor and the caller of a list bound their memory themselves.
+//!
+//! A batch is *open* while it takes records. A *set* is the records that one caller waits for, and
+//! a *run* is the part of a set that is consecutive in one batch. A *list* is the records of one
+//! `send_all` call. An application's set has one *promise*, which passes the results to the
+//! *receipt* of each record. An *output* is a record that a processor writes for an input record,
+//! which its *ticket* names.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -38,6 +44,7 @@ pub(crate) struct AdmittedOutput {
     /// When the machine must advance to send or expire the record; `None` if the record changes
     /// nothing about that.
     pub(crate) due: Option<Instant>,
+    /// Whether the processor can expect an acknowledgement.
     pub(crate) prospect: Prospect,
 }
 
@@ -67,6 +74,7 @@ impl Writer {
             "buffer.memory",
         )?;
 
+        // An earlier sender that waits for memory must be admitted first.
         let Precedence::After(reserved) = precedence else {
             return Err(Cause::Full);
         };
@@ -113,13 +121,15 @@ impl Writer {
         self.results.pending += 1;
         let due = self.push(id, entry, limit);
         let queue = &mut self.queues[id];
+        // The record may need a run of its own once it moves to its partition. The set's first
+        // record has one already.
         if queue.destination.partition.is_none() && (1..ASSUMED_PARTITIONS).contains(&index) {
             self.held += queue.reserve_run();
         }
         Ok((receipt, due))
     }
 
-    /// Like [`admit`](Self::admit), for a processor's output.
+    /// Admits a processor's output, regardless of the memory.
     pub(crate) fn admit_output(&mut self, ticket: Ticket, record: View<'_>) -> AdmittedOutput {
         let mut entry = Entry::new(record, CallId::OUTPUTS, 0, (self.now, self.wall));
         entry.ticket = Some(ticket);
@@ -186,7 +196,8 @@ impl Writer {
         PackedMessages::visit(packed, admit);
     }
 
-    /// Admits a record regardless of the memory. It fails at once, and gets no queue, if no broker could accept it.
+    /// Admits a record regardless of the memory. Returns its queue, and when the machine must
+    /// advance. The record fails at once, and gets no queue, if no broker could accept it.
     fn admit_unbounded(&mut self, entry: Entry<'_>) -> (Option<QueueId>, Option<Instant>) {
         self.results.pending += 1;
         let code = match (entry.record.size(), entry.record.timestamp) {
@@ -233,6 +244,9 @@ impl Writer {
         };
         topic.used = now;
         let latency = |node: &NodeId| self.brokers.get(node)?.latency;
+        // This rates a partition for a record without a key. `fastest` is the shortest latency
+        // among the topic's leaders. A suspect is a partition that has failed an earlier
+        // transaction.
         let rank_of = |partition, leader: Option<NodeId>, fastest| {
             let queue = self.queues.find(name, partition).map(|id| &self.queues[id]);
             let broker = leader.and_then(|node| self.brokers.get(&node));

@@ -1,4 +1,9 @@
 //! Decides whether a partition backs off or fails, and applies [`UnwritableTopic`] to a topic that is missing or denied.
+//!
+//! An *isolating* transaction reports the records and partitions that have made it fail. A
+//! partition's *pipeline* has its batches that are in flight or *in doubt*, which means that the
+//! broker may have appended them. An *ambiguous* error, such as a missing topic, is retried, but
+//! becomes final if it lasts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +44,8 @@ impl Writer {
     pub(in crate::machine) fn is_retried(&self, error: &ProduceError) -> bool {
         match (self.policy_for(error), error) {
             (Some(UnwritableTopic::Wait), _) => true,
+            // A new topic takes time to reach every broker, so it is retried unless it has recently
+            // been missing for a whole delivery timeout.
             (Some(UnwritableTopic::Reject), ProduceError::UnknownTopic { topic }) => self
                 .missing_topics
                 .get(topic)
@@ -72,6 +79,7 @@ impl Writer {
         queue.state = QueueState::BackingOff(now + backoff);
         queue.failures = queue.failures.saturating_add(1);
         let earlier = queue.failing.take();
+        // Only the first failure of a series is logged.
         if earlier.is_none() {
             self.effects.push(Effect::Retrying(error.clone()));
         }
@@ -90,15 +98,16 @@ impl Writer {
 
     /// Fails all records of a queue that has no request in flight.
     pub(in crate::machine) fn fail_queue(&mut self, id: QueueId, error: &ProduceError) {
+        // The topic is remembered as missing, so that its later records fail after one lookup.
         if let ProduceError::UnknownTopic { topic } = error
             && self.is_rejection(error)
         {
-            let memory = self
+            let remembered_for = self
                 .config
                 .metadata_max_age
                 .max(self.config.delivery_timeout);
             self.missing_topics.retain(|_, until| self.now < *until);
-            if let Some(until) = self.now.checked_add(memory) {
+            if let Some(until) = self.now.checked_add(remembered_for) {
                 self.missing_topics.insert(Arc::clone(topic), until);
             }
         }
@@ -122,6 +131,7 @@ impl Writer {
     /// Fails the records of each partition in which the transaction has no sequence numbers left,
     /// because a batch in doubt was given up. That aborts the transaction.
     pub(super) fn fail_spent_epochs(&mut self) {
+        // Without transactions, the producer starts a new epoch by itself.
         if self.identity.epochs() == Epochs::Producer {
             return;
         }

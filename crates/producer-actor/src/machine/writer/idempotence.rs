@@ -21,6 +21,7 @@ const PRODUCER_ID_RETRIES: u32 = 10;
 /// The InitProducerId requests. Any broker can assign an id, so they go to the brokers in rotation.
 #[derive(Debug, Default)]
 pub(super) struct IdRequests {
+    /// The brokers whose responses are pending.
     in_flight: BTreeSet<NodeId>,
     /// The broker of the latest request, and when another one is tried if it has not responded.
     latest: Option<(NodeId, Instant)>,
@@ -81,6 +82,7 @@ impl Writer {
         response: Wire<Result<ProducerId, ErrorCode>>,
     ) {
         self.id_requests.in_flight.remove(&node);
+        // Another broker has assigned an id meanwhile.
         if self.identity.mode != Mode::Idempotent(None) {
             return;
         }
@@ -98,6 +100,7 @@ impl Writer {
                 return;
             }
             Ok(Err(code)) => code,
+            // A broker that lacks InitProducerId refuses idempotence, like one that denies it.
             Err(WireError::UnsupportedVersion { .. }) if !is_needed => {
                 ErrorCode::UNSUPPORTED_VERSION
             }

@@ -1,4 +1,8 @@
 //! What the writer needs before it can send a batch: the leader and a connection.
+//!
+//! A *lookup* is a Metadata request. If it gets no response in time, a *failover* replaces it with
+//! one to another broker. A queue's *pipeline* has its batches that are in flight or *in doubt*,
+//! which means that the broker may have appended them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +24,8 @@ const MAX_FAILOVER_DOUBLINGS: u32 = 6;
 
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
+    /// The requests without a result, including replaced ones, with their brokers and the times at
+    /// which they were sent.
     in_flight: BTreeMap<RequestId, (Address, Instant)>,
     /// The request whose response counts, and when another one replaces it.
     current: Option<(RequestId, Instant)>,
@@ -74,6 +80,8 @@ impl Writer {
                 topic.updated = now;
                 self.lookups.stale.insert(Arc::clone(name));
             }
+            // This runs whenever the machine advances, so the partition that gets the records
+            // without a key may have become slow or unavailable.
             topic.spread.doubt_turn();
             has_records || now - topic.used < max_age
         });
@@ -100,11 +108,14 @@ impl Writer {
             None if !is_due => None,
             None => self.next_peer(),
             Some((_, failover)) if self.now < failover => None,
+            // The current request is overdue. Only a broker that has no lookup pending can replace
+            // it.
             Some(_) => self.cluster.next_peer(&self.config.bootstrap, is_free),
         };
         let Some(peer) = peer else { return };
         let id = self.request_id();
         let lookups = &mut self.lookups;
+        // A request also includes the stale topics of the one that it replaces.
         lookups.refreshing.append(&mut lookups.stale);
         let mut topics = lookups.refreshing.clone();
         for id in waiting {
@@ -192,11 +203,13 @@ impl Writer {
             && response.is_ok()
         {
             lookups.round_trip.observe(self.now - sent);
+            // The success of the current request resets this value below.
             if self.cluster.awaits_lookup() {
                 lookups.late_response = self.now - sent;
             }
         }
         let is_current = lookups.current.is_some_and(|(current, _)| current == id);
+        // The request has been replaced, and the queues wait for the later one.
         if !is_current {
             return;
         }
@@ -232,10 +245,14 @@ impl Writer {
             }
             let code = match (topics.get(&to.topic), self.missing_partition(queue)) {
                 (Some(Err(code)), _) => *code,
+                // The topic lacks the partition. `topic_described` has failed the records that may
+                // not wait for it to appear.
                 (_, Some(error)) if queue.pipeline.is_empty() => {
                     self.back_off(id, error);
                     continue;
                 }
+                // The missing partition has batches in flight or in doubt, and is treated like a
+                // missing topic.
                 (_, Some(_)) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                 (_, None) => ErrorCode::LEADER_NOT_AVAILABLE,
             };
@@ -266,6 +283,7 @@ impl Writer {
             let queue = &self.queues[id];
             let to = &queue.destination;
             let error = ProduceError::from_wire(&to.topic, source);
+            // The attempts of earlier transactions count too, because each abort empties the queue.
             let earlier = self.suspects.get(to).map_or(0, |suspect| suspect.failures);
             let failures = queue.failures.saturating_add(earlier);
             if error.is_transient() || !self.tried_all_peers(failures) {
@@ -334,6 +352,7 @@ impl Writer {
     fn fail_overtaken(&mut self, id: QueueId) {
         let to = &self.queues[id].destination;
         let is_placed = to.partition.is_some();
+        // No record for another partition has followed the sets from this one on, so they can move.
         let trailing = self.queues.first_trailing_set(to);
         let reason =
             "the topic has fewer partitions than when the record was admitted; send it again";

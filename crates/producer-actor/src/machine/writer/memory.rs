@@ -2,6 +2,10 @@
 //!
 //! A partition admits a record if it then holds no more than was free before, so a stalled one takes about half of the memory. A
 //! topic's records whose partitions are not known yet count as one partition.
+//!
+//! Senders that find no room wait in one *line* per partition, and the intake *reserves* released
+//! memory for them. A queue is *stalled* if its records are not being written: it fails or lacks a
+//! leader, or its leader is silent or throttles it for long.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +51,7 @@ impl Limit {
     }
 }
 
+/// Whether a waiting sender's record fits now, soon, or at no foreseeable time.
 #[derive(Debug)]
 pub(crate) enum Room {
     /// The record takes at most this much.
@@ -58,9 +63,12 @@ pub(crate) enum Room {
 }
 
 impl Writer {
-    /// Whether a record that costs this much fits into a queue that holds `own` bytes.
+    /// Whether a record that costs this much fits into a queue that holds `own` bytes, beside what
+    /// is `reserved` for other senders.
     pub(super) fn fits(&self, own: usize, cost: usize, reserved: Reserved) -> bool {
         let limits = &self.config.intake;
+        // `own` is part of `held`. Counting it twice leaves at least that much free for the other
+        // partitions.
         self.held + reserved.bytes + own + cost <= limits.memory
             && self.results.pending + reserved.records < limits.max_records
             && reserved.share.is_none_or(|share| own + cost <= share)
@@ -90,11 +98,14 @@ impl Writer {
         if queue.is_some_and(|queue| self.is_stalled(queue) || (own > 0 && !is_spread)) {
             return Room::Withheld;
         }
+        // The record can wait only for memory that responses will release.
         let attainable = self.config.intake.memory.saturating_sub(self.stalled());
         match attainable.checked_sub(cost) {
             // Half of an equal share lets the backlogs shrink, and still admits the small records of prompt partitions.
             Some(rest) => Room::Coming(Limit {
                 share: rest / (2 * self.queues.len().max(1)),
+                // If the record would fit into an empty queue, only its topic's backlog is in the
+                // way.
                 topic: self.fits(0, cost, reserved).then(|| Arc::clone(&to.topic)),
             }),
             None => Room::Withheld,

@@ -315,6 +315,7 @@ struct FailedBatch {
     queue: QueueId,
     batch: BatchId,
     records: usize,
+    /// The size before compression.
     size: usize,
     is_compressed: bool,
 }

@@ -3,6 +3,11 @@
 //! An *output* is a record that a processor writes for one of its input records. The processor
 //! *withdraws* an output that must no longer be written, for example because its input partition
 //! was revoked.
+//!
+//! A queue's *pipeline* has its batches that are in flight or *in doubt*, which means that the
+//! broker may have appended them. A *suspect* is a partition that was unavailable in an earlier
+//! transaction. A batch is *open* while it takes records, and a *set* is the records that one
+//! caller waits for.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -21,9 +26,12 @@ use crate::machine::queue::{Queue, QueueId, QueueState};
 use crate::machine::{CompressionTask, Effect, Outgoing};
 
 impl Writer {
-    /// Sends what each queue needs next: a Metadata request, a connection, a producer id or its batches.
+    /// Sends what each queue needs next: a Metadata request, a connection, a producer id or its
+    /// batches. `is_open` says whether a broker has a connection.
     pub(in crate::machine) fn send_requests(&mut self, is_open: &dyn Fn(&Address) -> bool) {
         self.tidy();
+        // The suspects are written first. If one fails again, the transaction has not yet held back
+        // the readers of healthy partitions.
         let is_suspect = |queue: &Queue| self.suspects.contains_key(&queue.destination);
         let has_pending_suspect = self
             .queues
@@ -66,6 +74,7 @@ impl Writer {
             if is_abandoned || queue.pipeline.omit_withdrawn(&mut self.pool).is_err() {
                 queue.requeue(Pipeline::release_all);
             }
+            // The partition has used the id's last epoch, so the producer needs another id.
             if let Some(exhausted) = queue.pipeline.exhausted_producer() {
                 self.identity.retire(exhausted);
             }
@@ -92,8 +101,11 @@ impl Writer {
         let may_send = match pipeline.lack(mode) {
             Some(Lack::Transaction | Lack::Epoch) => false,
             _ if pipeline.is_in_flight() => pipeline.accepts_more(self.now, mode, leader),
+            // `serve` requests the producer id once the batch is due.
             Some(Lack::ProducerId) | None => true,
         };
+        // A processor must first react to its failed outputs, and may write only while its
+        // membership lasts. In protocol version 1, a transaction must have added the partition.
         may_send
             && self.failed_outputs.is_empty()
             && self.window.is_open(self.now)
@@ -113,6 +125,7 @@ impl Writer {
         let mut lingers_until = None;
         for batch in queues.filter_map(Queue::next) {
             bytes += batch.size();
+            // While the memory is full, a large backlog cannot grow by waiting.
             if batch.is_closed || (self.is_full && bytes >= config.batch_size) {
                 backlog = Backlog::Closed;
             } else if backlog == Backlog::Small && bytes >= config.batch_size {
@@ -137,6 +150,7 @@ impl Writer {
         let bytes_in_flight: usize = in_flight.map(|request| request.bytes).sum();
         let max_requests = match self.identity.mode {
             _ if bytes_in_flight >= config.max_in_flight_bytes => 1,
+            // Only sequence numbers keep the order of several requests in flight after a failure.
             Mode::Plain | Mode::Idempotent(None) => 1,
             _ => config.max_in_flight.clamp(1, MAX_IN_FLIGHT),
         };
@@ -180,6 +194,7 @@ impl Writer {
         }
         let limit = broker.request_limit().min(self.config.max_request_size);
         let (ids, bytes) = self.choose(node, ids, limit.min(MAX_REQUEST_BYTES));
+        // The batches must be compressed first.
         if ids.is_empty() {
             return false;
         }
@@ -306,6 +321,7 @@ impl Writer {
         let partition = to.topic_partition()?;
         let mode = self.identity.mode_for(&to.topic);
         let topic = self.cluster.topics.get_mut(&to.topic)?;
+        // Records without a key move on to another partition once this one's batch has left.
         topic.spread.end_turn(to.index());
         let Transmission {
             batch,

@@ -1,4 +1,7 @@
 //! How the writer reacts to Produce responses.
+//!
+//! A partition's *pipeline* has its transmitted batches, and a *round* is one attempt for each of
+//! them. After a round with a failure, `recover` chooses what happens to the batches.
 
 use std::sync::Arc;
 
@@ -53,6 +56,7 @@ impl Writer {
         if self.config.transactions.is_none() {
             broker.gather(self.now, self.lookups.round_trip.shortest());
         }
+        // The response has the addresses of the new leaders that it names (KIP-951).
         self.cluster.brokers.append(&mut produced.brokers);
         self.totals.responses += 1;
         self.totals.latency += self.now - request.sent;
@@ -87,11 +91,13 @@ impl Writer {
     /// Fails the attempts of a request that got no response, whose batches may be in the log.
     fn lost(&mut self, node: NodeId, request: &InFlight, source: &WireError) {
         self.results.events.push(Event::ResponseLost);
+        // The Metadata request that follows should go to another broker.
         if let Some(peer) = source.peer() {
             self.cluster.avoid(peer);
         }
         let broker = self.brokers.entry(node).or_default();
         let may_be_too_large = broker.failed(self.now, request, source);
+        // A close counts against a batch only if that was alone in the request.
         let is_evidence = may_be_too_large && request.batches.len() == 1;
         for &(id, batch) in &request.batches {
             let queue = &mut self.queues[id];
@@ -126,14 +132,19 @@ impl Writer {
         let has_written = !batch.runs().is_empty();
         self.results.written(to, &mut batch, first);
         batch.recycle(&mut self.pool);
+        // The topic has accepted sequence numbers, so any earlier refusal of idempotence has ended.
         if producer.is_some() {
             self.identity.refusals.sequence_accepted(&to.topic);
         }
         if !queue.pipeline.has_failed() {
+            // The partition works again. If the batch was a part or a substitute of one in doubt,
+            // its acknowledgement may show that the others are not in the log. They then wait for
+            // new sequence numbers.
             self.suspects.remove(to);
             queue.reset_failures();
             queue.requeue(Pipeline::release_unwritten);
         }
+        // This may be the last response of a round in which an earlier batch has failed.
         self.recover(id);
         has_written
     }
@@ -143,10 +154,14 @@ impl Writer {
         let queue = &mut self.queues[id];
         let to = &queue.destination;
         let pipeline = &mut queue.pipeline;
+        // Positions beyond the batch are ignored. So are all positions in a substitute, which `get`
+        // does not find.
         let records = pipeline.get(batch).map_or(0, |sent| sent.batch().len());
         rejection.records.retain(|position, _| *position < records);
         let named = rejection.records.clone();
         let sent = pipeline.failed(batch, rejection);
+        // A retry without sequence numbers could be a duplicate, so the next batch tries
+        // idempotence again.
         if sent.is_some_and(|sent| sent.producer().is_none()) {
             self.identity.refusals.invalidate(&to.topic);
         }

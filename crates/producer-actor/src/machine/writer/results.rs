@@ -1,4 +1,9 @@
 //! Gives records their results, and applies their deadlines.
+//!
+//! A *run* is consecutive records of one batch that belong to one caller. Records are *settled*
+//! when they get their result. An application gets that through a *receipt*. An *output* is a
+//! record that a processor writes for an input record, which its *ticket* names. The processor
+//! *withdraws* an output that must no longer be written.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -60,6 +65,7 @@ impl Settled {
 pub(in crate::machine) struct Results {
     /// The number of records without a result.
     pub(super) pending: usize,
+    /// The events that the machine has yet to dispatch.
     pub(in crate::machine) events: Vec<Event>,
 }
 
@@ -80,6 +86,7 @@ impl Results {
         outcome: Outcome,
         cause: &Cause,
     ) {
+        // A receipt returns its record with the error, so the bytes are kept if one still exists.
         let mut promises = runs.iter().flat_map(|run| &run.receipts);
         let has_receipts = promises.any(|promise| promise.has_receipts());
         let records = has_receipts.then(|| batch.encoded());
@@ -87,6 +94,7 @@ impl Results {
         self.settle(to, batch, runs, Err((failure, records)));
     }
 
+    /// Reports the result of `runs`, which have been taken from `batch`, as one event.
     fn settle(
         &mut self,
         to: &Destination,
@@ -128,7 +136,8 @@ impl Writer {
         }
     }
 
-    /// Like [`fail_where`](Self::fail_where), for a processor's outputs.
+    /// Like [`fail_where`](Self::fail_where), for a processor's outputs. Once all failed outputs
+    /// have been withdrawn, the writer sends batches again.
     pub(crate) fn withdraw(&mut self, tickets: &BTreeSet<Ticket>) {
         self.failed_outputs.retain(|it| !tickets.contains(it));
         for id in self.queues.select(|queue| queue.oldest().is_some()) {
@@ -168,10 +177,12 @@ impl Writer {
         }
         let oldest = queue.oldest()?;
         let since = match self.policy_of(queue) {
+            // The records wait for their missing or denied topic without a limit.
             Some(UnwritableTopic::Wait) => return None,
             _ if self.identity.mode == Mode::Plain && !oldest.is_at_most_once() => oldest.admitted,
             _ => queue.ambiguous_since()?.max(oldest.admitted),
         };
+        // The time starts again after a period in which the processor's outputs could not be sent.
         let since = self.window.attempts_since(since, self.now)?;
         since.checked_add(self.config.delivery_timeout)
     }
@@ -191,6 +202,7 @@ impl Writer {
         }
         for id in self.queues.select(|queue| is_due(self.retries_end(queue))) {
             let error = match self.queues[id].last_error().cloned() {
+                // A lasting error, such as a missing topic, says more than a timeout would.
                 Some(last) if !last.is_retriable() => last,
                 last => ProduceError::TimedOut {
                     topic: Arc::clone(&self.queues[id].destination.topic),
@@ -199,6 +211,7 @@ impl Writer {
                 },
             };
             let is_old = |run: &Run| now - run.admitted >= timeout;
+            // The partition's newer records would meet the same error, so they fail too.
             if self.is_rejection(&error) {
                 self.fail_queue(id, &error);
             } else {

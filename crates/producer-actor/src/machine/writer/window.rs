@@ -2,6 +2,9 @@
 //!
 //! Once the member's session has ended, another member may have written later outputs of the same keys. The window has a fixed end,
 //! so that it also closes while the process is frozen.
+//!
+//! An *output* is a record that a processor writes for one of its input records. The processor
+//! moves the end forward while its membership of the group is confirmed.
 
 use std::time::Instant;
 
@@ -10,6 +13,7 @@ use std::time::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct SendWindow {
     end: Option<Instant>,
+    /// When the window last opened after it had been closed.
     reopened: Option<Instant>,
 }
 
