@@ -1,4 +1,5 @@
-//! The shell: performs the machine's effects and completes the commands.
+//! The actor around the state machine. It turns commands, responses and timers into the machine's
+//! inputs, performs its effects and completes the commands.
 
 mod group;
 mod leader;
@@ -39,9 +40,13 @@ pub struct ShareActor {
     config: Arc<ShareConfig>,
     options: LinkOptions,
     metadata: Addr<MetadataActor>,
+    /// The buffers into which responses are read.
     memory: Memory,
+    /// Where the assignment is published for the rest of the consumer.
     shared: SharedState,
+    /// The channel to the polling task.
     events: UnboundedSender<Event>,
+    /// The connection to the coordinator, or to the broker that is asked for it.
     coordinator: Pool,
     leaders: BTreeMap<NodeId, LeaderTask>,
     /// Counts the connections to leaders, and gives each its number.
@@ -50,11 +55,15 @@ pub struct ShareActor {
     poll: Option<Done>,
     commit: Option<Done>,
     close: Option<Done>,
+    /// The timer for the machine's next timeout.
     alarm: Alarm,
+    /// Reports a failure if the actor is dropped without a close, as after a panic.
     vital: Vital,
 }
 
+/// The task that owns the connection to one leader.
 struct LeaderTask {
+    /// The connection's number, which distinguishes its events from those of earlier connections.
     connection: u64,
     requests: UnboundedSender<ShareRequest>,
     task: SpawnHandle,
@@ -102,6 +111,8 @@ impl ShareActor {
     /// Passes one input to the machine, performs its effects, completes the commands that have
     /// ended, and sets the timer.
     fn run(&mut self, input: Input, ctx: &mut Context<Self>) {
+        // The application cancels a poll by dropping its receiver. Records that were acquired for
+        // that poll would spend a delivery attempt although no caller waits for them.
         if self.poll.as_ref().is_none_or(Done::is_closed) {
             self.machine.withdraw();
         }
@@ -171,6 +182,8 @@ impl ShareActor {
                      or renew within share.record.lock.duration.ms, or lower max.poll.records"
                 );
             }
+            // Brokers return such errors whenever a leader or the coordinator moves, and a poll has
+            // already returned the error of a corrupt batch.
             Effect::Retrying(
                 error @ (ShareError::Partition { .. }
                 | ShareError::CorruptBatch { .. }
@@ -291,6 +304,7 @@ impl Handler<ShareCommand> for ShareActor {
     }
 }
 
+/// An event from a `LeaderTask`, with the number of its connection.
 #[derive(actix::Message)]
 #[rtype(result = "()")]
 struct FromLeader {
@@ -327,6 +341,7 @@ impl Handler<SnapshotChanged> for ShareActor {
 impl Handler<WakeReader> for ShareActor {
     type Result = ();
 
+    /// Ends a waiting poll, so that the polling task notices an event such as a failure or a close.
     fn handle(&mut self, _: WakeReader, ctx: &mut Context<Self>) {
         self.run(Input::Interrupt, ctx);
     }

@@ -60,6 +60,7 @@ pub enum ShareError {
 }
 
 impl ShareError {
+    /// Creates [`Self::CorruptBatch`], which other crates cannot construct.
     #[doc(hidden)]
     pub const fn corrupt_batch(partition: TopicPartition, cause: BatchError) -> Self {
         Self::CorruptBatch { partition, cause }
@@ -107,6 +108,7 @@ impl ShareError {
     }
 }
 
+/// What an operator can do about a broker's error, for the end of a message.
 const fn remedy(error: ErrorCode) -> &'static str {
     match error {
         ErrorCode::GROUP_AUTHORIZATION_FAILED => "grant Read on the group",
@@ -130,6 +132,7 @@ pub(crate) const fn is_partition_gone(error: ErrorCode) -> bool {
     )
 }
 
+/// The likely reason why a broker has rejected an acknowledgement, for the end of a message.
 const fn rejection_cause(error: ErrorCode) -> &'static str {
     match error {
         _ if is_partition_gone(error) => "the leader has moved, or the topic was deleted",

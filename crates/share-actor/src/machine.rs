@@ -68,12 +68,16 @@ const LONGEST_CLOSE: Duration = Duration::from_secs(24 * 60 * 60);
 #[derive(Debug)]
 pub(crate) enum Input {
     Subscribe(BTreeSet<Arc<str>>),
+    /// Queues the acknowledgements, and begins a poll in place of any pending one.
     Poll(Acknowledgements, Demand),
     Acknowledge(Acknowledgements),
+    /// Replaces the set of partitions from which polls acquire nothing.
     Exclude(BTreeSet<TopicPartition>),
+    /// The polling task could not decode a batch, so its partition backs off.
     Unreadable(ShareError),
     /// The poll should end after its current round.
     Interrupt,
+    /// Finishes the acknowledgements, closes the sessions and leaves the group, within this time.
     Close(Duration),
     Metadata(Arc<ClusterSnapshot>),
     Group(Result<GroupResponse, WireError>),
@@ -81,11 +85,16 @@ pub(crate) enum Input {
     Timer,
 }
 
+/// An event of the connection to a leader.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
+    /// The connection is open. ShareFetch and ShareAcknowledge both use `version`.
     Connected { version: i16 },
+    /// A part of a response has arrived, and the rest has not.
     Arriving(ApiKey, PartialBody),
+    /// The whole response has arrived.
     Responded(ShareResponse),
+    /// The connection could not be opened, or has ended.
     Failed(WireError),
 }
 
@@ -96,6 +105,7 @@ struct Poll {
     /// Whether the poll has had a round of ShareFetch requests. Even one with a timeout of zero
     /// gets a round.
     has_fetched: bool,
+    /// Whether the poll ends after its current round, because of an `Interrupt` or an error.
     is_interrupted: bool,
 }
 
@@ -103,6 +113,7 @@ struct Poll {
 pub(crate) struct ShareMachine {
     cx: Context,
     cluster: Arc<ClusterSnapshot>,
+    /// The topics that the metadata actor was last asked to keep up to date.
     watched: WatchTopics,
     member: Membership,
     routes: Routes,
@@ -110,6 +121,7 @@ pub(crate) struct ShareMachine {
     poll: Option<Poll>,
     /// When the application last subscribed, polled or acknowledged; `None` after `max.poll.interval.ms`.
     active_at: Option<Instant>,
+    /// The deadline of the close; `None` until the application closes the consumer.
     closes_at: Option<Instant>,
     /// When a closing member stops waiting for its acknowledgements, so that half of the timeout remains for leaving.
     leaves_at: Option<Instant>,
@@ -145,14 +157,19 @@ impl ShareMachine {
         self.sessions.values().all(Session::is_settled)
     }
 
+    /// Whether a close has ended, because the sessions are closed and the member has left, or
+    /// because its deadline has passed.
     pub(crate) fn is_closed(&self) -> bool {
         self.closes_at.is_some_and(|at| {
             at <= self.cx.now || (self.sessions.is_empty() && self.member.has_left())
         })
     }
 
+    /// Applies one input, advances the membership, the sessions and the poll, and returns the
+    /// effects.
     pub(crate) fn handle(&mut self, now: Instant, input: Input) -> Vec<Effect> {
         self.cx.now = now;
+        // Each deadline that still matters sets the timer again during this step, through `is_due`.
         self.cx.wake_at = None;
         self.cx.traffic.messages += 1;
         let reroutes = matches!(input, Input::Subscribe(_) | Input::Metadata(_));
@@ -168,18 +185,21 @@ impl ShareMachine {
         }
         self.advance_sessions();
         self.serve_poll();
+        // The acknowledgements that no ShareFetch has taken along get a request of their own.
         for session in self.sessions.values_mut() {
             session.flush(&mut self.cx);
         }
         std::mem::take(&mut self.cx.effects)
     }
 
+    /// Passes an input to the part of the machine that it concerns.
     fn apply(&mut self, input: Input) {
         let cx = &mut self.cx;
         let is_activity = matches!(
             input,
             Input::Subscribe(_) | Input::Poll(..) | Input::Acknowledge(_)
         );
+        // The time inside a poll does not count towards `max.poll.interval.ms`.
         if is_activity || self.poll.is_some() {
             self.active_at = Some(cx.now);
         }
@@ -223,7 +243,9 @@ impl ShareMachine {
         }
     }
 
-    /// Queues each acknowledgement on the session that acquired its records, even after a leader change.
+    /// Queues each acknowledgement on the session that acquired its records, even after a leader
+    /// change. It fails at once if the session no longer holds the lock, or if it is a renewal that
+    /// the broker does not support.
     fn acknowledge(&mut self, acknowledgements: Acknowledgements) {
         let mut not_held = Vec::new();
         let mut unsupported = Vec::new();
@@ -239,6 +261,7 @@ impl ShareMachine {
                 None => not_held.push(each),
             }
         }
+        // `complete` emits one event for consecutive entries of the same partition.
         not_held.sort_by_key(|each| each.acquisition.key);
         self.cx.complete(&not_held, &Err(AcknowledgeError::NotHeld));
         self.cx
@@ -295,6 +318,8 @@ impl ShareMachine {
         let cx = &mut self.cx;
         let is_closing = self.closes_at.is_some();
         let is_overdue = self.closes_at.is_some_and(|at| cx.is_due(at));
+        // A closing member fetches nothing more, so its sessions keep the partitions that they
+        // have.
         if !is_closing {
             let changes = self.routes.advance(&self.cluster, cx);
             for node in self.routes.leaders() {
@@ -338,8 +363,12 @@ impl ShareMachine {
             return;
         };
         let cx = &mut self.cx;
+        // If more `Fetched` events were emitted than the caller had taken when it began this poll,
+        // it has records to return, and nothing more is acquired.
         let has_result = cx.emitted > poll.demand.received || poll.is_interrupted;
         let is_expired = cx.is_due(poll.demand.deadline);
+        // An expired poll still gets its first round, or a poll with a timeout of zero would never
+        // return records.
         let needs_round = !has_result && (!is_expired || !poll.has_fetched);
         if needs_round && round::start(&mut self.sessions, &poll.demand, cx) {
             poll.has_fetched = true;
@@ -369,6 +398,7 @@ impl ShareMachine {
         }
     }
 
+    /// The member's state at `now`, for metrics and health checks.
     pub(crate) fn report(&self, now: Instant) -> ShareReport {
         let member = &self.member;
         let config = &self.cx.config;
@@ -387,6 +417,7 @@ impl ShareMachine {
         });
         ShareReport {
             group_id: Arc::clone(&config.group_id),
+            // The epoch is 0 until the member has joined.
             member: (member.epoch > 0).then(|| (Arc::clone(&config.member_id), member.epoch)),
             coordinator: member.coordinator.as_ref().and_then(|peer| peer.node),
             failure: member.retry.failure(),

@@ -1,4 +1,7 @@
 //! What the actor and the polling task exchange.
+//!
+//! The *polling task* is the application's side of a share consumer, which decodes and delivers the
+//! records. A *gap* is an acquired offset that has no record to deliver.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,8 +23,11 @@ pub struct Acquisition {
     /// The partition.
     pub partition: TopicPartition,
     pub(crate) key: PartitionKey,
+    /// The broker that holds the locks.
     pub(crate) node: NodeId,
+    /// The actor sets this flag; see [`Self::is_lost`].
     pub(crate) is_lost: AtomicBool,
+    /// The actor sets this flag, and [`Self::take_reminder`] clears it.
     pub(crate) has_reminder: AtomicBool,
 }
 
@@ -61,8 +67,10 @@ pub struct Fetched {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Demand {
+    /// The limits for all leaders together.
     pub(crate) limits: FetchLimits,
     pub(crate) deadline: Instant,
+    /// How many [`Event::Fetched`] the caller had taken, in total, when it began the poll.
     pub(crate) received: u64,
     pub(crate) idle_leaders: IdleLeaders,
 }
@@ -91,6 +99,7 @@ impl Demand {
         }
     }
 
+    /// Chooses whether the poll waits for idle leaders, as it does by default.
     #[doc(hidden)]
     pub const fn with_idle_leaders(mut self, idle_leaders: IdleLeaders) -> Self {
         self.idle_leaders = idle_leaders;
@@ -122,13 +131,15 @@ pub struct Acknowledged {
     pub result: Result<(), AcknowledgeError>,
 }
 
+/// Consecutive offsets of one acquisition that are acknowledged in the same way.
 #[derive(Debug, Clone)]
 pub(crate) struct Acknowledgement {
     pub(crate) acquisition: Arc<Acquisition>,
     pub(crate) offsets: Range<i64>,
     /// `None` for a gap.
     pub(crate) kind: Option<AcknowledgeType>,
-    /// When its lock ends; `None` until a ledger has queued it.
+    /// When its lock ends; `None` until the session has found the lock and queued the
+    /// acknowledgement.
     pub(crate) expires_at: Option<Instant>,
 }
 

@@ -60,6 +60,7 @@ pub struct Traffic {
 }
 
 impl Traffic {
+    /// Counts a ShareFetch response with `bytes` of acquired batches.
     pub(crate) fn fetched(&mut self, bytes: u64, sent_at: Instant, now: Instant) {
         self.fetch_responses += 1;
         self.latency.record_time(now, now - sent_at);

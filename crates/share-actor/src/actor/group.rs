@@ -26,6 +26,7 @@ pub(super) async fn find_coordinator(
         .map_err(|code| rejected(link, ApiKey::FindCoordinator, code))
 }
 
+/// Sends a ShareGroupHeartbeat. An error code in the response becomes [`WireError::Rejected`].
 pub(super) async fn heartbeat(
     link: &Link,
     config: &ShareConfig,
@@ -38,6 +39,7 @@ pub(super) async fn heartbeat(
         .with_member_id(text(&config.member_id))
         .with_member_epoch(epoch)
         .with_rack_id(config.rack.as_deref().map(text))
+        // Only a leave has no topics, and it omits the subscription.
         .with_subscribed_topic_names((!topics.is_empty()).then(|| names.collect()));
     let response = link
         .client()

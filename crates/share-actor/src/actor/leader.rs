@@ -35,6 +35,7 @@ impl LeaderConnection {
             client_id,
             setup_timeout,
         } = &self.options;
+        // A response may exceed the budget, because the broker returns its first batch whole.
         let max_len = self.budget().saturating_add(MAX_RESPONSE_BYTES);
         let mut connection = Connection::open(
             &**connector,
@@ -50,7 +51,9 @@ impl LeaderConnection {
         loop {
             let request = tokio::select! {
                 biased;
-                // Notices a broker restart between requests.
+                // Reading between requests notices a broker restart. A broker sends nothing
+                // unrequested, so a frame is an error too. Its id is not read, and is reported as
+                // 0.
                 unexpected = connection.reader.read_len() => {
                     unexpected?;
                     return Err(WireError::Correlation { peer: self.peer, expected: None, got: 0 });
@@ -79,6 +82,7 @@ impl LeaderConnection {
             Some(limits) => ("ShareFetch", limits.max_wait),
             None => ("ShareAcknowledge", Duration::ZERO),
         };
+        // The broker may hold a ShareFetch for `max_wait` before it responds.
         let after = self.config.request_timeout + max_wait;
         let timed_out = |_| WireError::Timeout {
             peer: peer(),
@@ -89,6 +93,7 @@ impl LeaderConnection {
         let length = timeout(after, self.send(connection, version, request))
             .await
             .map_err(timed_out)??;
+        // The length comes from the broker, so no more than the budget is allocated in advance.
         let mut buffer = self.memory.reply(length.min(self.budget()));
         while let Some(body) = timeout(after, connection.reader.read_part_into(&mut *buffer))
             .await
@@ -96,8 +101,10 @@ impl LeaderConnection {
         {
             report(LinkEvent::Arriving(api, body));
         }
+        // Freeing the buffer subtracts its size from the budget's usage, so it is added here.
         self.memory.charge(buffer.len() as u64);
         let mut frame = buffer.seal();
+        // A frame that is too short for an id gets -1, which matches no request.
         let got = take_correlation_id(&mut frame).unwrap_or(-1);
         if got != correlation_id {
             return Err(WireError::Correlation {
@@ -120,6 +127,8 @@ impl LeaderConnection {
         request: &ShareRequest,
     ) -> Result<usize, WireError> {
         let Connection { reader, writer, .. } = connection;
+        // The broker closes a connection whose SASL session has expired (KIP-368), so the client
+        // re-authenticates first if that is due.
         if let Some(authenticator) = &connection.authenticator
             && connection
                 .authenticate_at
@@ -156,6 +165,7 @@ impl LeaderConnection {
         reader.read_len().await
     }
 
+    /// The consumer's memory limit, in bytes.
     fn budget(&self) -> usize {
         self.memory.limit().try_into().unwrap_or(usize::MAX)
     }

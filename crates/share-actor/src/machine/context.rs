@@ -1,4 +1,6 @@
 //! The inputs and outputs that all parts of the machine share.
+//!
+//! A *step* is the handling of one input.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -19,6 +21,7 @@ use crate::{
 
 const THROTTLE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
+/// What the machine asks its actor to do.
 #[derive(Debug)]
 pub(crate) enum Effect {
     FindCoordinator(Peer),
@@ -26,17 +29,22 @@ pub(crate) enum Effect {
     Connect(NodeId, Peer),
     Send(NodeId, ShareRequest),
     Disconnect(NodeId),
+    /// Replaces the topics that the metadata actor keeps up to date.
     Watch(WatchTopics),
     /// Names the broker to avoid, if one has failed.
     RefreshMetadata(Option<NodeId>),
+    /// The assignment has changed, and now has these partitions.
     Assigned(BTreeSet<TopicPartition>),
+    /// An event for the polling task.
     Emit(Event),
     /// This many offsets have lost their lock without an acknowledgement.
     LocksLost(Arc<Acquisition>, u64),
     /// The polling task should send its pending acknowledgements; see
     /// [`Acquisition::take_reminder`].
     Remind(Arc<Acquisition>),
+    /// The first of a series of failures, for the log.
     Retrying(ShareError),
+    /// The member leaves because the application has stopped polling, for the log.
     PollIntervalExceeded,
     /// This broker supports only version 1 of ShareFetch, for the log.
     OldBroker(Peer),
@@ -46,20 +54,25 @@ pub(crate) enum Effect {
         throttle: Duration,
         total: u64,
     },
+    /// The pending poll has ended.
     PollDone,
 }
 
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) config: Arc<ShareConfig>,
+    /// The time of the current step.
     pub(super) now: Instant,
     pub(super) jitter: Jitter,
+    /// The effects of the current step so far.
     pub(super) effects: Vec<Effect>,
+    /// The earliest future time that the current step has passed to `Self::is_due`.
     pub(super) wake_at: Option<Instant>,
     pub(super) metrics: ShareMetrics,
     pub(super) traffic: Traffic,
     /// The number of [`Event::Fetched`] so far.
     pub(super) emitted: u64,
+    /// The earliest time at which another throttle is logged.
     next_throttle_log: Instant,
 }
 
@@ -95,6 +108,7 @@ impl Context {
         }
     }
 
+    /// Counts a throttled ShareFetch, and logs at most one per `THROTTLE_LOG_INTERVAL`.
     pub(super) fn report_throttle(&mut self, peer: Peer, throttle: Duration) {
         self.metrics.throttled_fetches += 1;
         if self.next_throttle_log <= self.now {
@@ -107,7 +121,8 @@ impl Context {
         }
     }
 
-    /// Reports the result of acknowledgements, with one event per run of a partition. Gaps are not reported.
+    /// Counts and reports the result of acknowledgements, with one event for consecutive ones of
+    /// the same partition. Gaps, which are acquired offsets without a record, are left out.
     pub(super) fn complete(
         &mut self,
         acknowledgements: &[Acknowledgement],

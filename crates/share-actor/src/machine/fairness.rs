@@ -4,6 +4,10 @@
 //! a ShareAcknowledge advances the epoch too, so the rotation can fall in step with the polls, and a new session begins it again.
 //! A *priority fetch* is a ShareFetch whose session has only the partitions that have waited
 //! longest.
+//!
+//! A partition is *offered* while the session wants its records. A response is *full* if it has
+//! reached the request's record limit, and otherwise *has room*. A full response *passes over* the
+//! offered partitions of which it has no record, and they then *wait*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -27,7 +31,8 @@ const SPACING: Duration = Duration::from_millis(100);
 /// trips, up to the given time. That costs 3 % at 100 ms.
 const DISTANT_SPACING: (u32, Duration) = (30, Duration::from_secs(3));
 
-/// For how long a partition that is not wanted keeps its place. It may be excluded from every other poll.
+/// For how long a partition that is not offered keeps the start of its wait. The application may
+/// exclude it from every other poll.
 const MEMORY: Duration = Duration::from_secs(60);
 
 /// When each partition was first passed over, since it last had records or was found empty.
@@ -38,6 +43,7 @@ const MEMORY: Duration = Duration::from_secs(60);
 pub(super) struct Fairness {
     /// Since when the partitions in neither `waiting` nor `served` have waited, if they do.
     rest_since: Option<Instant>,
+    /// The partitions that have a time of their own, with the start of their wait.
     waiting: BTreeMap<PartitionKey, Instant>,
     /// The entries of `waiting`, ordered by their time.
     longest_waiting: BTreeSet<(Instant, PartitionKey)>,
@@ -45,6 +51,7 @@ pub(super) struct Fairness {
     served: BTreeSet<PartitionKey>,
     /// The waiting partitions that are not offered now.
     absent: BTreeMap<PartitionKey, Instant>,
+    /// When `leave` next removes the old entries of `absent`.
     next_sweep: Option<Instant>,
     /// The earliest time of the next priority fetch.
     not_before: Option<Instant>,
@@ -75,6 +82,7 @@ impl Fairness {
         self.rest_since
     }
 
+    /// Gives a partition its own time. It must not be in `waiting` yet.
     fn wait(&mut self, key: PartitionKey, since: Instant) {
         self.waiting.insert(key, since);
         self.longest_waiting.insert((since, key));
@@ -90,6 +98,7 @@ impl Fairness {
     pub(super) fn enter(&mut self, key: PartitionKey, now: Instant) {
         match self.absent.remove(&key) {
             Some(since) if now < since + MEMORY => self.wait(key, since),
+            // The partition has not been passed over, so it must not inherit the wait of the rest.
             _ if self.rest_since.is_some() => {
                 self.served.insert(key);
             }
@@ -131,6 +140,8 @@ impl Fairness {
         let longest = self.longest_waiting.first().map(|(since, _)| *since);
         let first = longest.into_iter().chain(self.rest_of(offered)).min()?;
         let is_spaced = self.not_before.is_none_or(|at| at <= now);
+        // The broker's rotation gets one round trip for each partition and one more, but between
+        // one and two times `PATIENCE`.
         let rotation = self.round_trip.recent() * (offered.len().min(ROTATION) as u32 + 1);
         let is_due = first + rotation.clamp(PATIENCE, 2 * PATIENCE) <= now;
         (is_due && is_spaced).then(|| first + PATIENCE)
@@ -142,6 +153,8 @@ impl Fairness {
         let Some(cutoff) = self.cutoff(offered, now) else {
             return BTreeSet::new();
         };
+        // If the rest is due, only exceptions can be omitted, so the other partitions are not
+        // visited.
         if self.rest_since.is_some_and(|since| since < cutoff) {
             let latest = self.longest_waiting.iter().rev();
             let latest = latest.take_while(|(since, _)| *since >= cutoff);
@@ -156,6 +169,7 @@ impl Fairness {
     /// A full response had records only for `served`.
     pub(super) fn passed_over_all_but(&mut self, served: Vec<PartitionKey>, now: Instant) {
         self.rest_since.get_or_insert(now);
+        // The partitions that did not wait begin now, which may be later than the rest did.
         for key in std::mem::take(&mut self.served) {
             self.wait(key, now);
         }
@@ -165,7 +179,8 @@ impl Fairness {
         }
     }
 
-    /// A response had room left, so it has passed over none of its request's partitions.
+    /// Ends the wait of all partitions in a request, because its response had room left. The
+    /// request's `left_out` partitions continue to wait.
     pub(super) fn served_all_but(&mut self, left_out: &BTreeSet<PartitionKey>, now: Instant) {
         let others = left_out
             .iter()

@@ -3,6 +3,9 @@
 //! One invalid range makes the broker reject all of a partition's acknowledgements. Therefore only
 //! held offsets are sent, and they are sent again only after an error that leaves their locks in
 //! place.
+//!
+//! The broker locks each record that the member acquires, until it is acknowledged or the lock
+//! expires. In this file, `timeout` is the duration of such a lock.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,8 +20,11 @@ use crate::error::is_partition_gone;
 use crate::model::Acknowledgement;
 use crate::{AcknowledgeError, Acquisition};
 
+/// How often within a lock's duration the polling task is reminded to send its acknowledgements.
+/// With Kafka's default of 30 s, that is once per second.
 const REMINDERS_PER_LOCK: u32 = 30;
 
+/// Consecutive offsets of one acquisition that have no final acknowledgement yet.
 #[derive(Debug, Clone)]
 struct Lock {
     acquisition: Arc<Acquisition>,
@@ -26,6 +32,7 @@ struct Lock {
     /// The end of the lock. It is counted from the response, so the broker's lock has certainly
     /// expired by then.
     expires_at: Instant,
+    /// When the lock is next renewed, if the member renews locks automatically.
     renew_at: Instant,
 }
 
@@ -80,8 +87,11 @@ pub(super) struct Ledger {
     queued: Vec<Acknowledgement>,
     /// The acknowledgements in the request in flight.
     sent: Vec<Acknowledgement>,
-    /// The maximum number of ranges per request while an invalid one is being isolated.
+    /// The maximum number of ranges per request while an invalid one is being isolated. It halves
+    /// when the broker rejects several ranges with `INVALID_RECORD_STATE`, and doubles with each
+    /// success. `None` is no limit.
     limit: Option<usize>,
+    /// The time from which the next reminder is counted; `None` while no lock is held.
     reminded_at: Option<Instant>,
     /// Consecutive retriable errors, and the end of their backoff.
     failures: u32,
@@ -93,14 +103,17 @@ impl Ledger {
         self.locks.is_empty() && self.is_settled()
     }
 
+    /// Whether every acknowledgement has its result.
     pub(super) const fn is_settled(&self) -> bool {
         self.queued.is_empty() && self.sent.is_empty()
     }
 
+    /// Whether acknowledgements are queued, and not in backoff.
     pub(super) fn can_send(&self, cx: &mut Context) -> bool {
         !self.queued.is_empty() && self.retry_at.is_none_or(|at| cx.is_due(at))
     }
 
+    /// Whether a renewal is queued or in flight.
     pub(super) fn has_renewals(&self) -> bool {
         self.queued
             .iter()
@@ -108,6 +121,7 @@ impl Ledger {
             .any(Acknowledgement::is_renewal)
     }
 
+    /// Whether a release is queued.
     pub(super) fn has_releases(&self) -> bool {
         self.queued
             .iter()
@@ -134,6 +148,8 @@ impl Ledger {
         while let Some(expired) = self.take_first(&offsets, None) {
             expired.lose(cx);
         }
+        // A queued acknowledgement of these offsets belongs to the earlier delivery, and the broker
+        // would apply it to the new one.
         let overlaps = |queued: &mut Acknowledgement| {
             queued.offsets.start < offsets.end && offsets.start < queued.offsets.end
         };
@@ -157,6 +173,7 @@ impl Ledger {
         });
     }
 
+    /// Stores a lock, unless its range is empty.
     fn insert(&mut self, lock: Lock) {
         if !lock.offsets.is_empty() {
             self.locks.insert(lock.offsets.end, lock);
@@ -168,6 +185,8 @@ impl Ledger {
         if offsets.is_empty() {
             return None;
         }
+        // The keys are the ranges' exclusive ends, so this skips the locks that end before
+        // `offsets`.
         let mut overlapping = self
             .locks
             .range(offsets.start + 1..)
@@ -175,6 +194,7 @@ impl Ledger {
         let (&end, _) =
             overlapping.find(|(_, lock)| of.is_none_or(|of| Arc::ptr_eq(of, &lock.acquisition)))?;
         let lock = self.locks.remove(&end)?;
+        // The parts of the lock before and after `offsets` stay locked.
         let start = lock.offsets.start;
         self.insert(Lock {
             offsets: start..offsets.start,
@@ -197,6 +217,7 @@ impl Ledger {
         not_held: &mut Vec<Acknowledgement>,
     ) {
         while let Some(lock) = self.take_first(&rest.offsets, Some(&rest.acquisition)) {
+            // The offsets before this lock are not held.
             if rest.offsets.start < lock.offsets.start {
                 not_held.push(Acknowledgement {
                     offsets: rest.offsets.start..lock.offsets.start,
@@ -265,6 +286,7 @@ impl Ledger {
         }
     }
 
+    /// Queues a release of every locked record, so that the broker can deliver it again.
     pub(super) fn release_all(&mut self) {
         let locks = std::mem::take(&mut self.locks).into_values();
         self.queued
@@ -284,6 +306,7 @@ impl Ledger {
         self.queued.sort_by_key(|queued| queued.offsets.start);
         self.queued
             .dedup_by(|next, first| first.absorb(&next.acquisition, &next.offsets, next.kind));
+        // A range that overlaps the previous one stays queued for a later request.
         let mut end = 0;
         let sendable = self.queued.extract_if(.., |queued| {
             let fits = queued.is_renewal() == renews && queued.offsets.start >= end;
@@ -301,6 +324,8 @@ impl Ledger {
 
     /// Applies the broker's result to the ranges that were sent.
     pub(super) fn responded(&mut self, code: ErrorCode, timeout: Duration, cx: &mut Context) {
+        // The session calls this for every response, also if the request had no range of this
+        // partition. Such a response must not change the backoff.
         let mut sent = std::mem::take(&mut self.sent);
         if !sent.is_empty() {
             if is_retriable(code) {

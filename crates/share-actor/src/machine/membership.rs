@@ -12,7 +12,9 @@ use super::context::{Context, Effect};
 use super::retry::Retry;
 use crate::ShareError;
 
+/// The member epoch of a heartbeat that joins, and of a member that is outside the group.
 const JOIN: i32 = 0;
+/// The member epoch of a heartbeat that leaves.
 const LEAVE: i32 = -1;
 
 /// The coordinator initialises new partitions after a join and assigns them at a later heartbeat. The interval therefore starts
@@ -30,18 +32,21 @@ pub(crate) struct Heartbeat {
     pub(crate) topics: BTreeSet<Arc<str>>,
 }
 
+/// A successful response to FindCoordinator or to a heartbeat.
 #[derive(Debug)]
 pub(crate) enum GroupResponse {
     Coordinator(Peer),
     Heartbeat {
         epoch: i32,
         interval: Duration,
+        /// `None` leaves the assignment unchanged.
         assignment: Option<BTreeSet<PartitionKey>>,
     },
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Membership {
+    /// The subscription.
     pub(super) topics: BTreeSet<Arc<str>>,
     pub(super) assignment: BTreeSet<PartitionKey>,
     /// The routes have not followed the latest change of `assignment` yet.
@@ -51,14 +56,19 @@ pub(super) struct Membership {
     pub(super) retry: Retry,
     /// When the request in flight was sent.
     in_flight: Option<Instant>,
+    /// When the latest successful heartbeat response arrived.
     last_heartbeat: Option<Instant>,
+    /// The time from that response to the next heartbeat. Zero makes the heartbeat due at once.
     interval: Duration,
+    /// The number of FindCoordinator requests so far, which selects the broker for the next one.
     lookups: usize,
     /// The member has not been able to leave yet, and tries until this time.
     leaves_until: Option<Instant>,
 }
 
 impl Membership {
+    /// Replaces the subscription, and makes a heartbeat due. Earlier failures are no longer
+    /// reported.
     pub(super) fn subscribe(&mut self, topics: BTreeSet<Arc<str>>) {
         self.topics = topics;
         self.interval = Duration::ZERO;
@@ -69,15 +79,19 @@ impl Membership {
     pub(super) const fn has_left(&self) -> bool {
         self.epoch == JOIN
             && self.leaves_until.is_none()
+            // Without a coordinator, the request in flight is FindCoordinator, which cannot join.
             && (self.in_flight.is_none() || self.coordinator.is_none())
     }
 
+    /// Sends the next request towards joining, staying or leaving, if one is due and none is in
+    /// flight.
     pub(super) fn advance(
         &mut self,
         should_be_member: bool,
         cluster: &ClusterSnapshot,
         cx: &mut Context,
     ) {
+        // An unfinished leave is abandoned when the member should rejoin, or its time is up.
         if let Some(until) = self.leaves_until
             && (should_be_member || cx.is_due(until))
         {
@@ -118,6 +132,7 @@ impl Membership {
         Some(Effect::Heartbeat(coordinator.clone(), heartbeat))
     }
 
+    /// A FindCoordinator request; `None` while no broker is known.
     fn find_coordinator(&mut self, cluster: &ClusterSnapshot) -> Option<Effect> {
         // Each lookup goes to the next broker, which gets past one that is down.
         let index = self.lookups.checked_rem(cluster.brokers.len())?;
@@ -133,11 +148,14 @@ impl Membership {
     /// only while the coordinator moves. After any other failure, the session timeout removes the
     /// member.
     fn leave(&mut self, cluster: &ClusterSnapshot, cx: &mut Context) -> Option<Effect> {
+        // The leave begins here, and does not wait for the backoff of earlier heartbeats. `reset`
+        // clears the epoch, so the retries skip this branch.
         if self.epoch != JOIN {
             self.leaves_until = Some(cx.now + LEAVE_TIME);
             self.retry.succeed();
         }
         self.reset();
+        // The member has left, has never joined or has given up, so no failure remains to report.
         if self.leaves_until.is_none_or(|until| cx.is_due(until)) {
             self.retry.succeed();
             return None;
@@ -169,12 +187,15 @@ impl Membership {
         self.assignment = assignment;
     }
 
+    /// Applies the result of the request in flight.
     pub(super) fn responded(
         &mut self,
         response: Result<GroupResponse, WireError>,
         cx: &mut Context,
     ) {
         let sent_at = self.in_flight.take().unwrap_or(cx.now);
+        // Unless the coordinator is moving, the result ends a leave, whether that has succeeded or
+        // not.
         if !is_coordinator_moving(&response) {
             self.leaves_until = None;
         }
@@ -186,8 +207,10 @@ impl Membership {
                 assignment,
             }) => {
                 self.retry.succeed();
+                // The response to a leave has the epoch -1.
                 self.epoch = epoch.max(JOIN);
                 self.last_heartbeat = Some(cx.now);
+                // The interval grows by half, up to the coordinator's; see `FIRST_INTERVAL`.
                 self.interval = (self.interval * 3 / 2).min(interval).max(FIRST_INTERVAL);
                 if let Some(assignment) = assignment {
                     self.assign(assignment);
@@ -197,6 +220,7 @@ impl Membership {
         }
     }
 
+    /// Prepares the next attempt after a failed request, and starts its backoff.
     fn failed(&mut self, error: WireError, sent_at: Instant, cx: &mut Context) {
         match error {
             // The group was deleted. On a join, the same code means that the id belongs to another type of group.
@@ -204,6 +228,7 @@ impl Membership {
                 code: ErrorCode::GROUP_ID_NOT_FOUND,
                 ..
             } if self.epoch != JOIN => return self.reset(),
+            // The coordinator no longer accepts this member or its epoch, so it joins again.
             WireError::Rejected {
                 code: ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH,
                 ..
@@ -212,7 +237,10 @@ impl Membership {
                 code: ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE,
                 ..
             } => self.coordinator = None,
+            // The request is repeated unchanged after the backoff.
             WireError::Rejected { .. } => {}
+            // The request got no usable response, so the broker may be down or have another
+            // address.
             _ => {
                 self.coordinator = None;
                 cx.refresh_metadata(None);

@@ -15,6 +15,7 @@ use kafka_wire::share::FetchLimits;
 
 /// How long a response counts against a quota: by default 11 samples of one second, and the current one.
 const WINDOW: Duration = Duration::from_secs(12);
+/// The period whose bytes are summed in one sample.
 const SAMPLE: Duration = Duration::from_secs(1);
 
 /// The longest wait after a throttle. The wait doubles while throttles follow each other.
@@ -43,17 +44,24 @@ enum Probe {
     OneRecord,
 }
 
+/// The limit that a session observes after a throttle.
 #[derive(Debug)]
 struct Slowdown {
     /// Bytes per second, before any growth.
     rate: f64,
+    /// The wait after the latest throttle, unless the broker's throttle time was longer.
     backoff: Duration,
+    /// `None` once a response has had records again.
     probe: Option<Probe>,
+    /// The earliest time of the next ShareFetch.
     next_fetch: Instant,
+    /// When the rate begins to grow: one window after the backoff has ended and the locks of the
+    /// discarded records have expired.
     grows_from: Instant,
 }
 
 impl Slowdown {
+    /// The bytes per second at `now`, including the growth; see `GROWTH_STEP`.
     fn rate(&self, now: Instant) -> f64 {
         let growing = now.saturating_duration_since(self.grows_from);
         self.rate * growing.div_duration_f64(GROWTH_STEP).powi(2).exp2()
@@ -66,7 +74,7 @@ impl Slowdown {
 
 #[derive(Debug, Default)]
 pub(super) struct Quota {
-    /// The start and the bytes of each sample.
+    /// The start and the bytes of each sample within the last `WINDOW`.
     received: VecDeque<(Instant, u64)>,
     slowdown: Option<Slowdown>,
 }
@@ -95,16 +103,19 @@ impl Quota {
         let bytes = (slowdown.rate(now) * FETCH_INTERVAL.as_secs_f64()) as u64;
         limits.max_bytes = limits.max_bytes.min(bytes.max(1));
         match slowdown.probe {
+            // The default limits acquire nothing.
             Some(Probe::NoRecord) => *limits = FetchLimits::default(),
             Some(Probe::OneRecord) => {
                 limits.max_records = 1;
+                // The broker could otherwise acquire the record's whole batch.
                 limits.is_exact = true;
             }
             None => {}
         }
     }
 
-    /// A ShareFetch has returned these bytes without a throttle.
+    /// Counts the bytes of a ShareFetch that was not throttled. During a slowdown, it delays the
+    /// next one by the time that these bytes take at the allowed rate.
     pub(super) fn passed(&mut self, bytes: u64, now: Instant) {
         self.forget_samples(now);
         match self.received.back_mut() {
@@ -127,7 +138,8 @@ impl Quota {
         }
     }
 
-    /// A ShareFetch was throttled for `throttle`.
+    /// Begins or tightens the slowdown, because a ShareFetch was throttled for `throttle`. The
+    /// records that it has discarded return after `lock_timeout`.
     pub(super) fn exceeded(&mut self, throttle: Duration, lock_timeout: Duration, now: Instant) {
         self.forget_samples(now);
         let bytes: u64 = self.received.iter().map(|(_, bytes)| bytes).sum();
@@ -135,12 +147,14 @@ impl Quota {
         let measured = MARGIN * bytes as f64 / (WINDOW + throttle).as_secs_f64();
         let (rate, backoff) = match self.active(now) {
             None => (measured.max(LOWEST_FIRST_RATE), WINDOW),
+            // The previous rate has held until it began to grow, so at least half of it is kept.
             Some(last) if last.grows_from < now => (measured.max(last.rate / 2.0), WINDOW),
             // The last reduction was too small, for example because other clients share the quota.
             Some(last) => (last.rate / 2.0, LONGEST_BACKOFF.min(last.backoff * 2)),
         };
         let next_fetch = now + backoff.max(throttle);
         self.slowdown = Some(Slowdown {
+            // `passed` divides by the rate.
             rate: rate.max(1.0),
             backoff,
             probe: Some(Probe::NoRecord),

@@ -1,6 +1,8 @@
 //! Notices a session that keeps failing although it works in between.
 //!
 //! Each failure can end its locks, so the records that it acquires next are the same ones again, and the later ones wait.
+//!
+//! A *relapse* is a failure that follows a success, within `RECOVERY` of the previous failure.
 
 use std::time::{Duration, Instant};
 
@@ -34,6 +36,7 @@ enum Phase {
     Relapsed,
 }
 
+/// A series of failures, none of which began `RECOVERY` or more after the previous one.
 #[derive(Debug)]
 struct Failures {
     streak: Streak<ShareError>,
@@ -61,6 +64,7 @@ impl Relapses {
         }
     }
 
+    /// Notes a successful request. The failures stay on record, because another may follow.
     pub(super) fn succeed(&mut self) {
         if let Some(failures) = &mut self.0
             && failures.phase == Phase::Outage
@@ -69,8 +73,9 @@ impl Relapses {
         }
     }
 
-    /// The latest failure and the time for which they have recurred, unless the session has worked for a while by `worked_until`.
-    /// A response that `is_overdue` counts as a relapse before its timeout.
+    /// The latest failure and the time for which the failures have recurred, if they are numerous,
+    /// lasting and recent enough for a health check. `worked_until` is the time up to which the
+    /// session has worked. A response that `is_overdue` counts as a relapse before its timeout.
     pub(super) fn report(
         &self,
         worked_until: Instant,
@@ -82,6 +87,7 @@ impl Relapses {
             phase,
         } = self.0.as_ref()?;
         let lasting = match phase {
+            // The session's `Retry` reports an outage while it lasts.
             Phase::Outage => return None,
             Phase::Recovered if !is_overdue => LONG_OUTAGE,
             Phase::Recovered | Phase::Relapsed => LASTING,

@@ -13,19 +13,24 @@ const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Retry {
+    /// The number of failures since the last success, with which the backoff grows.
     failures: u32,
+    /// The end of the backoff.
     not_before: Option<Instant>,
     outage: Option<Outage>,
 }
 
+/// Consecutive failures, which polls and health checks report.
 #[derive(Debug)]
 struct Outage {
     streak: Streak<ShareError>,
+    /// Whether the next poll should return the latest error.
     is_reportable: bool,
 }
 
 impl Retry {
-    /// The attempt that began at `started` has failed.
+    /// Starts the backoff after the failure of the attempt that began at `started`. Only the first
+    /// failure of an outage is logged.
     pub(super) fn fail(
         &mut self,
         error: ShareError,
@@ -45,12 +50,15 @@ impl Retry {
         if !error.is_retriable() {
             delay = delay.max(REJECTED_BACKOFF);
         }
+        // A poll returns an error that needs an operator at once. Retries hide any other until it
+        // has lasted for `interval`, and a poll then returns it once per interval.
         if !error.is_retriable() || outage.streak.next_report() <= cx.now {
             outage.is_reportable = true;
             outage.streak.reported(cx.now);
         }
         outage.streak.record(error, cx.now);
         self.failures = self.failures.saturating_add(1);
+        // Even with a backoff of zero, the retry waits for a timer.
         self.not_before = Some(cx.now + delay.max(Duration::from_millis(1)));
     }
 
@@ -67,6 +75,7 @@ impl Retry {
         self.not_before = None;
     }
 
+    /// Whether the backoff has ended. If not, this sets the timer for its end.
     pub(super) fn is_due(&self, cx: &mut Context) -> bool {
         self.not_before.is_none_or(|at| cx.is_due(at))
     }
@@ -90,6 +99,7 @@ impl Retry {
         Some(outage.streak.cause().clone())
     }
 
+    /// The latest error of the current outage and the outage's duration, for health checks.
     pub(super) fn failure(&self) -> Option<(ShareError, Duration)> {
         self.outage
             .as_ref()

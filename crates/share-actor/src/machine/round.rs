@@ -7,6 +7,9 @@
 //! can therefore have its idle leaders *watched*: each gets a long poll for one record, for which
 //! no poll waits. That record counts against the demand of later polls, so the caller has room to
 //! start it. A watch ends by the deadline of the poll that opened it.
+//!
+//! A leader is *idle* if its latest response had no records. Beside a leader that has records, an
+//! idle one is *probed*: the round asks it for only one record.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -25,20 +28,26 @@ pub(super) const GRACE: Duration = Duration::from_millis(500);
 /// records, the others are fetched at this interval.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
-/// What a session's recent fetches returned.
+/// What a session's recent fetches returned. An empty response does not count if its request has
+/// omitted some partitions.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
+    /// The latest response had records.
     pub(super) has_records: bool,
     /// The latest response had all the records that a round had requested.
     pub(super) has_backlog: bool,
+    /// When the latest response arrived; `None` before the first.
     pub(super) fetched_at: Option<Instant>,
     /// The count of all ShareFetch requests when this session last took part in a round. The lowest
     /// has waited longest.
     last_round: u64,
+    /// The delay after `fetched_at`. It doubles with each empty response that comes early.
     backoff: Duration,
 }
 
 impl Pace {
+    /// Notes the response to a ShareFetch that was sent at `sent_at`, and could wait for
+    /// `max_wait`.
     pub(super) fn fetched(
         &mut self,
         has_records: bool,
@@ -112,12 +121,14 @@ fn watch_idle_leaders(
     let has_backlog = sessions
         .values()
         .any(|session| session.pace.has_backlog && session.can_fetch(cx));
+    // A single leader delays no other, and the demand must have one record for each leader.
     let may_watch =
         (2..=limits.max_records).contains(&leaders) && !has_backlog && !watch.max_wait.is_zero();
     for session in sessions.values_mut() {
         if may_watch && !session.pace.is_promising() && session.can_fetch(cx) {
             session.fetch(watch, Purpose::Watch, cx);
         }
+        // The watches of earlier polls count too, until their response is overdue.
         if session.is_watching() && session.is_awaited(cx) {
             limits.max_records = limits.max_records.saturating_sub(1);
             limits.max_bytes -= watch.max_bytes;
@@ -141,13 +152,17 @@ fn start_round(
     let Some(first) = ready.first() else {
         return false;
     };
+    // `longest` limits the time for which the brokers may wait for records.
     let longest = if has_one_leader {
+        // The acknowledgements of held records cannot be sent until this request has returned.
         if first.ledgers.values().any(|ledger| ledger.held() > 0) {
             SHORT_WAIT
         } else {
             Duration::MAX
         }
     } else if ready.iter().any(|session| session.pace.is_promising()) {
+        // Records are likely, so no request may wait. An idle leader takes part only once per
+        // `SHORT_WAIT`.
         ready.retain(|Session { pace, .. }| {
             pace.has_records || pace.fetched_at.is_none_or(|at| at + SHORT_WAIT <= cx.now)
         });
@@ -156,6 +171,8 @@ fn start_round(
         // With fewer records than leaders, it takes several rounds to visit them all.
         SHORT_WAIT.div_f64(ready.len().div_ceil(limits.max_records) as f64)
     };
+    // Each request needs at least one record of the demand. If there are too few, the leaders that
+    // have waited longest go first.
     ready.sort_by_key(|session| session.pace.last_round);
     ready.truncate(limits.max_records);
     limits.max_wait = limits.max_wait.min(longest);

@@ -1,4 +1,7 @@
-//! The leader and the backoff of each assigned partition. A step examines only the partitions that have changed.
+//! The leader and the backoff of each assigned partition, which together are its *route*. Each
+//! input of the machine examines only the routes that have changed.
+//!
+//! A partition is *excluded* while the application wants none of its records.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +29,7 @@ pub(super) type Partitions = BTreeMap<PartitionKey, TopicPartition>;
 pub(super) struct Route {
     pub(super) name: TopicPartition,
     pub(super) leader: Option<NodeId>,
+    /// The epoch of `leader`, or -1 if it is unknown.
     leader_epoch: i32,
     retry: Retry,
     /// Whether the latest failure is that the metadata had no leader.
@@ -40,6 +44,7 @@ struct IndexEntry {
     leader: Option<NodeId>,
     /// The partition is neither excluded nor in backoff.
     is_fetchable: bool,
+    /// The end of the backoff, if the partition is in one.
     backoff: Option<Instant>,
 }
 
@@ -59,6 +64,7 @@ pub(super) enum Change {
 
 #[derive(Debug, Default)]
 struct LeaderPartitions {
+    /// How many assigned partitions the broker leads, including those that cannot be fetched now.
     partitions: usize,
     /// The partitions whose last attempt has failed.
     failing: BTreeSet<PartitionKey>,
@@ -69,6 +75,7 @@ struct LeaderPartitions {
 struct Index {
     leaders: BTreeMap<NodeId, LeaderPartitions>,
     backoffs: BTreeSet<(Instant, PartitionKey)>,
+    /// The changes that `Routes::advance` has yet to return for the sessions.
     changes: Vec<(NodeId, Change)>,
 }
 
@@ -123,6 +130,7 @@ impl Route {
         }
     }
 
+    /// Starts the partition's backoff, and requests metadata in case its leader has changed.
     fn fail(&mut self, error: ErrorCode, cx: &mut Context) {
         let partition = self.name.clone();
         self.retry.fail(
@@ -134,12 +142,14 @@ impl Route {
         cx.refresh_metadata(None);
     }
 
+    /// The leader, if the metadata has its address.
     fn reachable_leader(&self, cluster: &ClusterSnapshot) -> Option<NodeId> {
         self.leader
             .filter(|node| cluster.brokers.contains_key(node))
     }
 
     fn set_leader(&mut self, leader: Option<NodeId>, epoch: i32) {
+        // The backoff was for the former leader, so the new one is tried at once.
         if leader != self.leader {
             self.retry.skip_backoff();
         }
@@ -151,6 +161,7 @@ impl Route {
 #[derive(Debug, Default)]
 pub(super) struct Routes {
     all: BTreeMap<PartitionKey, Route>,
+    /// The key of each route in `all`, because the application names partitions by topic name.
     keys: BTreeMap<TopicPartition, PartitionKey>,
     /// The partitions of which the application wants no records for now.
     excluded: BTreeSet<TopicPartition>,
@@ -200,6 +211,8 @@ impl Routes {
                 Some((node, epoch)) => route.set_leader(Some(node), epoch),
                 None => route.set_leader(None, -1),
             }
+            // `advance` must index a new route or a new leader, and must fail a route that has
+            // none.
             if route.indexed.leader.is_none()
                 || route.indexed.leader != route.reachable_leader(cluster)
             {
@@ -207,6 +220,8 @@ impl Routes {
             }
             self.all.insert(*key, route);
         }
+        // `previous` now has only the partitions that are no longer assigned. If it is empty,
+        // another count means that partitions were added.
         if !previous.is_empty() || self.all.len() != previous_count {
             let keys = self
                 .all
@@ -217,10 +232,12 @@ impl Routes {
                 .push(Effect::Assigned(self.keys.keys().cloned().collect()));
         }
         for (key, mut route) in previous {
+            // The default entry has no leader, which removes the partition from its session.
             self.index.place(key, &mut route, IndexEntry::default());
         }
     }
 
+    /// Replaces the set of excluded partitions.
     pub(super) fn exclude(&mut self, partitions: BTreeSet<TopicPartition>) {
         let names = self.excluded.symmetric_difference(&partitions);
         self.changed
@@ -245,6 +262,8 @@ impl Routes {
                 continue;
             };
             let leader = route.reachable_leader(cluster);
+            // A missing leader counts as a failed attempt, so metadata is requested after each
+            // backoff, and a poll reports the error if it lasts.
             if leader.is_none() && route.retry.is_due(cx) {
                 route.fail(ErrorCode::LEADER_NOT_AVAILABLE, cx);
                 route.has_lacked_leader = true;
@@ -294,8 +313,9 @@ impl Routes {
         }
     }
 
-    /// Updates the routes after `node` has served a ShareFetch. An incremental response omits
-    /// partitions with nothing to report, which matters only for those that were failing.
+    /// Updates the routes after `node` has served a ShareFetch for the partitions that
+    /// `is_requested` accepts. An incremental response omits partitions with nothing to report,
+    /// which ends the failure of those that were failing.
     pub(super) fn fetched(
         &mut self,
         node: NodeId,
@@ -330,6 +350,7 @@ impl Routes {
         let Some(route) = self.all.get_mut(&key) else {
             return;
         };
+        // The leader has changed since the request, so the response says nothing about the new one.
         if route.leader != Some(node) {
             return;
         }
@@ -340,6 +361,8 @@ impl Routes {
         };
         route.fail(failed.fetch_error, cx);
         self.failed.insert(key);
+        // With these errors, the broker may name the current leader, which saves the wait for
+        // metadata (KIP-951).
         if matches!(
             failed.fetch_error,
             ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH

@@ -2,6 +2,10 @@
 //!
 //! A [priority fetch](super::fairness) omits some of the wanted partitions, so that the broker
 //! serves the others.
+//!
+//! A partition is *wanted* if this broker leads it, and it is assigned and neither excluded by the
+//! application nor in backoff. It is *requested* if the broker has it in the session. A request
+//! *forgets* the partitions that it removes from the session.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -36,11 +40,14 @@ pub(super) struct Selection {
 impl Selection {
     /// Lets the next ShareFetch read a partition.
     pub(super) fn add(&mut self, key: PartitionKey, name: TopicPartition) {
+        // An addition cancels a removal that no request has carried yet, and vice versa in
+        // `remove`.
         if !self.removed.remove(&key) {
             self.added.insert(key, name);
         }
     }
 
+    /// Keeps the next ShareFetch from reading a partition that was wanted.
     pub(super) fn remove(&mut self, key: PartitionKey) {
         if self.added.remove(&key).is_none() {
             self.removed.insert(key);
@@ -106,12 +113,15 @@ impl Selection {
         }
         self.left_out = self.fairness.left_out(&self.offered, now);
         self.bulky.take_if(|key| !self.offered.contains_key(key));
+        // A priority fetch that is due goes before the partition with large batches.
         self.is_alone = self.bulky.is_some() && self.left_out.is_empty();
         if self.is_alone {
             let others = self.offered.keys().filter(|key| Some(**key) != self.bulky);
             self.left_out = others.copied().collect();
         }
         if self.is_established {
+            // The omitted partitions leave the broker's session, unless they are outside it
+            // already.
             request.forgotten.extend(self.left_out.difference(&absent));
         } else {
             // The request opens a new session, so it lists all its partitions and has none to
@@ -120,6 +130,8 @@ impl Selection {
             request.forgotten.clear();
             absent = self.offered.keys().copied().collect();
         }
+        // The request lists only the partitions that join the session. `Session::send` adds the
+        // acknowledgements.
         let named = absent.difference(&self.left_out);
         request.partitions = named.map(|key| (*key, Vec::new())).collect();
         request
@@ -135,15 +147,18 @@ impl Selection {
         bulky: Option<PartitionKey>,
         now: Instant,
     ) {
+        // The session was opened only for acknowledgements, so the request had no partitions.
         if !self.is_established {
             return;
         }
+        // A partition is fetched alone for as long as its batches stay large.
         if self.is_alone || (bulky.is_some() && !is_full) {
             self.bulky = bulky;
         } else if is_full {
             // Another partition has a backlog too, for which priority fetches would be too rare.
             self.bulky = None;
         }
+        // In each of these cases, a partition without records in the response may still have some.
         if is_full || self.is_alone || bulky.is_some() {
             let served = Vec::from_iter(served.filter(|key| self.requested(key).is_some()));
             self.fairness.passed_over_all_but(served, now);

@@ -1,4 +1,8 @@
 //! The share session with one leader. It has one request in flight, and its locks end with its connection.
+//!
+//! A *ledger* holds one partition's locks and acknowledgements. A *priority fetch* is a ShareFetch
+//! that omits some partitions, so that the broker serves the others. A response is *full* if it has
+//! reached the request's record limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +27,9 @@ use super::routes::Routes;
 use super::selection::Selection;
 use crate::{AcknowledgeError, Acquisition, Event, Fetched, SessionReport, ShareError};
 
+/// The epoch of a request that opens a session. A session with this epoch is not open yet.
 const OPEN: i32 = 0;
+/// The epoch of a request that closes the session, which releases its locks.
 const CLOSE: i32 = -1;
 
 /// The lock duration for a broker that states none. It is Kafka's default.
@@ -51,7 +57,9 @@ enum State {
 /// Why a ShareFetch was sent; see [`round`](super::round).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
+    /// A poll waits for the response. Every request other than a watch has this purpose.
     Round,
+    /// The request waits for one record at an idle leader, and a poll may return without it.
     Watch,
 }
 
@@ -73,20 +81,29 @@ pub(super) struct Session {
     started: Instant,
     /// The response that is still arriving, with the time of its first bytes.
     arriving: Option<(ApiKey, PartialBody, Instant)>,
+    /// The version of ShareFetch and ShareAcknowledge on the latest connection; 0 before the first.
     version: i16,
+    /// The session epoch of the request in flight, or else of the next request.
     epoch: i32,
+    /// The partitions to fetch, and those that the broker has in the session.
     pub(super) selection: Selection,
     /// Whether the broker leads an assigned partition, and the member is not closing.
     pub(super) is_needed: bool,
     /// The limits of the latest ShareFetch.
     limits: FetchLimits,
     pub(super) ledgers: BTreeMap<PartitionKey, Ledger>,
+    /// The duration of a lock, as the broker last stated it.
     lock_timeout: Duration,
+    /// The end of the throttle time in the latest response.
     throttled_until: Instant,
+    /// Slows the session down after a throttled ShareFetch.
     quota: Quota,
+    /// The most bytes to request, given the measured speed of the connection.
     link_limit: LinkLimit,
+    /// What the recent fetches returned, which decides the session's part of a poll's demand.
     pub(super) pace: Pace,
     pub(super) retry: Retry,
+    /// The failures that recur between successes, for health checks.
     relapses: Relapses,
     /// The last failure was a request's, so a new connection does not prove a recovery.
     has_request_failed: bool,
@@ -142,6 +159,7 @@ impl Session {
         )
     }
 
+    /// Whether every acknowledgement has its result.
     pub(super) fn is_settled(&self) -> bool {
         self.ledgers.values().all(Ledger::is_settled)
     }
@@ -151,6 +169,7 @@ impl Session {
         self.overdue_at().is_some_and(|at| !cx.is_due(at))
     }
 
+    /// When a poll stops waiting for the request in flight; `None` if there is none.
     fn overdue_at(&self) -> Option<Instant> {
         match self.state {
             State::Fetching { max_wait, .. } => Some(self.started + max_wait + GRACE),
@@ -159,6 +178,8 @@ impl Session {
         }
     }
 
+    /// Whether a ShareFetch may be sent now: the connection is idle, a partition is wanted, and no
+    /// backoff or throttle is in effect.
     pub(super) fn can_fetch(&self, cx: &mut Context) -> bool {
         self.state == State::Idle
             && self.is_needed
@@ -168,6 +189,7 @@ impl Session {
             && self.pace.is_due(cx)
     }
 
+    /// When both the broker's throttle time and the session's own slowdown allow a ShareFetch.
     fn unthrottled_at(&self) -> Instant {
         let paced = self.quota.next_fetch();
         paced.map_or(self.throttled_until, |at| at.max(self.throttled_until))
@@ -189,6 +211,7 @@ impl Session {
             ledger.expire(cx);
             ledger.remind(self.lock_timeout, cx);
             match (is_closing, self.selection.requested(key).is_some()) {
+                // The partition is in the broker's session, so closing that releases its locks.
                 (true, true) => ledger.abandon_locks(),
                 // Closing a session releases only the partitions in it.
                 (true, false) => ledger.release_all(),
@@ -203,6 +226,7 @@ impl Session {
                 self.started = cx.now;
                 cx.effects.push(Effect::Connect(self.node, self.peer()));
             }
+            // The session is no longer needed, and closing it can lose no lock or acknowledgement.
             State::Idle if !self.is_needed && self.ledgers.is_empty() && self.epoch != OPEN => {
                 self.epoch = CLOSE;
                 self.send(ShareRequest::default(), Purpose::Round, cx);
@@ -252,6 +276,7 @@ impl Session {
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
         self.limits = limits;
         if self.selection.is_priority_fetch() {
+            // The omitted partitions may have records, so the broker must not wait for these.
             limits.max_wait = Duration::ZERO;
             // An acknowledgement adds its partition to the session, unless the same request forgets it.
             for (key, ledger) in &self.ledgers {
@@ -287,7 +312,9 @@ impl Session {
         cx.effects.push(Effect::Send(self.node, request));
     }
 
+    /// Notes that the connection is open, and uses `version` for its requests.
     pub(super) fn connected(&mut self, version: i16, cx: &mut Context) {
+        // The warning is not repeated for each reconnection to the same old broker.
         if version < RENEWAL_SINCE && version != self.version {
             cx.effects.push(Effect::OldBroker(self.peer()));
         }
@@ -299,6 +326,7 @@ impl Session {
         }
     }
 
+    /// Notes the progress of a response that has arrived in part.
     pub(super) fn arriving(&mut self, api: ApiKey, body: PartialBody, now: Instant) {
         let since = self.arriving.map_or(now, |(.., since)| since);
         self.arriving = Some((api, body, since));
@@ -308,6 +336,7 @@ impl Session {
     pub(super) fn disconnected(&mut self, error: WireError, cx: &mut Context) {
         self.arriving = None;
         let state = std::mem::replace(&mut self.state, State::Disconnected);
+        // An idle connection has no attempt in progress, so its failure begins now.
         let started = if state == State::Idle {
             cx.now
         } else {
@@ -322,6 +351,7 @@ impl Session {
         cx.refresh_metadata(Some(self.node));
     }
 
+    /// Reports all locks as lost, and fails the pending acknowledgements with `error`.
     pub(super) fn lose_locks(&mut self, error: &AcknowledgeError, cx: &mut Context) {
         for ledger in std::mem::take(&mut self.ledgers).into_values() {
             ledger.lose(error, cx);
@@ -351,6 +381,7 @@ impl Session {
             ApiKey::ShareAcknowledge
         };
         let state = std::mem::replace(&mut self.state, State::Idle);
+        // The time from the response's first bytes to its last shows the speed of the connection.
         let read_time = self
             .arriving
             .take()
@@ -363,6 +394,7 @@ impl Session {
                 .exceeded(response.throttle, self.lock_timeout, cx.now);
             cx.report_throttle(self.peer(), response.throttle);
         }
+        // A close is not retried, whatever its result.
         if self.epoch == CLOSE {
             return self.reset(cx);
         }
@@ -371,6 +403,7 @@ impl Session {
         }
         self.retry.succeed();
         self.relapses.succeed();
+        // The epoch wraps to 1, because 0 would open a new session.
         self.epoch = self.epoch.checked_add(1).unwrap_or(1);
         self.lock_timeout = response.lock_timeout.unwrap_or(self.lock_timeout);
         let partitions: BTreeMap<_, _> = response
@@ -390,6 +423,8 @@ impl Session {
         if let State::Fetching { max_wait, purpose } = state {
             let is_requested = |key: &_| self.selection.requested(key).is_some();
             routes.fetched(self.node, is_requested, &partitions, cx);
+            // The broker empties a throttled response, which then says nothing about the
+            // partitions.
             if !is_throttled {
                 let served = partitions
                     .values()
@@ -397,13 +432,17 @@ impl Session {
                 let ranges = served.clone().flat_map(|found| &found.acquired);
                 let sizes = ranges.map(|range| range.offsets.end.abs_diff(range.offsets.start));
                 let is_full = sizes.fold(0, u64::saturating_add) >= self.limits.max_records as u64;
+                // A partition that takes over half of the byte limit has large batches, and
+                // `selection` may fetch it alone.
                 let bulky = served
                     .clone()
                     .find(|found| found.records.len() as u64 > self.limits.max_bytes / 2);
-                // A watch is full with one record, for which it has waited.
+                // A priority fetch that is not full says nothing about the omitted partitions. A
+                // watch is full with one record, for which it has waited, so it shows no backlog.
                 if is_full || !self.selection.is_priority_fetch() {
                     self.pace.has_backlog = purpose == Purpose::Round && is_full;
                 }
+                // Other responses may have waited for records, so their time is not the round trip.
                 if purpose == Purpose::Round && (is_full || bulky.is_some()) {
                     self.selection.fairness.measured(cx.now - self.started);
                 }
@@ -423,6 +462,8 @@ impl Session {
                 self.link_limit
                     .observe(bytes, read_time, self.lock_timeout / LOCK_TO_READ_TIME);
             }
+            // An empty priority fetch does not make the leader idle, because the omitted partitions
+            // may have records.
             if bytes > 0 || !self.selection.is_priority_fetch() {
                 self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
             }
@@ -434,6 +475,8 @@ impl Session {
     /// opened again. That keeps the locks, unless the broker has lost the session or has refused to
     /// open it.
     fn rejected(&mut self, api: ApiKey, code: ErrorCode, cx: &mut Context) {
+        // An unexplained code has no meaning in the protocol. The request may have had any effect,
+        // so such a code does not prove a refusal.
         if code == ErrorCode::SHARE_SESSION_NOT_FOUND
             || (self.epoch == OPEN && !code.is_unexplained())
         {
@@ -455,7 +498,7 @@ impl Session {
     }
 
     /// Records the locks of one partition's response, and emits its records. Returns their size in
-    /// bytes.
+    /// bytes, or 0 if the partition has failed, has no acquired record or is not in the session.
     fn acquire(&mut self, response: PartitionResponse, cx: &mut Context) -> u64 {
         let PartitionResponse {
             key,
@@ -502,6 +545,7 @@ impl Session {
         bytes
     }
 
+    /// The session's state at `now`, for metrics and health checks.
     pub(super) fn report(&self, now: Instant) -> SessionReport {
         SessionReport {
             is_connected: !matches!(self.state, State::Disconnected | State::Connecting),
@@ -519,6 +563,7 @@ impl Session {
         }
     }
 
+    /// The failure to report if a response has been arriving for too long, with that time.
     fn slow_response(&self, now: Instant) -> Option<(ShareError, Duration)> {
         let (api, body, since) = self.arriving?;
         let cause = body.overdue(&self.peer(), api, now - since)?;
