@@ -6,6 +6,12 @@
 //!
 //! Lock a partition's `progress` before its `end`, and before the `index` of all partitions. `ARCHITECTURE.md` has the
 //! whole lock order.
+//!
+//! The *buffer* is the actor that holds fetched records, and the *reader* is the code in `poll`
+//! that delivers them. The reader requests records with a *take*, and receives them as a *lease*.
+//! The *position* is the next offset to deliver. A *jump* moves it other than by a delivery, as a
+//! seek or a reset does. A jump sets the partition's *data epoch*, and records that were fetched
+//! under an older epoch are stale.
 
 mod age;
 mod by_partition;
@@ -60,6 +66,7 @@ const LEADER: i32 = -1;
 /// records are stale.
 const RETIRED: FetchEpoch = FetchEpoch(u64::MAX);
 
+/// A topic's name, with a value for that topic.
 type ByTopic<T> = (Arc<str>, T);
 
 /// The offsets of one partition that the application reads or commits.
@@ -106,6 +113,7 @@ pub struct PartitionState {
     high_watermark: AtomicI64,
     last_stable_offset: AtomicI64,
     log_start_offset: AtomicI64,
+    /// Whether the watermarks are current, and whether the end of the log has been signalled.
     end: Mutex<EndState>,
     /// The follower's node id, or -1 while the partition is fetched from its leader.
     read_replica: AtomicI32,
@@ -118,6 +126,7 @@ pub struct PartitionState {
     lent: AtomicU64,
     /// The reader's leased records, from which the buffer can serve a forward seek.
     lease: Mutex<Option<Completed<FetchedRecords>>>,
+    /// How far the reader has read the leased records.
     read_mark: lease::ReadMark,
     /// The delivered records that are inputs of transactions without an outcome.
     claims: Mutex<claims::Claims>,
@@ -159,15 +168,18 @@ impl PartitionState {
         self.lent.load(Ordering::Relaxed)
     }
 
+    /// Adds to the bytes that the reader or the application holds.
     pub(crate) fn lend(&self, bytes: u64) {
         self.lent.fetch_add(bytes, Ordering::Relaxed);
     }
 
+    /// Subtracts bytes that were counted with `lend`.
     pub(crate) fn take_back(&self, bytes: u64) {
         self.lent.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Whether records fetched under `epoch` may still be delivered (I6).
+    /// Whether records fetched under `epoch` may still be delivered (invariant I6 in
+    /// `ARCHITECTURE.md`).
     pub fn is_valid(&self, epoch: FetchEpoch) -> bool {
         epoch.0 >= self.data_epoch.load(Ordering::Acquire)
     }
@@ -233,6 +245,7 @@ impl PartitionState {
     pub(crate) fn jump_to(&self, to: NewPosition) {
         let mut progress = self.lock();
         progress.jump(to);
+        // Only a Fetch from the new position can show that the partition is at its end.
         self.end_state().position_reset();
         self.data_epoch.store(to.data_epoch.0, Ordering::Release);
     }
@@ -307,7 +320,9 @@ struct Inner {
     revoked: ByPartition<Arc<PartitionState>>,
     /// The assigned partitions, and which of them a commit must read.
     index: Arc<Mutex<settled::Index>>,
+    /// Whether `enable.auto.offset.store` is false. Each new partition inherits it.
     stores_manually: AtomicBool,
+    /// The commit rules for each new partition. If they are not set, Java's apply.
     rules: OnceLock<CommitRules>,
     /// Offsets that this consumer committed before their topic was deleted and recreated. If a later lookup returns
     /// such an offset, it is ignored.
@@ -315,10 +330,16 @@ struct Inner {
     /// Whether `stale_commits` has ever had an entry. Until it has, a commit need not search it for
     /// each partition.
     has_had_stale_commits: AtomicBool,
+    /// The offsets of recently unassigned partitions, by which those of a deleted topic are
+    /// recognized.
     commit_evidence: Mutex<topic_id::CommitEvidence>,
+    /// The delivery counters of each topic.
     consumed: Mutex<ConsumedByTopic>,
+    /// See [`SharedState::changes`].
     changes: AtomicU64,
+    /// See [`SharedState::jumps`].
     jumps: AtomicU64,
+    /// The errors that `poll` has yet to return.
     notices: notices::Notices,
     takes: TakeSlot,
     commands: Commands,
@@ -348,8 +369,9 @@ impl SharedState {
         self.get(name).or_else(revoked)
     }
 
-    /// Begins the revocation of a partition, which stops its deliveries at once. The partition stays
-    /// [`owned`](Self::owned), so that its offset can be committed, until `release` is called.
+    /// Begins the revocation of a partition, which stops its deliveries at once. The partition
+    /// stays [`owned`](Self::owned), so that its offset can be committed, until `release` is
+    /// called. Returns `None` if the partition is not assigned, or is revoked already.
     pub fn revoke(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
         let state = self.get(name)?;
         let is_newly_revoked = state.lock().revoke();
@@ -364,19 +386,24 @@ impl SharedState {
     /// marked as stale, so that a later assignment does not resume from an offset of the deleted topic.
     pub(crate) fn topic_id_changed(&self, state: &PartitionState) {
         let mut progress = state.lock();
+        // The buffer has already reacted to the new id: it has either kept the position or reset
+        // it.
         let cause = match progress.offsets.given {
             Some(_) => JumpCause::TopicIdChange,
             None => JumpCause::NewTopic,
         };
         progress.report_jump(cause);
+        // The next commit must read the partition, even if its offset is the same.
         progress.entry.change();
         if cause == JumpCause::NewTopic {
+            // The group's offset and the delivered records belong to the deleted topic.
             progress.group_offset.forget_inherited();
             progress.unstored = Unstored::NONE;
             // A seek to the end may have kept an offset of the deleted topic.
             progress.rewind();
         }
         match (progress.offsets.given, progress.group_offset.last_commit()) {
+            // The position was kept, but its leader epoch may not exist in the new topic.
             (Some(_), _) => progress.has_foreign_epochs = true,
             (None, Some(offset)) => self.mark_stale_commit(&state.name, offset),
             (None, None) => {}
@@ -410,11 +437,14 @@ impl SharedState {
         };
         let mut progress = state.lock();
         let (offset, leader_epoch) = match to {
+            // A seek back keeps the leader epoch of the delivered record, and does not pass the
+            // divergence offset of a truncation.
             SeekTo::Offset(offset) => match progress.seek_back_target(offset) {
                 Some(target) => (Some(target.offset), target.leader_epoch),
                 None => (Some(offset), None),
             },
             SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),
+            // No offset is looked up for a revoked partition, so its position stays unknown.
             SeekTo::End(_) => (None, None),
         };
         progress.begin_seek(to);
@@ -498,6 +528,7 @@ impl SharedState {
         if let Some(rules) = self.0.rules.get() {
             state.lock().rules = *rules;
         }
+        // The index lets commits find the partition. A state that it replaces leaves the index.
         self.list(&state);
         if let Some(replaced) = self.0.partitions.insert(state.name.clone(), state) {
             replaced.lock().entry.unlist();

@@ -2,6 +2,9 @@
 //!
 //! A poll notes at most two timestamps per partition, and a report notes the timestamp of the next
 //! buffered batch. An offset between two noted ones gets the earlier one's timestamp.
+//!
+//! The *position*, `offsets.given`, is the next offset to deliver. The reader's *lease* is the
+//! fetched records from which a poll is delivering.
 
 use std::time::Duration;
 
@@ -58,6 +61,7 @@ impl RecordTimestamps {
     /// Adds the timestamp at `offset`, and drops those that serve only offsets below `unprocessed`.
     #[inline]
     pub(super) fn note(&mut self, offset: i64, timestamp: i64, unprocessed: i64) {
+        // All earlier records are processed, so their timestamps are no longer needed.
         if unprocessed >= offset {
             self.known.clear();
         } else {
@@ -152,10 +156,13 @@ impl PartitionState {
         let is_delivered =
             Some(offset) < progress.offsets.given || offset < progress.timestamps.reached;
         let timestamps = &mut progress.timestamps;
+        // An earlier record's timestamp stands in only for a record that was delivered. Any other
+        // record may be much newer than the last one that was noted.
         let noted = timestamps
             .before(offset)
             .filter(|(known, _)| is_delivered || *known == offset)
             .or(timestamps.sought.filter(|(sought, _)| *sought == offset));
+        // A negative timestamp means that the record has none.
         let timestamp = timestamp
             .or(noted.map(|(_, timestamp)| timestamp))
             .filter(|timestamp| *timestamp >= 0);

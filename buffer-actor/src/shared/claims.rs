@@ -1,7 +1,10 @@
 //! Keeps a transaction from committing past the inputs of another transaction, which may still
 //! abort.
 //!
-//! The *position*, `offsets.given`, is the next offset to deliver.
+//! A transaction holds a *claim* on the delivered records that are its inputs. After an abort, a
+//! *rewind* seeks back to the first of them. That delivers the records of all later claims again
+//! too, so it *supersedes* those claims. The *position*, `offsets.given`, is the next offset to
+//! deliver.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 
@@ -11,13 +14,15 @@ use crate::ids::FetchEpoch;
 #[derive(Debug, Default)]
 pub(super) struct Claims {
     next_id: u64,
-    /// The claims that no rewind has superseded. A rewind is the seek back after an abort.
+    /// The claims that no rewind has superseded.
     valid: Vec<ClaimKey>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct ClaimKey {
+    /// Distinguishes claims that begin at the same offset.
     id: u64,
+    /// The offset of the claim's first record.
     first: i64,
 }
 
@@ -56,7 +61,8 @@ impl InputClaim {
         !self.state.claims().valid.contains(&self.key)
     }
 
-    /// Whether the transactions with earlier records have all committed.
+    /// Whether the transactions with earlier records have all committed, and no rewind has
+    /// superseded this claim.
     pub fn may_commit(&self) -> bool {
         let valid = &self.state.claims().valid;
         valid.contains(&self.key) && valid.iter().all(|other| other.first >= self.first())
@@ -67,10 +73,13 @@ impl InputClaim {
     /// the claims, so that concurrent rewinds reach the buffer in order.
     pub fn rewind<T>(&self, seek_back: impl FnOnce() -> T) -> Option<T> {
         let mut claims = self.state.claims();
+        // The rewind for an earlier claim delivers these records again.
         if !claims.valid.contains(&self.key) {
             return None;
         }
         claims.valid.retain(|other| other.first <= self.first());
+        // The position is not past the first record, so a seek to that record could only skip
+        // others.
         if self.state.position_after_rewinds() <= Some(self.first()) {
             return None;
         }

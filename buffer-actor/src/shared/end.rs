@@ -51,6 +51,8 @@ pub(super) struct EndState {
 }
 
 impl EndState {
+    /// Notes a seek or a reset. The end may be signalled again, but only after another Fetch
+    /// response.
     pub(super) const fn position_reset(&mut self) {
         self.is_current = false;
         self.reported = None;
@@ -58,6 +60,7 @@ impl EndState {
 }
 
 impl PartitionState {
+    /// Notes that the watermarks of a Fetch response have just been stored.
     pub(super) fn watermarks_received(&self) {
         let mut state = self.end_state();
         state.is_current = true;
@@ -111,6 +114,7 @@ impl PartitionState {
         match limit {
             ReadLimit::HighWatermark => self.high_watermark.store(end, Ordering::Relaxed),
             ReadLimit::LastStableOffset => {
+                // The lookup has not shown the high watermark, but it is never below this offset.
                 self.high_watermark.fetch_max(end, Ordering::Relaxed);
                 self.last_stable_offset.store(end, Ordering::Relaxed);
             }
@@ -130,8 +134,9 @@ impl PartitionState {
         self.known_end(limit)
     }
 
-    /// Returns the partition's position if it is at the end of the log and no poll has signalled that end yet. It also
-    /// returns the lock on the last signalled offset, so that the caller can record the new one without a race.
+    /// Returns the partition's position if it is at the end of the log and no poll has signalled
+    /// that end yet, unless the partition is paused or unassigned. It also returns the lock on the
+    /// last signalled offset, so that the caller can record the new one without a race.
     fn unreported_end(&self, limit: ReadLimit) -> (Option<i64>, MutexGuard<'_, EndState>) {
         let offsets = &self.lock().offsets;
         let state = self.end_state();

@@ -4,6 +4,8 @@
 //! the epoch is later than the record's own. The later epoch validates just as well: a leader that
 //! still has the record reports an end of that epoch beyond the record, and one that has lost it
 //! reports the divergence offset. An earlier epoch would make an intact log seem truncated.
+//!
+//! The *position* is the next offset to deliver.
 
 use std::collections::VecDeque;
 

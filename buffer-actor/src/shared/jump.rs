@@ -1,4 +1,6 @@
 //! Reports jumps, such as seeks and resets, to code that tracks delivered offsets itself, such as the processor.
+//!
+//! The *position* is the next offset to deliver. A *jump* moves it other than by a delivery.
 
 use std::sync::atomic::Ordering;
 

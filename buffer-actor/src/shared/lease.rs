@@ -1,5 +1,8 @@
 //! Shares the reader's leased records with the buffer, so that the buffer can serve a forward seek into those records
 //! without fetching them again or waiting for a poll.
+//!
+//! A *lease* is the records of one partition from one Fetch response, which the buffer has handed
+//! to the reader for delivery. A *ticket* identifies the request that fetched them.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -14,6 +17,7 @@ use crate::records::FetchedRecords;
 #[derive(Debug)]
 pub struct SharedLease {
     state: Arc<PartitionState>,
+    /// The epoch and the first offset of the fetch, which together identify the leased records.
     epoch: FetchEpoch,
     from: i64,
 }
@@ -59,6 +63,7 @@ impl PartitionState {
         }
     }
 
+    /// Removes and returns the shared records, for a forward seek.
     pub(crate) fn take_lease(&self) -> Option<Completed<FetchedRecords>> {
         self.lease().take()
     }

@@ -3,11 +3,15 @@
 //!
 //! A seek can move the offset back while commits are in flight, so the highest acknowledged offset
 //! need not be the latest.
+//!
+//! A commit *reads* the offset when it begins. An *explicit* commit instead carries an offset that
+//! the application has passed. The *position* is the next offset to deliver.
 
 use crate::model::CommittedOffset;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum NextCommit {
+    /// There is no offset to commit.
     None,
     /// No commit has read the offset, so every response belongs to an earlier one.
     New(CommittedOffset),
@@ -81,6 +85,7 @@ impl NextCommit {
         }
     }
 
+    /// Removes the offset's leader epoch, and keeps its state.
     pub(super) const fn forget_epoch(&mut self) {
         if let Self::New(next)
         | Self::Read(next)

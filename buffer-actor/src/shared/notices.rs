@@ -22,6 +22,7 @@ impl Notices {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Removes and returns the error of the first partition that has one.
     #[cold]
     fn pop(&self) -> Option<PartitionError> {
         let mut pending = self.lock();
@@ -33,6 +34,7 @@ impl Notices {
 }
 
 impl SharedState {
+    /// Queues errors for `poll`, except for the partitions that have one pending already.
     pub(crate) fn add_notices(&self, errors: Vec<PartitionError>) {
         let mut pending = self.0.notices.lock();
         for error in errors {

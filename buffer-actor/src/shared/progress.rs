@@ -20,6 +20,10 @@
 //! A delivered record is *processed* once its receiver requests more, with the next poll or the
 //! next item of the partition's stream, or once its offset is stored. Transaction markers, aborted
 //! records and gaps need no processing: they count as soon as the records before them do.
+//!
+//! A *jump* moves the position other than by a delivery: it is a seek, a reset or a truncation. It
+//! sets the *data epoch*, and records that were fetched under an older epoch are stale. The
+//! *divergence offset* is the first offset that a truncation has removed.
 
 mod check;
 mod commits;
@@ -52,13 +56,17 @@ pub(super) struct Progress {
     /// The data epoch of the last seek or reset. Unassigning the partition sets `offsets.data_epoch` to the maximum but
     /// leaves this copy, so that a batch which proves corrupt afterwards can still lower the offset to commit.
     epoch: FetchEpoch,
+    /// The leader epochs of the offsets before the position.
     leader_epochs: Epochs,
     /// The leader has rejected the position's epoch, and the application must seek.
     pub(super) is_truncated: bool,
+    /// Recognizes a store of a record that a truncation has removed.
     truncated_deliveries: TruncatedDeliveries,
+    /// Recognizes a seek to a record that a truncation has removed.
     removed_offsets: RemovedOffsets,
     is_revoked: bool,
-    /// Delivered records that no acknowledged commit covers.
+    /// Delivered records that no acknowledged commit covers. The end is 0 until a record is
+    /// delivered, and stays in place when a commit empties the range.
     uncommitted: Range<i64>,
     store: Store,
     pub(super) rules: CommitRules,
@@ -69,8 +77,11 @@ pub(super) struct Progress {
     has_later_store: bool,
     /// Whether the coming jump is a seek to the end of the log.
     seeks_end: bool,
+    /// The seeks back that aborted transactions have caused.
     pub(super) rewinds: Rewinds,
+    /// The delivered records whose offsets are not stored yet.
     pub(super) unstored: Unstored,
+    /// The timestamps from which the age of the next unprocessed record is derived.
     pub(super) timestamps: RecordTimestamps,
     /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
     /// commits do not pass them, because such a batch may still prove corrupt.
@@ -176,6 +187,8 @@ impl Progress {
         }
         self.removed_offsets.jump(offset);
         self.unstored.jump(self.offsets.given, offset);
+        // A seek back leads to records whose age is known. After any other jump, no timestamp
+        // applies.
         self.timestamps = match (self.offsets.given, offset) {
             (Some(from), Some(to)) if to <= from => self.timestamps.rewound(from, to),
             _ => RecordTimestamps::new(),
@@ -229,6 +242,8 @@ impl Progress {
             && let Some(from) = self.position()
             && let Some(to) = to
         {
+            // A target that comes with another epoch than the delivered record had may be in
+            // another log. A target without an epoch contradicts nothing.
             let is_delivered =
                 to <= from.offset && self.with_epoch(to).leader_epoch == leader_epoch;
             if is_delivered || leader_epoch.is_none() {
@@ -242,6 +257,8 @@ impl Progress {
     /// Where a seek to `offset` resumes if the reader has reached that offset before. Returns
     /// `None` for any other seek, and if the delivered records have no leader epoch.
     pub(super) fn seek_back_target(&self, offset: i64) -> Option<CommittedOffset> {
+        // A truncation has removed the record before `offset`. Resuming at `offset` would skip the
+        // new leader's records from the divergence offset on.
         if !self.has_foreign_epochs
             && let Some(divergence) = self.removed_offsets.divergence_before(offset)
         {
@@ -260,6 +277,7 @@ impl Progress {
         self.seeks_end = matches!(to, SeekTo::End(ResetTo::Latest));
         self.report_jump(JumpCause::Seek);
         self.unstored.begin_seek();
+        // A transaction may have changed the group's offset without this consumer's knowledge.
         self.group_offset.doubt();
     }
 
@@ -274,6 +292,7 @@ impl Progress {
     pub(super) fn rewind(&mut self) {
         self.entry.change();
         let position = self.offsets.given.map(|given| self.with_epoch(given));
+        // An unknown position may turn out to be any offset, so no delivered record counts.
         let limit = position.map_or(0, |position| position.offset);
         self.uncommitted.end = self.uncommitted.end.min(limit);
         self.next_commit.limit(position);
@@ -289,8 +308,10 @@ impl Progress {
         }
     }
 
-    /// Stores the position if only markers and aborted records separate it from the stored offset. The application
-    /// never sees those, so their lag would otherwise remain until the next record.
+    /// With manual stores and Java's rules, stores the position if only markers and aborted records
+    /// separate it from the stored offset. The application never sees those, so their lag would
+    /// otherwise remain until the next record. Under librdkafka's rules they only count as stored,
+    /// and the offset to commit stays.
     fn store_markers(&mut self) {
         if self.store == Store::Manual
             && let Some(position) = self.position()
@@ -385,8 +406,10 @@ impl PartitionState {
             }
             progress.uncommitted.end = end;
             progress.unstored.deliver(end);
+            // The application's offsets may now name records that were written after a truncation.
             progress.removed_offsets.deliver(end);
         }
+        // A later commit of an offset up to the old position needs the old epoch.
         if leader_epoch != progress.offsets.leader_epoch
             && let Some(position) = progress.position()
         {
@@ -463,7 +486,8 @@ impl PartitionState {
     }
 
     /// Returns the position if only transaction markers, aborted records and gaps lie between
-    /// `next` and the position. Otherwise returns `next`.
+    /// `next` and the position. Otherwise, or if a truncation has removed the record before `next`,
+    /// returns `next`.
     #[doc(hidden)]
     pub fn after_markers(&self, next: CommittedOffset) -> CommittedOffset {
         let progress = self.lock();
@@ -514,6 +538,7 @@ impl PartitionState {
         progress.group_offset.await_commit_of(start);
     }
 
+    /// Whether the position that a reset has chosen still waits for its commit.
     pub(crate) fn has_uncommitted_start(&self) -> bool {
         self.lock().group_offset.has_uncommitted_start()
     }

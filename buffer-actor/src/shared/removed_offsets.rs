@@ -3,6 +3,9 @@
 //! The buffer follows a truncation at the first poll after the buffered records. A loop may keep
 //! polling while it waits to retry one of those records. Its seek then looks like a forward seek,
 //! and would skip the new leader's records before the target.
+//!
+//! The *position* is the next offset to deliver. The *divergence offset* is the first offset that
+//! the truncation has removed.
 
 use crate::model::{CommittedOffset, EpochEnd};
 
@@ -12,6 +15,7 @@ pub(super) struct RemovedOffsets(Option<Removed>);
 
 #[derive(Debug, Clone, Copy)]
 struct Removed {
+    /// The divergence offset, and the leader epoch that ends there.
     divergence: EpochEnd,
     /// The position before the truncation.
     end: i64,
@@ -22,6 +26,7 @@ impl RemovedOffsets {
 
     /// Notes that the records from `divergence` up to `position` were delivered, and are removed.
     pub(super) fn add(&mut self, divergence: EpochEnd, position: i64) {
+        // The application may still seek to a record that an earlier truncation has removed.
         let end = match self.0 {
             Some(earlier) => earlier.end.max(position),
             None => position,

@@ -1,7 +1,10 @@
-//! The seeks of aborted transactions, which deliver again the records that the application may still hold from earlier polls.
+//! The seeks of aborted transactions, or *rewinds*, which deliver again the records that the
+//! application may still hold from earlier polls.
 //!
-//! The position cannot identify the records that are delivered again, because a task that polls
-//! ahead soon moves it past them once more.
+//! The position, which is the next offset to deliver, cannot identify the records that are
+//! delivered again, because a task that polls ahead soon moves it past them once more. The *data
+//! epoch* can: each rewind begins a new one, and a delivery has the epoch under which its records
+//! were fetched.
 
 use crate::ids::FetchEpoch;
 
@@ -25,6 +28,7 @@ impl Rewinds {
         }
     }
 
+    /// Notes that a seek to `target` is about to be sent to the buffer.
     pub(super) const fn request(&mut self, target: i64) {
         self.pending = Some(target);
     }
@@ -39,6 +43,8 @@ impl Rewinds {
         let Some(target) = self.pending.take_if(|target| offset == Some(*target)) else {
             return;
         };
+        // This seek delivers again everything that an earlier one with the same or a higher target
+        // did.
         self.done.retain(|(_, earlier)| *earlier < target);
         if self.done.len() == REMEMBERED {
             self.done.remove(0);

@@ -16,8 +16,10 @@ use crate::model::CommittedOffset;
 /// The assigned partitions, each with an id that no other assignment has.
 #[derive(Debug, Default)]
 pub(super) struct Index {
+    /// The id of the latest partition that was added. Ids begin at 1.
     last_id: u64,
     states: BTreeMap<u64, Arc<PartitionState>>,
+    /// The partitions that the next commit must read.
     unsettled: BTreeSet<u64>,
     /// The settled partitions that a commit must read again at some time, the earliest first.
     due: BTreeSet<(Instant, u64)>,
@@ -42,6 +44,8 @@ enum SettledState {
 /// A partition's entry in the index.
 #[derive(Debug)]
 pub(super) struct Entry {
+    /// The index, while the partition is in it. The reference is weak, because the index holds the
+    /// partition.
     index: Weak<Mutex<Index>>,
     id: u64,
     /// The number of changes of the offset to commit.
@@ -52,6 +56,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    /// The entry of a partition that has not been added to the index.
     pub(super) const UNLISTED: Self = Self {
         index: Weak::new(),
         id: 0,
@@ -75,10 +80,13 @@ impl Entry {
     /// An idle partition stream stores its position periodically, which must not count as a change.
     pub(super) fn store(&mut self, next: CommittedOffset, is_known: bool) {
         let is_repeated = is_known && self.stored == Some(next);
+        // A partition that was settled without an offset has one now, even if the store is
+        // repeated.
         if !is_repeated || self.settled == SettledState::SettledUntilChange {
             self.change();
             self.stored = Some(next);
         } else if let Some(index) = self.index.upgrade() {
+            // The partition stays as it is, but can serve a commit that has no other offset.
             lock(&index).stored_again = Some(self.id);
         }
     }
@@ -89,6 +97,7 @@ impl Entry {
             return;
         };
         let mut index = lock(&index);
+        // `SharedState::unsettled` may have removed the earlier time already, because it was due.
         if let SettledState::SettledUntil(earlier) = self.settled
             && index.due.remove(&(earlier, self.id))
         {
@@ -126,6 +135,7 @@ impl Entry {
 #[non_exhaustive]
 pub struct Stamp {
     state: Arc<PartitionState>,
+    /// The entry's version at that time. The stamp is stale once they differ.
     version: u64,
 }
 
@@ -140,8 +150,9 @@ impl Stamp {
         &self.state
     }
 
-    /// Notes that a commit of the offset begins. If the offset is outdated, it may overwrite a newer one, whose commit must then not
-    /// settle the partition.
+    /// Notes that a commit of the offset begins, which unsettles the partition until that commit
+    /// settles it. If the offset is outdated, it may overwrite a newer one, whose commit must then
+    /// not settle the partition.
     pub fn begin_commit(&self) {
         let entry = &mut self.state.lock().entry;
         if entry.version != self.version {
@@ -151,7 +162,8 @@ impl Stamp {
         }
     }
 
-    /// Lets commits omit the partition until it changes, and at most `until` that time. Has no effect if it has changed already.
+    /// Lets commits omit the partition until it changes, and at most `until` that time, if one is
+    /// given. Has no effect if the partition has changed since this stamp was taken.
     pub fn settle(&self, until: Option<Instant>) {
         let entry = &mut self.state.lock().entry;
         if entry.version == self.version {
@@ -181,8 +193,9 @@ impl SharedState {
     }
 
     /// Returns the assigned partitions that are not settled at `now`. The second list serves a
-    /// commit that would otherwise have no offset. It has up to two partitions: the one that is due
-    /// next, and one whose offset was stored again.
+    /// commit that would otherwise have no offset, because only a request shows whether the member
+    /// is still in the group. It has up to two partitions: the one that is due next, and one whose
+    /// offset was stored again.
     #[doc(hidden)]
     pub fn unsettled(&self, now: Instant) -> (Vec<Stamp>, Vec<Stamp>) {
         let mut index = lock(&self.0.index);
@@ -197,6 +210,7 @@ impl SharedState {
         let state = |id: &u64| index.states.get(id).map(Arc::clone);
         let unsettled: Vec<_> = index.unsettled.iter().filter_map(state).collect();
         let others: Vec<_> = next.iter().chain(&stored_again).filter_map(state).collect();
+        // A stamp takes its partition's lock, which must not be taken while the index is locked.
         drop(index);
         let stamp = |states: Vec<_>| states.into_iter().map(Stamp::new).collect();
         (stamp(unsettled), stamp(others))

@@ -4,6 +4,9 @@
 //! still hold offsets of the deleted topic, so a partition remembers how far it has read that
 //! topic, as its *predecessor*. The *position*, `offsets.given`, is the next offset to deliver. It
 //! is `None` from a reset until the lookup of the new position ends.
+//!
+//! If the id changes while the position is still the group's offset, that offset may belong to
+//! either topic. The buffer then requests it again, in a *second lookup*.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
@@ -56,7 +59,9 @@ pub(super) struct TopicIds {
     leader_epoch: Option<i32>,
     /// How far the partition was read in a deleted topic, or under an earlier assignment of a topic that may be deleted.
     predecessor: Option<ReadExtent>,
-    /// The data epoch under which the committed offset is looked up again, after a change of the id.
+    /// The data epoch under which the committed offset is looked up again, after a change of the
+    /// id, and the rule for which results belong to the new topic. A seek or a reset changes that
+    /// epoch.
     second_lookup: Option<(FetchEpoch, Trust)>,
     /// The high watermark in the assignment's first Fetch response, and the leader epoch at that time.
     first_log_end: Option<CommittedOffset>,
@@ -71,7 +76,8 @@ impl TopicIds {
         first_log_end: None,
     };
 
-    /// Remembers the high watermark `offset` if it is the assignment's first.
+    /// Remembers the high watermark `offset` if it is the assignment's first. A negative one is
+    /// unknown, and does not count.
     pub(super) fn see_log_end(&mut self, offset: i64) {
         if offset >= 0 {
             let leader_epoch = self.leader_epoch;
@@ -133,13 +139,16 @@ impl PartitionState {
         if let Some((_, epoch)) = known.leader(self.name.partition()) {
             progress.topic_ids.leader_epoch = Some(epoch);
         }
+        // Brokers without topic ids report the nil id.
         if !id.is_nil() && progress.topic_ids.current != Some(id) {
             progress.topic_ids.current = Some(id);
+            // The next commit must read the partition, even if its offset is the same.
             progress.entry.change();
         }
     }
 
-    /// Notes that the committed offset is being looked up again.
+    /// Notes that the committed offset is being looked up again. `trust` decides which results
+    /// belong to the new topic.
     pub(crate) fn begin_second_lookup(&self, trust: Trust) {
         let progress = &mut *self.lock();
         progress.topic_ids.second_lookup = Some((progress.offsets.data_epoch, trust));
@@ -158,12 +167,14 @@ impl PartitionState {
         let Some((lookup_epoch, trust)) = ids.second_lookup else {
             return found;
         };
+        // The result belongs to another lookup, or a seek or a reset has made it stale.
         if epoch != lookup_epoch || epoch != progress.offsets.data_epoch {
             return found;
         }
         ids.second_lookup = None;
         let seen = ids.predecessor.and_then(|extent| extent.log_end);
         let found = found.filter(|found| trust.accepts(found.offset, seen));
+        // A negative offset means that the group has none.
         if found.is_some_and(|found| found.offset >= 0) {
             // The assignment began with this commit, so what its metadata lists as finished is true of the new topic.
             progress.unreported_jump = Some(JumpCause::Lookup);

@@ -7,6 +7,9 @@
 //! An offset that is stored without its record has no epoch. The application stores in the order of
 //! delivery, so such an offset may belong to a removed record for as long as the stores keep rising
 //! towards the position before the truncation.
+//!
+//! The *position* is the next offset to deliver. The *divergence offset* is the first offset that a
+//! truncation has removed.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -22,6 +25,7 @@ const REMEMBERED: usize = 16;
 struct Outstanding {
     /// The lowest divergence offset since the records were delivered.
     divergence: i64,
+    /// The records that are not stored yet. Each store raises the start.
     unstored: Range<i64>,
     /// The position after the records, which may have passed transaction markers.
     position: i64,
@@ -64,6 +68,7 @@ impl TruncatedDeliveries {
             unstored.start = unstored.start.max(earlier.divergence);
             earlier.divergence = earlier.divergence.min(divergence);
         }
+        // An entry is needed only if an unstored record lies at or after the divergence offset.
         if unstored.end > unstored.start.max(divergence) {
             if self.outstanding.len() == REMEMBERED {
                 self.outstanding.pop_front();
@@ -82,9 +87,12 @@ impl TruncatedDeliveries {
         loop {
             let oldest = self.outstanding.front_mut()?;
             let divergence = oldest.divergence;
+            // The records before the divergence offset are still in the log.
             if offset <= divergence {
                 return None;
             }
+            // A store that goes back, or passes the old position, belongs to a later delivery. The
+            // entry is then dropped, and the next one is tried.
             let may_be_removed = (oldest.unstored.start..=oldest.position).contains(&offset);
             oldest.unstored.start = offset;
             if !may_be_removed || oldest.unstored.is_empty() {

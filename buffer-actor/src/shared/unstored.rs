@@ -2,6 +2,8 @@
 //!
 //! Each delivery and each jump is applied as it happens, under the partition's lock. Samples of the position could not
 //! distinguish a truncation from a reset that moves forward.
+//!
+//! The *position* is the next offset to deliver. A *jump* moves it other than by a delivery.
 
 /// The unstored records lie in `start..records_end`. From `records_end` to the position, there are only transaction
 /// markers, aborted records and gaps.
@@ -49,6 +51,7 @@ impl Unstored {
         offset >= self.records_end
     }
 
+    /// Notes a delivery whose last record precedes `records_end`.
     pub(super) const fn deliver(&mut self, records_end: i64) {
         self.records_end = records_end;
     }
@@ -59,8 +62,8 @@ impl Unstored {
         self.has_skipped = next < self.floor;
     }
 
-    /// Counts the offsets up to `position` as stored if all records before it are. Returns whether
-    /// that has passed any offset.
+    /// Counts the offsets up to `position` as stored if all records before it are, unless a seek
+    /// has skipped records. Returns whether that has passed any offset.
     pub(super) const fn pass_markers(&mut self, position: i64) -> bool {
         let passes =
             self.start < position && self.is_after_records(self.start) && !self.has_skipped;
@@ -70,6 +73,7 @@ impl Unstored {
         passes
     }
 
+    /// Notes that the next jump is the application's seek.
     pub(super) const fn begin_seek(&mut self) {
         self.next_jump = NextJump::Seek;
     }
@@ -80,12 +84,15 @@ impl Unstored {
         self.next_jump = NextJump::Lookup(None);
         match cause {
             NextJump::Seek => {
+                // A target that is still being looked up may be ahead too. The lookup's result
+                // causes another jump, which replaces the 0 below.
                 if to.is_none_or(|to| to > self.start) {
                     self.has_skipped = true;
                 }
                 self.restart(to.unwrap_or(0));
             }
             NextJump::Lookup(earlier) => match (from.or(earlier), to) {
+                // A lookup begins. Its result will be compared with the position before it.
                 (from, None) => self.next_jump = NextJump::Lookup(from),
                 // The records before a truncation remain.
                 (Some(from), Some(to)) if to <= from => self.rewind(to),
@@ -102,6 +109,7 @@ impl Unstored {
         self.floor = self.floor.min(position);
     }
 
+    /// Begins again at `position`, with no unstored record.
     const fn restart(&mut self, position: i64) {
         self.start = position;
         self.records_end = position;

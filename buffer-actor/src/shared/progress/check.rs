@@ -1,4 +1,6 @@
 //! Checks a partition's offsets in debug builds, each time that their lock is released.
+//!
+//! The *position*, `offsets.given`, is the next offset to deliver.
 
 use std::ops::{Deref, DerefMut};
 use std::sync::MutexGuard;

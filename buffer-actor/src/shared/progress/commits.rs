@@ -1,4 +1,9 @@
 //! Stores offsets, chooses the one that a commit carries, and applies the commit's success.
+//!
+//! The *position*, `offsets.given`, is the next offset to deliver. An *explicit* commit carries
+//! offsets that the application has passed. A *manual* commit is a call without offsets, and an
+//! *automatic* commit is the consumer's own. `entry.change()` makes the next commit read the
+//! partition, which it could otherwise omit as unchanged.
 
 use super::{CommitRules, NextCommit, PartitionState, Progress, Store};
 use crate::model::CommittedOffset;
@@ -17,6 +22,8 @@ impl Progress {
                 None => self.with_epoch(next.offset),
             };
             let is_pending = self.next_commit.pending() == Some(next);
+            // A repeated store keeps the offset's state, so that a commit in flight can still
+            // acknowledge it.
             if !is_pending {
                 self.next_commit = NextCommit::New(next);
             }
@@ -36,6 +43,9 @@ impl Progress {
             (Store::Manual, _) => self.next_commit.read(),
             (Store::Automatic, CommitRules::Java) => processed,
             (Store::Automatic, CommitRules::Librdkafka) => {
+                // Without a delivery since the last commit, there is nothing to commit. If the
+                // delivered records are not all processed, the commit stops before them, and
+                // `consumed` stays pending.
                 let consumed = self.next_commit.pending()?;
                 match processed {
                     Some(processed) if processed.offset < consumed.offset => Some(processed),
@@ -49,6 +59,7 @@ impl Progress {
     fn acknowledge(&mut self, offset: i64) {
         self.group_offset.acknowledge(offset);
         self.uncommitted.start = self.uncommitted.start.max(offset);
+        // An undecoded batch that a commit has passed would make the next automatic one go back.
         self.undecoded.retain(|first| *first >= offset);
         if self.next_commit.acknowledge(offset) {
             self.entry.change();
@@ -108,6 +119,8 @@ impl PartitionState {
         if progress.store_offset(next) {
             progress.next_commit.yield_to(next.offset);
         } else {
+            // The explicit offset cannot be stored, for example because it is beyond the position.
+            // The earlier stored one must still not overwrite it.
             progress.next_commit = NextCommit::None;
         }
     }
@@ -122,7 +135,8 @@ impl PartitionState {
         progress.read_commit(progress.offsets.given)
     }
 
-    /// The offset for an automatic commit.
+    /// The offset for an automatic commit that begins now. With automatic stores, it passes neither
+    /// an unprocessed record nor a batch that may still prove corrupt.
     pub fn auto_commit_offset(&self) -> Option<CommittedOffset> {
         let mut progress = self.lock();
         let undecoded = progress.undecoded.iter().copied();
