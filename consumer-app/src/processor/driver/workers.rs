@@ -1,7 +1,9 @@
 //! The tasks that call the handlers. A route gets more of them as it runs more calls, up to one for each slot.
 //!
 //! A *route* is a set of topics with one handler, and a *slot* is the right to run one of its
-//! concurrent calls.
+//! concurrent calls. A *worker* creates the tasks of one route. An [`Attempt`] is one call with its
+//! records, and a [`TimeSlice`] is the time for which a task may run before it yields. A *sink* is
+//! a handler whose batches can have records of several partitions.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -35,7 +37,9 @@ pub(crate) struct Worker {
 /// Where a worker's tasks run.
 enum Placement {
     Runtime,
-    /// An arbiter drops these tasks before those of its runtime.
+    /// An arbiter that stops drops these tasks before those of its runtime. One of the latter
+    /// blocks until the processor has committed, and by then these tasks have reported their last
+    /// replies and returned their slots.
     LocalSet,
 }
 
@@ -65,7 +69,9 @@ impl Worker {
         }
     }
 
-    /// A worker that sends each record to `actor`. Its tasks need a `LocalSet`.
+    /// A worker that sends each record to `actor`, and awaits the reply. Its tasks run in the
+    /// arbiter's `LocalSet`, so that the last commit includes the replies that arrived just before
+    /// the arbiter stopped.
     pub(crate) fn for_actor(actor: Recipient<Delivery>) -> Self {
         Self {
             kind: HandlerKind::Record,
@@ -116,6 +122,8 @@ impl Worker {
         })
     }
 
+    /// A worker whose handler takes several records per call, and returns no outputs. `kind` is
+    /// [`HandlerKind::Batch`] for batches of one partition, or [`HandlerKind::Sink`] for a sink.
     pub(crate) fn for_batches<H, F, E>(kind: HandlerKind, handler: H) -> Self
     where
         H: Fn(Vec<Delivery>) -> F + Send + Sync + 'static,

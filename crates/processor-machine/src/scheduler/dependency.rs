@@ -15,7 +15,9 @@
 //! that share a handler and its limits. A *slot* is the right to run one of a route's concurrent
 //! handler calls. A *sink* is a handler that stores batches with records of any partitions, and its
 //! calls are *writes*. A *probe* is a call that tests whether an outage has ended. An error is
-//! *ordinary* if the handler has not marked its cause.
+//! *ordinary* if the handler has not marked its cause. A call is *rejected for load* if the handler
+//! reports that the dependency is overloaded. An *adaptive limit* then lowers the route's number of
+//! slots.
 
 mod breaker;
 mod budget;
@@ -187,13 +189,18 @@ impl Dependency {
         (now < until).then_some(crowded.start)
     }
 
-    /// Notes a call that was rejected for load. Returns until when the route should wait if it has
-    /// no slot left to give up; `None` if the rejections have become an outage.
+    /// Notes a call that was rejected for load. Returns until when the route should start no call;
+    /// `None` if the rejections have lasted for [`QUOTA_PERIOD`], and so count as an outage. The
+    /// caller uses the result only if fewer slots are no remedy, because the adaptive limit is 1 or
+    /// no other call is running.
     pub(super) fn rejected(&mut self, call: &Call, now: Instant) -> Option<Instant> {
         let since = self.overload.map_or(now, |overload| overload.since);
         let latest_call = call.number;
         self.overload = Some(Rejections { since, latest_call });
-        // A quota that refills continuously allows the next call much sooner than a probe.
+        // The first wait is much shorter than the time between probes, because a quota that refills
+        // continuously soon allows the next call. The wait grows while the rejections last, to
+        // spare the dependency. Its upper bound keeps the route from idling long after a quota is
+        // renewed.
         let wait = (2 * (now - since)).clamp(PROBE_INTERVAL / 10, PROBE_INTERVAL * 2);
         (now < since + QUOTA_PERIOD).then_some(now + wait)
     }

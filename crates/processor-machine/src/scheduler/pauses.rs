@@ -20,6 +20,10 @@
 //! - A *sink* is a handler that stores batches with records of any partitions, and its calls are
 //!   *writes*.
 //! - A partition is *full* if its memory or its commit metadata lets it take no record.
+//! - A partition is *delayed* while its next record is younger than its route's delay.
+//! - A partition *advances* when one of its records needs no further call, when it starts a first
+//!   attempt that follows no failure, or when a write takes its records. Its *silence* is the time
+//!   for which it has not advanced, or zero if it only waits for a slot.
 
 use std::time::{Duration, Instant};
 
@@ -225,7 +229,9 @@ impl Starved {
         memory: u64,
         now: Instant,
     ) -> bool {
-        // One long call does not make a partition slow.
+        // The mean call time counts, so that one long call does not make a partition slow. The mean
+        // covers only calls that have ended, so the silence replaces it if no call has ended yet,
+        // or if the partition has not advanced for `STALL`.
         let silence = partition.silence(now);
         let call_time = match partition.call_time {
             Some(mean) if silence < STALL => mean,
@@ -233,6 +239,9 @@ impl Starved {
         };
         let call_time = route.effective_call_time(call_time, now);
         let is_faster = |other: Duration| call_time >= other.saturating_mul(SLOWER_FACTOR);
+        // A starved topic without a call time counts as faster, because it needs records before it
+        // can be measured. The partition's own topic does not, because its calls are likely to be
+        // as slow.
         let has_untried = self.untried_topics.iter().any(|id| *id != partition.topic);
         let is_slower =
             (self.fastest.is_some_and(is_faster) || has_untried) && call_time >= SLOWER_CALL;
@@ -243,6 +252,8 @@ impl Starved {
         if self.is_urgent {
             true
         } else if partition.batch_bytes > memory / LARGE_BATCH {
+            // The consumer has partly delivered a large fetched batch, which a pause may drop.
+            // Fetching it again is costly, so the partition must be able to do without it for long.
             is_slower && supply >= STALL
         } else if partition.is_delayed() {
             // A delayed partition frees its memory only as fast as its records were produced,

@@ -24,6 +24,11 @@
 //! - A partition's *gate* limits which of its records may start while outputs fill the memory.
 //! - The *pool* is the memory that any partition may use beyond its own share.
 //! - In a *long turn*, one partition has its route to itself while its calls return at once.
+//! - A partition *claims* a slot while it has a record ready or expects one. It is the *turn* of
+//!   the partition with the first of a route's `slot_claims`.
+//! - A *last delivery* is a share group's record that has reached the delivery count limit, so the
+//!   broker will not deliver it again.
+//! - A route is *exempt* while its share group stops and it starts only last deliveries.
 
 use std::time::Instant;
 
@@ -255,7 +260,8 @@ impl<T> Scheduler<T> {
     pub(super) fn wait_of(&self, id: usize) -> Option<Wait> {
         let partition = &self.partitions[id];
         let route = self.route_of(id);
-        // A pause explains everything else, also a retry that does not start.
+        // A pause is reported before the partition's own wait, because it also explains why a retry
+        // does not start. An exempt route ignores the pause, or its last deliveries would be lost.
         if route.is_paused() && !route.is_exempt() {
             return Some(Wait::Paused);
         }
@@ -268,8 +274,11 @@ impl<T> Scheduler<T> {
         if let Some(wait) = partition.wait.or_else(|| self.route_wait(route)) {
             Some(wait)
         } else if route.is_sink() && !self.has_work(route) {
+            // The partition has a record ready and the route allows a call, but no write is due.
             Some(Wait::Batch)
         } else if !is_next || !self.can_start(partition.route) {
+            // Another partition has the first claim, or another route goes first under the
+            // processor's rate limit.
             Some(Wait::Turn)
         } else {
             None

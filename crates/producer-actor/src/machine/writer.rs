@@ -7,6 +7,10 @@
 //! record, and a *list* is the records of one `send_all` call. An *output* is a record that a
 //! processor writes for one of its input records. The processor *withdraws* an output that must no
 //! longer be written.
+//!
+//! In version 1 of the transaction protocol, the producer must *announce* each partition to the
+//! coordinator with AddPartitionsToTxn before it writes there. In version 2 (KIP-890), the Produce
+//! request adds the partition.
 
 mod admission;
 mod failures;
@@ -137,7 +141,9 @@ impl Writer {
         brokers.filter_map(|it| it.throttle(self.now)).max()
     }
 
-    /// The partitions with a leader and records that the transaction may not write yet.
+    /// The partitions that have unsent records and must be announced first; none outside protocol
+    /// version 1. A partition without a leader is left out until it has one, because the
+    /// coordinator cannot end a transaction that includes such a partition.
     pub(super) fn unannounced(&self) -> Vec<TopicPartition> {
         self.queues
             .iter()

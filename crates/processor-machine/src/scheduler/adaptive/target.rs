@@ -5,7 +5,9 @@
 //!
 //! The *limit* is the number of concurrent handler calls, and a *slot* is the right to run one. A
 //! *round* measures the median call time at one limit. The *dependency* is the service that the
-//! handler calls.
+//! handler calls. A *member* is one processor of the group, and all members may call the same
+//! dependency. A *comparison* lowers the limit from that of a *reference* round to half of it, to
+//! learn whether that shortens the calls.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -133,6 +135,8 @@ impl Target {
             *self = Self::new(self.stated);
             return Change::RaiseBy(times(room.clamp(1.25, 2.0) - 1.0));
         }
+        // Between comparisons, the baseline judges the round. If there is no baseline, or it is
+        // outdated, a comparison begins below.
         if self.reference.is_none()
             && let Some(baseline) = &mut self.baseline
             && let Some(change) = baseline.judge(point, is_full)
@@ -142,7 +146,8 @@ impl Target {
         let reference = match self.reference.take() {
             // The limit has yet to fall to half, so the comparison continues.
             Some(earlier) if slots > earlier.slots.div_ceil(2) => earlier,
-            // Longer calls show that the dependency has changed meanwhile, so the comparison begins again.
+            // Half the slots have left the calls as slow as before, so the limit is not the cause.
+            // The earlier limit returns, and this call time becomes the baseline.
             Some(earlier)
                 if !median.is_shorter_than(earlier.median)
                     && !median.is_longer_than(earlier.median) =>
@@ -155,15 +160,20 @@ impl Target {
                 });
                 return Change::Restore(earlier.slots);
             }
+            // This round becomes the reference of a new comparison. Either none was running, or
+            // shorter calls show that a lower limit helps, or longer calls show that the dependency
+            // has changed meanwhile.
             _ => point,
         };
         self.reference = Some(reference);
-        // `fitting` is 90 % of the slots that would meet the target. If the target is unreachable,
-        // the limit falls straight to half of the reference.
+        // `fitting` is 90 % of the slots that would just meet the target, which leaves a margin. If
+        // the target is unreachable, the limit falls straight to half of the reference. It falls no
+        // further in either case, because the calls are compared at that half.
         let fitting = if self.is_unreachable() {
             0
         } else {
             // Rounding down would take the largest part from the member with the fewest slots.
+            // Rounding to the nearest can give `slots` again, so at least one slot is subtracted.
             ((slots as f64 * 0.9 * room).round() as usize).min(slots.saturating_sub(1))
         };
         Change::Lower(fitting.max(reference.slots / 2))

@@ -72,8 +72,12 @@ impl Transactions {
         if let (Some(active), TransactionError::Fatal(error)) = (&mut self.active, error)
             && active.fatal.is_none()
         {
+            // The caller learns of the error only after the abort, so the abort gets the time of
+            // one request. It gets no more than the transaction's timeout, after which the
+            // coordinator aborts by itself.
             let limit = self.config.timeout.min(writer.config.request_timeout);
             active.fatal = Some((error.clone(), writer.now + limit));
+            // This effect only logs the error, so that it is visible while the caller still waits.
             writer.effects.push(Effect::Aborting(error.clone()));
         }
     }

@@ -226,7 +226,8 @@ impl Writer {
     /// Returns the queues whose next batches form a request of at most `limit` bytes, and its size.
     /// The list is empty if batches must be compressed first. As in Java, each request begins where
     /// the previous one ran out of room, so that no partition waits for the others' backlog
-    /// (KAFKA-13834).
+    /// (KAFKA-13834). `ids` must be sorted by destination, because that place is found by a binary
+    /// search.
     fn choose(&mut self, node: NodeId, ids: &[QueueId], limit: usize) -> (Vec<QueueId>, usize) {
         let start = self
             .brokers
@@ -242,12 +243,16 @@ impl Writer {
         let mut omitted = None;
         let mut uncompressed = Vec::new();
         for id in ids[first..].iter().chain(&ids[..first]).copied() {
+            // A queue is skipped if it has no batch left, or if its topic is not in the metadata.
             let Some(batch) = self.prepare(id, limit) else {
                 continue;
             };
             if codec != Compression::None && !batch.is_compressed() {
                 uncompressed.push((id, batch.id()));
             } else if chosen.is_empty() || bytes + batch.size() <= limit {
+                // The first batch is taken even if it exceeds the limit. It would otherwise never
+                // be sent, since `prepare` cannot divide every batch, such as one with a single
+                // record.
                 bytes += batch.size();
                 chosen.push(id);
             } else {
@@ -255,7 +260,9 @@ impl Writer {
             }
         }
         let broker = self.brokers.entry(node).or_default();
-        // One compression precedes each request. Otherwise retries, which are compressed already, could fill every request.
+        // One round of compression precedes each request. Otherwise retries, which are compressed
+        // already, could fill every request. The request waits for a further round only if it would
+        // be empty without it.
         if !uncompressed.is_empty() && (chosen.is_empty() || !broker.has_compressed) {
             broker.has_compressed = true;
             for (id, batch) in uncompressed {

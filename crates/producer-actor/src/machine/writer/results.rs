@@ -4,6 +4,9 @@
 //! when they get their result. An application gets that through a *receipt*. An *output* is a
 //! record that a processor writes for an input record, which its *ticket* names. The processor
 //! *withdraws* an output that must no longer be written.
+//!
+//! A *rejection* is an error that a record has caused, or a missing or denied topic whose policy is
+//! [`UnwritableTopic::Reject`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -189,10 +192,14 @@ impl Writer {
 
     /// Fails the records that have reached their deadline or the end of their retries.
     pub(in crate::machine) fn expire(&mut self) {
+        // A transaction that has given up a batch with an unknown outcome has no valid sequence
+        // number for that partition. The partition's unsent records fail now, because waiting
+        // cannot help.
         self.fail_spent_epochs();
         let now = self.now;
         let timeout = self.config.delivery_timeout;
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
+        // A queue is selected by its oldest record, so only the runs that are old enough expire.
         for id in self.queues.select(|queue| is_due(self.expiry(queue))) {
             let deadline = self.config.intake.deadline.unwrap_or_default();
             let cause = Cause::Expired(self.queues[id].last_error().cloned().map(Box::new));
@@ -211,7 +218,8 @@ impl Writer {
                 },
             };
             let is_old = |run: &Run| now - run.admitted >= timeout;
-            // The partition's newer records would meet the same error, so they fail too.
+            // After a rejection, the partition's newer records would meet the same error, so they
+            // fail too. Any other error may end, so the newer records keep the rest of their time.
             if self.is_rejection(&error) {
                 self.fail_queue(id, &error);
             } else {
