@@ -288,7 +288,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// Returns the group's committed offset, if any, for each partition.
+    /// Returns the group's committed offset, if any, for each partition. The lookup waits until the
+    /// earlier commits of these partitions have succeeded or failed.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
