@@ -1,5 +1,5 @@
-//! A service whose only rustls provider is ring, which `.ci/oldest` builds outside the checkout. It writes and reads
-//! every codec over TLS.
+//! A service whose only rustls provider is ring, which `.ci/oldest` builds outside the checkout. It
+//! writes and reads every codec over TLS.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +82,8 @@ async fn partition_count(consumer: &Consumer) -> Result<usize> {
     Ok(consumer.partitions_for("orders").await?.len())
 }
 
-/// Returns the proxy's port and its certificate in PEM. The embedded broker's own TLS listener would enable aws-lc-rs.
+/// Returns the proxy's port and its certificate in PEM. The embedded broker's own TLS listener
+/// would enable aws-lc-rs.
 async fn start_tls_proxy(broker: String) -> Result<(u16, String)> {
     let identity = rcgen::generate_simple_self_signed([HOST.to_owned()])?;
     let key = PrivatePkcs8KeyDer::from(identity.signing_key.serialize_der());

@@ -1,4 +1,5 @@
-//! A service without Cargo features, which `.ci/lean` builds without a C compiler. It prints a topic's first partition.
+//! A service without Cargo features, which `.ci/lean` builds without a C compiler. It prints a
+//! topic's first partition.
 //!
 //! Usage: `service BOOTSTRAP_SERVERS TOPIC RECORDS`
 

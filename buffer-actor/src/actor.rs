@@ -1,4 +1,5 @@
-//! The buffer's shell. It passes each message to the state machine and sends the resulting effects as one-way messages.
+//! The buffer's shell. It passes each message to the state machine and sends the resulting effects
+//! as one-way messages.
 
 mod cluster;
 mod lanes;
@@ -45,21 +46,23 @@ use crate::watchdog::Watchdog;
 pub struct Neighbours {
     /// The address to which the buffer sends each granted Fetch request. It belongs to the planner.
     pub granted: Recipient<Granted>,
-    /// The address to which the buffer reports that a partition must be read from another replica. It belongs to the
-    /// planner.
+    /// The address to which the buffer reports that a partition must be read from another replica.
+    /// It belongs to the planner.
     pub read_from: Recipient<ReadFrom>,
     /// The planner and the metadata actor, which learn of assignment changes.
     pub assignment: Vec<Recipient<AssignmentChanged>>,
     /// The metadata actor, which looks up and validates positions.
     pub look_up: Recipient<LookUp>,
-    /// The coordinator actor, which looks up committed offsets. `None` if the consumer has no group. In that case
-    /// [`Start::Committed`](crate::Start) must not be sent to the buffer, because the lookup would never complete.
+    /// The coordinator actor, which looks up committed offsets. `None` if the consumer has no
+    /// group. In that case [`Start::Committed`](crate::Start) must not be sent to the buffer,
+    /// because the lookup would never complete.
     pub look_up_committed: Option<Recipient<LookUpCommitted>>,
     /// The metadata actor, which refreshes topics whose metadata is stale.
     pub metadata_stale: Recipient<MetadataStale>,
 }
 
-/// The actor that drives the buffer's state machine. See the [crate documentation](crate) for the buffer's role.
+/// The actor that drives the buffer's state machine. See the [crate documentation](crate) for the
+/// buffer's role.
 pub struct BufferActor {
     machine: BufferMachine<FetchedRecords>,
     memory: Memory,
@@ -71,12 +74,14 @@ pub struct BufferActor {
     abandoned: Option<Arc<Recipient<Abandoned>>>,
     /// The attachment of the last redeemed ticket, for the next one.
     attachment: Option<Box<Attachment>>,
-    /// The shared state of each assigned partition, at the index that [`PartitionId::slot`] returns for it.
+    /// The shared state of each assigned partition, at the index that [`PartitionId::slot`] returns
+    /// for it.
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
     waiting: SmallMap<TakeId, TakeResponder>,
     replies: Replies,
     sessions: BTreeMap<TicketId, Recipient<MemoryDecision>>,
-    /// For each partition whose position is being looked up, the channels of the callers that wait for that position.
+    /// For each partition whose position is being looked up, the channels of the callers that wait
+    /// for that position.
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
     effects: Vec<Effect<FetchedRecords>>,
     outbox: Outbox,
@@ -142,7 +147,8 @@ impl BufferActor {
         }
     }
 
-    /// Makes the actor report to `vital` if it ends without having been stopped, for example by a panic.
+    /// Makes the actor report to `vital` if it ends without having been stopped, for example by a
+    /// panic.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -161,14 +167,16 @@ impl BufferActor {
         self.machine.reads_committed = true;
     }
 
-    /// Makes `max.partition.fetch.bytes` a starting size instead of a limit, because the application has not set it.
+    /// Makes `max.partition.fetch.bytes` a starting size instead of a limit, because the
+    /// application has not set it.
     #[doc(hidden)]
     pub fn size_fetches_automatically(&mut self) {
         self.machine.size_fetches_automatically();
     }
 
-    /// Enables end-of-partition signals. When a Fetch response or a resume shows that a partition's position is at the
-    /// end of its log, the actor queues the partition in `ends` and wakes the reader.
+    /// Enables end-of-partition signals. When a Fetch response or a resume shows that a partition's
+    /// position is at the end of its log, the actor queues the partition in `ends` and wakes the
+    /// reader.
     #[must_use]
     pub fn reporting_ends(mut self, ends: EndWatch) -> Self {
         self.ends = Some(ends);
@@ -188,9 +196,10 @@ impl BufferActor {
         self.step(ctx, event)
     }
 
-    /// Passes one event to the state machine, then performs the machine's effects and sets the timer. Before the event,
-    /// the machine learns how much memory was allocated and freed since the last event. It also receives the take, if
-    /// any, that the reader stored in the shared `TakeSlot` to avoid waking this actor.
+    /// Passes one event to the state machine, then performs the machine's effects and sets the
+    /// timer. Before the event, the machine learns how much memory was allocated and freed since
+    /// the last event. It also receives the take, if any, that the reader stored in the shared
+    /// `TakeSlot` to avoid waking this actor.
     fn step<R>(
         &mut self,
         ctx: &mut Context<Self>,
@@ -203,14 +212,16 @@ impl BufferActor {
         let stored = self.shared.takes().begin_event();
         let mut now = self.prepare(stored);
         let result = event(&mut self.machine, now, &mut self.effects);
-        // The reader may store a take during the event. One that cannot wait for the next event is handled now.
+        // The reader may store a take during the event. One that cannot wait for the next event is
+        // handled now.
         while let Some(take) = self.conclude(now, ctx) {
             now = self.prepare(Some(take));
         }
         result
     }
 
-    /// Passes the memory accounts and a stored take to the machine, and returns the time of the event.
+    /// Passes the memory accounts and a stored take to the machine, and returns the time of the
+    /// event.
     fn prepare(&mut self, stored: Option<Take>) -> Instant {
         let now = actor_kit::now();
         self.account();
@@ -221,8 +232,8 @@ impl BufferActor {
         now
     }
 
-    /// Performs an event's effects, sets the timer, and opens or closes the take slot. Returns a take that the reader has
-    /// stored meanwhile and that must be handled now.
+    /// Performs an event's effects, sets the timer, and opens or closes the take slot. Returns a
+    /// take that the reader has stored meanwhile and that must be handled now.
     fn conclude(&mut self, now: Instant, ctx: &mut Context<Self>) -> Option<Take> {
         let mut is_short = self.machine.waits_for_memory();
         while self.memory.want(is_short) {
@@ -248,7 +259,8 @@ impl BufferActor {
         self.shared.takes().end_event(expected_take)
     }
 
-    /// Assigns an id to the reader's take, and stores the channel through which its result will be sent.
+    /// Assigns an id to the reader's take, and stores the channel through which its result will be
+    /// sent.
     fn admit(&mut self, take: Take) -> TakeRequest<FetchedRecords> {
         self.takes += 1;
         let id = TakeId(self.takes);
@@ -279,8 +291,9 @@ impl BufferActor {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Granted(grant) => {
-                    // The planner must receive messages in the order in which the machine produced them. So the read
-                    // replica changes collected so far are sent before this grant.
+                    // The planner must receive messages in the order in which the machine produced
+                    // them. So the read replica changes collected so far are sent before this
+                    // grant.
                     self.outbox.send_redirects(&self.neighbours);
                     let Some(abandoned) = &self.abandoned else {
                         continue;
@@ -493,8 +506,9 @@ impl Actor for BufferActor {
 
 impl Drop for BufferActor {
     fn drop(&mut self) {
-        // The reader may have stored a take in the shared `TakeSlot` for this actor to collect. Dropping that take
-        // closes its result channel, so that the reader does not wait for an actor that has ended.
+        // The reader may have stored a take in the shared `TakeSlot` for this actor to collect.
+        // Dropping that take closes its result channel, so that the reader does not wait for an
+        // actor that has ended.
         self.shared.takes().end_event(None);
         self.vital.dropped(&self.machine);
     }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use actor_kit::{Sampled, Samples};
 
-/// How long a topic's delivery counters are kept after the topic was unassigned. Rate metrics do not look back further
-/// than this.
+/// How long a topic's delivery counters are kept after the topic was unassigned. Rate metrics do
+/// not look back further than this.
 const RETENTION: Duration = Duration::from_secs(60);
 
 /// The counters of one topic's delivered records.
@@ -31,7 +31,8 @@ pub struct Portion {
     pub records: u64,
     /// The size of the delivered records in bytes, after decompression.
     pub bytes: u64,
-    /// The size on the wire of the batches that were decoded or skipped in order to deliver the records.
+    /// The size on the wire of the batches that were decoded or skipped in order to deliver the
+    /// records.
     pub fetched_bytes: u64,
 }
 
@@ -76,12 +77,13 @@ impl Consumed {
     }
 }
 
-/// The delivery counters of each topic that is assigned, or was unassigned less than [`RETENTION`] ago.
+/// The delivery counters of each topic that is assigned, or was unassigned less than [`RETENTION`]
+/// ago.
 #[derive(Debug, Default)]
 pub(crate) struct ConsumedByTopic {
     topics: BTreeMap<Arc<str>, Topic>,
-    /// The summed counters of the topics that were removed from this table, so that the consumer's totals never
-    /// decrease.
+    /// The summed counters of the topics that were removed from this table, so that the consumer's
+    /// totals never decrease.
     expired: Portion,
 }
 
@@ -99,8 +101,9 @@ impl ConsumedByTopic {
         Arc::clone(&topic.consumed)
     }
 
-    /// Applies a new assignment, whose topics are `assigned`. Each topic that is no longer among them gets `now` as its
-    /// time of unassignment. The counters of topics that have been unassigned for a minute are removed.
+    /// Applies a new assignment, whose topics are `assigned`. Each topic that is no longer among
+    /// them gets `now` as its time of unassignment. The counters of topics that have been
+    /// unassigned for a minute are removed.
     pub(crate) fn reassigned(&mut self, now: Instant, assigned: &BTreeSet<&str>) {
         for (name, topic) in &mut self.topics {
             if !assigned.contains(&**name) {
@@ -110,8 +113,8 @@ impl ConsumedByTopic {
         self.expire(now);
     }
 
-    /// Removes the counters of topics that have been unassigned for a minute. Returns the sum of all counters removed
-    /// so far.
+    /// Removes the counters of topics that have been unassigned for a minute. Returns the sum of
+    /// all counters removed so far.
     pub(crate) fn expire(&mut self, now: Instant) -> Portion {
         let expired = self.topics.extract_if(.., |_, topic| {
             topic

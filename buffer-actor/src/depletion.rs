@@ -1,4 +1,5 @@
-//! Measures for how long fetching was held up because the budget or a partition's credit was used up.
+//! Measures for how long fetching was held up because the budget or a partition's credit was used
+//! up.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,8 @@ pub(crate) struct Depletion {
 }
 
 impl Depletion {
-    /// Starts the stopwatch at `now` if the budget or credit is used up (`is_depleted`), and stops it otherwise.
+    /// Starts the stopwatch at `now` if the budget or credit is used up (`is_depleted`), and stops
+    /// it otherwise.
     pub(crate) fn observe(&mut self, now: Instant, is_depleted: bool) {
         match (self.since, is_depleted) {
             (None, true) => self.since = Some(now),
@@ -22,7 +24,8 @@ impl Depletion {
         }
     }
 
-    /// The total time for which the budget or credit has been used up, including a period that still lasts at `now`.
+    /// The total time for which the budget or credit has been used up, including a period that
+    /// still lasts at `now`.
     pub(crate) fn total(&self, now: Instant) -> Duration {
         let lasting = self.since.map(|since| now.saturating_duration_since(since));
         self.total + lasting.unwrap_or_default()

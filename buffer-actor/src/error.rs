@@ -6,12 +6,13 @@ use crate::model::EpochEnd;
 
 /// An error that affects one partition only.
 ///
-/// Unless the variant says otherwise, the position is unchanged and the error repeats with backoff until the cause is resolved
-/// or the application seeks.
+/// Unless the variant says otherwise, the position is unchanged and the error repeats with backoff
+/// until the cause is resolved or the application seeks.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartitionError {
-    /// The offset is not in the log and `auto.offset.reset` is `none`. The error repeats until the application seeks.
+    /// The offset is not in the log and `auto.offset.reset` is `none`. The error repeats until the
+    /// application seeks.
     #[error(
         "{partition}: offset {offset} is out of range (OFFSET_OUT_OF_RANGE) and auto.offset.reset is none; seek to an offset that exists"
     )]
@@ -21,9 +22,9 @@ pub enum PartitionError {
         /// The position that the broker rejected.
         offset: i64,
     },
-    /// The leader's log diverges before the position, and `auto.offset.reset` is `none`: consumed records were lost in an
-    /// unclean leader election (KIP-320; Java's `LogTruncationException`). The error repeats until the application
-    /// seeks.
+    /// The leader's log diverges before the position, and `auto.offset.reset` is `none`: consumed
+    /// records were lost in an unclean leader election (KIP-320; Java's `LogTruncationException`).
+    /// The error repeats until the application seeks.
     #[error("{partition}: the log was truncated below the position, offset {offset}: {}", truncation(*leader_epoch, *end))]
     LogTruncated {
         /// The partition.
@@ -32,11 +33,12 @@ pub enum PartitionError {
         offset: i64,
         /// The leader epoch of the last record before the position, if known.
         leader_epoch: Option<i32>,
-        /// The offset and epoch at which the leader's log diverges; `None` if the leader does not know the leader epoch
-        /// of the consumed records.
+        /// The offset and epoch at which the leader's log diverges; `None` if the leader does not
+        /// know the leader epoch of the consumed records.
         end: Option<EpochEnd>,
     },
-    /// There is no position and `auto.offset.reset` is `none`. The error repeats until the application seeks.
+    /// There is no position and `auto.offset.reset` is `none`. The error repeats until the
+    /// application seeks.
     #[error(
         "{partition}: no position and auto.offset.reset is none; seek to an offset, or set a reset policy"
     )]
@@ -44,7 +46,8 @@ pub enum PartitionError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The client lacks the Describe or Read ACL on the topic. The consumer keeps retrying until an operator grants it.
+    /// The client lacks the Describe or Read ACL on the topic. The consumer keeps retrying until an
+    /// operator grants it.
     #[error(
         "{partition}: not authorized to read the topic (TOPIC_AUTHORIZATION_FAILED); grant the Read ACL on the topic"
     )]
@@ -52,8 +55,8 @@ pub enum PartitionError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The broker found corrupt data in its log for the partition (CORRUPT_MESSAGE). The error repeats until the
-    /// application seeks past the batch, or the log is repaired.
+    /// The broker found corrupt data in its log for the partition (CORRUPT_MESSAGE). The error
+    /// repeats until the application seeks past the batch, or the log is repaired.
     #[error(
         "{partition}: Fetch at offset {offset} failed: CORRUPT_MESSAGE (2); seek past the batch, or repair the log"
     )]
@@ -63,8 +66,9 @@ pub enum PartitionError {
         /// The fetch offset.
         offset: i64,
     },
-    /// A record batch is larger than the Fetch request's byte limit, and the broker keeps returning only a part of it.
-    /// The error repeats until the application seeks. Raise `max.partition.fetch.bytes` and `fetch.max.bytes`.
+    /// A record batch is larger than the Fetch request's byte limit, and the broker keeps returning
+    /// only a part of it. The error repeats until the application seeks. Raise
+    /// `max.partition.fetch.bytes` and `fetch.max.bytes`.
     #[error(
         "{partition}: the batch at offset {offset} has {needed} bytes, the broker sends at most {allowed}; raise max.partition.fetch.bytes and fetch.max.bytes"
     )]
@@ -78,8 +82,9 @@ pub enum PartitionError {
         /// The byte limit of the Fetch request, which the batch exceeds.
         allowed: u64,
     },
-    /// Several consecutive Fetch responses contained bytes for the partition, but no complete batch at or after the
-    /// position. The error repeats until the application seeks past the batch, or the log is repaired.
+    /// Several consecutive Fetch responses contained bytes for the partition, but no complete batch
+    /// at or after the position. The error repeats until the application seeks past the batch, or
+    /// the log is repaired.
     #[error(
         "{partition}: Fetch at offset {offset} keeps returning no complete batch at or after that offset; seek to another offset, or repair the log"
     )]
@@ -89,8 +94,8 @@ pub enum PartitionError {
         /// The offset from which the consumer is fetching.
         offset: i64,
     },
-    /// The brokers do not know the topic, or the topic has no partition with this index. The consumer keeps retrying,
-    /// but the error needs an operator.
+    /// The brokers do not know the topic, or the topic has no partition with this index. The
+    /// consumer keeps retrying, but the error needs an operator.
     #[error(
         "{partition}: no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION); create it, or check its name (the consumer keeps retrying)"
     )]
@@ -104,9 +109,9 @@ pub enum PartitionError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The broker returned an error for the request that looks up the partition's position, such as ListOffsets or
-    /// OffsetFetch. The broker or its message format may be too old. The consumer keeps retrying; seek to an offset to
-    /// continue.
+    /// The broker returned an error for the request that looks up the partition's position, such as
+    /// ListOffsets or OffsetFetch. The broker or its message format may be too old. The consumer
+    /// keeps retrying; seek to an offset to continue.
     #[error(
         "{partition}: the position lookup failed: {}; seek to an offset", ErrorCode(*error_code)
     )]
@@ -116,7 +121,8 @@ pub enum PartitionError {
         /// The broker's code.
         error_code: i16,
     },
-    /// Fetch returned an unexpected error code. The consumer keeps retrying. The broker's log may have the cause.
+    /// Fetch returned an unexpected error code. The consumer keeps retrying. The broker's log may
+    /// have the cause.
     #[error("{partition}: Fetch at offset {offset} failed: {}", ErrorCode(*error_code))]
     UnexpectedError {
         /// The partition.
@@ -126,8 +132,8 @@ pub enum PartitionError {
         /// The broker's error code.
         error_code: i16,
     },
-    /// The cluster metadata has listed no leader for the partition during most of `default.api.timeout.ms`. The
-    /// consumer keeps retrying.
+    /// The cluster metadata has listed no leader for the partition during most of
+    /// `default.api.timeout.ms`. The consumer keeps retrying.
     #[error("{partition}: Metadata names no leader: {cause}; check the partition's replicas")]
     LeaderUnavailable {
         /// The partition.
@@ -137,8 +143,8 @@ pub enum PartitionError {
         /// The last error code as text, with its Kafka name.
         cause: String,
     },
-    /// Fetch requests for the partition have failed with retriable errors during most of `default.api.timeout.ms`. The
-    /// consumer keeps retrying.
+    /// Fetch requests for the partition have failed with retriable errors during most of
+    /// `default.api.timeout.ms`. The consumer keeps retrying.
     #[error("{partition}: Fetch keeps failing: {cause}; check the partition's leader")]
     FetchFailed {
         /// The partition.
@@ -148,8 +154,8 @@ pub enum PartitionError {
         /// The last error code as text, with its Kafka name.
         cause: String,
     },
-    /// Looking up the position (ListOffsets) or validating it (OffsetForLeaderEpoch) has failed for most of
-    /// `default.api.timeout.ms`. The consumer keeps retrying.
+    /// Looking up the position (ListOffsets) or validating it (OffsetForLeaderEpoch) has failed for
+    /// most of `default.api.timeout.ms`. The consumer keeps retrying.
     #[error("{partition}: {cause}; check the partition's leader, or seek to an offset")]
     LookupFailed {
         /// The partition.
@@ -159,10 +165,11 @@ pub enum PartitionError {
         /// A text that names the failed request and its last error code.
         cause: String,
     },
-    /// The topic's id changed, because the topic was recreated or the bootstrap address now leads to another cluster
-    /// (KIP-516). The error warns that records of the new topic may be skipped. It is returned once, before any record
-    /// of that topic, and only under two values of `auto.offset.reset`: with `latest` the consumer keeps its position
-    /// if that is in range, and with `by_duration` it resets the position. Seek to continue elsewhere.
+    /// The topic's id changed, because the topic was recreated or the bootstrap address now leads
+    /// to another cluster (KIP-516). The error warns that records of the new topic may be skipped.
+    /// It is returned once, before any record of that topic, and only under two values of
+    /// `auto.offset.reset`: with `latest` the consumer keeps its position if that is in range, and
+    /// with `by_duration` it resets the position. Seek to continue elsewhere.
     #[error(
         "{partition}: the topic id changed (the topic was recreated, or this is another cluster), so records may be skipped; seek to choose the offset, or poll again to continue"
     )]

@@ -1,7 +1,9 @@
-//! Decides how many bytes a Fetch request may return, in all and for each partition. It has no clock and does no I/O.
+//! Decides how many bytes a Fetch request may return, in all and for each partition. It has no
+//! clock and does no I/O.
 //!
-//! The buffer reports assignments, responses and evictions to [`FetchSizes`], and gets its limits from there. It stores a
-//! [`PartitionSize`] with each partition and a [`NodeSize`] with each node, which saves a lookup, but cannot see into them.
+//! The buffer reports assignments, responses and evictions to [`FetchSizes`], and gets its limits
+//! from there. It stores a [`PartitionSize`] with each partition and a [`NodeSize`] with each node,
+//! which saves a lookup, but cannot see into them.
 //!
 //! | module | rule |
 //! |---|---|
@@ -33,15 +35,18 @@ pub(crate) use self::share::NodeSize;
 pub use self::truncated::TruncatedBatch;
 use crate::model::BufferConfig;
 
-/// A partition's part of the budget has room for this many fetches: two buffered, one leased and one in flight.
+/// A partition's part of the budget has room for this many fetches: two buffered, one leased and
+/// one in flight.
 const FETCHES_PER_SHARE: u64 = 4;
-/// Takes 4 s at 1 MB/s. On a fast link, one response of this size lifts the limit above the default `fetch.max.bytes`.
+/// Takes 4 s at 1 MB/s. On a fast link, one response of this size lifts the limit above the default
+/// `fetch.max.bytes`.
 const FIRST_LINK_LIMIT: u64 = 4 << 20;
 /// The backlogs leave one in this many bytes of a response to the quiet partitions.
 const QUIET_DIVISOR: u64 = 16;
 
-/// Selects the topics whose records wait in the buffer, as for a delay. A few of their partitions would fill the budget with
-/// fetches of the usual size, and the others could be fetched only after an eviction.
+/// Selects the topics whose records wait in the buffer, as for a delay. A few of their partitions
+/// would fill the budget with fetches of the usual size, and the others could be fetched only after
+/// an eviction.
 #[derive(Clone)]
 pub struct WaitingTopics(Arc<dyn Fn(&str) -> bool + Send + Sync + RefUnwindSafe>);
 
@@ -106,13 +111,15 @@ impl FetchSizes {
         self.first_link_limit = FIRST_LINK_LIMIT;
     }
 
-    /// Lets the budget bound the windows instead of `max.partition.fetch.bytes`. Call it before the first assignment.
+    /// Lets the budget bound the windows instead of `max.partition.fetch.bytes`. Call it before the
+    /// first assignment.
     pub(crate) fn size_automatically(&mut self) {
         self.is_automatic = true;
         self.most = narrow(self.fetch_among(1));
     }
 
-    /// Limits each partition of `topics` that is assigned from now on to an equal part of the budget, until its window grows.
+    /// Limits each partition of `topics` that is assigned from now on to an equal part of the
+    /// budget, until its window grows.
     pub(crate) fn divide_budget(&mut self, topics: WaitingTopics) {
         self.waiting_topics.0 = Some(topics);
     }

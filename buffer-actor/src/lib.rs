@@ -1,9 +1,10 @@
 //! A Kafka consumer's prefetch buffer: positions, completed fetches and the memory budget.
 //!
-//! The buffer decides what to fetch. Before each request, the planner offers an idle broker connection ([`messages::Reserve`]);
-//! the buffer reserves partitions and returns their exact offsets in one step ([`messages::Granted`]). The response
-//! ([`messages::FetchDone`]) advances the *fetch position*, and delivery ([`messages::Take`]) advances the *consumed position*.
-//! Buffered partitions stay in the fetch session.
+//! The buffer decides what to fetch. Before each request, the planner offers an idle broker
+//! connection ([`messages::Reserve`]); the buffer reserves partitions and returns their exact
+//! offsets in one step ([`messages::Granted`]). The response ([`messages::FetchDone`]) advances the
+//! *fetch position*, and delivery ([`messages::Take`]) advances the *consumed position*. Buffered
+//! partitions stay in the fetch session.
 //!
 //! [`machine`] is the state machine, without clock or I/O; [`BufferActor`] drives it.
 

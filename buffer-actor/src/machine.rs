@@ -1,9 +1,11 @@
-//! The buffer's state machine. It decides which partitions each Fetch request contains, tracks the fetch positions and
-//! the memory budget, and leases completed fetches to the reader. It has no clock and does no I/O.
+//! The buffer's state machine. It decides which partitions each Fetch request contains, tracks the
+//! fetch positions and the memory budget, and leases completed fetches to the reader. It has no
+//! clock and does no I/O.
 //!
-//! The planner *offers* an idle lane (a fetch connection), and the machine *grants* a request for it, at once or during
-//! a later input. The same step gives the request *custody* of its partitions, so at most one request is in flight per
-//! partition and epoch (I1). `docs/glossary.md` has these terms, and `ARCHITECTURE.md` the invariants.
+//! The planner *offers* an idle lane (a fetch connection), and the machine *grants* a request for
+//! it, at once or during a later input. The same step gives the request *custody* of its
+//! partitions, so at most one request is in flight per partition and epoch (I1). `docs/glossary.md`
+//! has these terms, and `ARCHITECTURE.md` the invariants.
 //!
 //! # Inputs
 //!
@@ -12,36 +14,38 @@
 //! - From the planner: `reserve`, `withdraw` and `leaders_changed`.
 //! - From the lanes: `truncated`, `done` and `need_more`.
 //! - From the reader: `take`, `block` and `reader_gone`.
-//! - From the application or the coordinator: `assign`, `pause`, `seek`, `seek_back`, `seek_behind`,
-//!   `seek_to` and `skip_to`.
-//! - From the metadata actor or the coordinator: `position_found`, `validated`, `committed_found`, `topic_id_changed`,
-//!   `topics_recreated`, `report_error` and `wake_reader`.
+//! - From the application or the coordinator: `assign`, `pause`, `seek`, `seek_back`,
+//!   `seek_behind`, `seek_to` and `skip_to`.
+//! - From the metadata actor or the coordinator: `position_found`, `validated`, `committed_found`,
+//!   `topic_id_changed`, `topics_recreated`, `report_error` and `wake_reader`.
 //! - From a processor: `expect_read_ahead` and `set_read_ahead`.
 //! - From the memory pool: `charge` and `release`.
 //! - From the timer: `timeout`.
 //!
 //! # Effects
 //!
-//! An [`Effect`] is a message for another actor, a response or notification for the reader, an update of the shared
-//! partition state, or an event to log. An offer that cannot be granted has no effect: it stands until it is granted,
-//! replaced or withdrawn (I8). Each take gets one [`Effect::Answer`], unless the reader is gone first.
+//! An [`Effect`] is a message for another actor, a response or notification for the reader, an
+//! update of the shared partition state, or an event to log. An offer that cannot be granted has no
+//! effect: it stands until it is granted, replaced or withdrawn (I8). Each take gets one
+//! [`Effect::Answer`], unless the reader is gone first.
 //!
 //! # The caller must
 //!
-//! - Perform the effects in order. For example, a seek's [`Effect::Position`] must be published before
-//!   [`Effect::Changed`] makes the reader check its records (I6).
-//! - End every grant with `done`, even if its request was never sent (I4). Until then, its lane gets no other grant
-//!   (I2).
-//! - Call `release` for the bytes passed to `done` and `charge` when they are dropped. Do so promptly while
-//!   [`BufferMachine::waits_for_memory`] is true.
-//! - Retry each lookup until it succeeds or is obsolete, and return the result with the lookup's epoch. The machine
-//!   does not time lookups or Fetch requests out.
-//! - Offer a new list of candidates after `leaders_changed` and [`Effect::ReadFrom`]. Until then, the partition is not
-//!   fetched.
-//! - Read [`BufferMachine::poll_timeout`] after each input, and call [`BufferMachine::timeout`] at that time.
+//! - Perform the effects in order. For example, a seek's [`Effect::Position`] must be published
+//!   before [`Effect::Changed`] makes the reader check its records (I6).
+//! - End every grant with `done`, even if its request was never sent (I4). Until then, its lane
+//!   gets no other grant (I2).
+//! - Call `release` for the bytes passed to `done` and `charge` when they are dropped. Do so
+//!   promptly while [`BufferMachine::waits_for_memory`] is true.
+//! - Retry each lookup until it succeeds or is obsolete, and return the result with the lookup's
+//!   epoch. The machine does not time lookups or Fetch requests out.
+//! - Offer a new list of candidates after `leaders_changed` and [`Effect::ReadFrom`]. Until then,
+//!   the partition is not fetched.
+//! - Read [`BufferMachine::poll_timeout`] after each input, and call [`BufferMachine::timeout`] at
+//!   that time.
 
-/// Evaluates to true if a test has injected the named fault into the state machine. It is always false without the
-/// feature `mutants`.
+/// Evaluates to true if a test has injected the named fault into the state machine. It is always
+/// false without the feature `mutants`.
 #[cfg(feature = "mutants")]
 macro_rules! mutated {
     ($machine:expr, $fault:ident) => {
@@ -115,8 +119,8 @@ use crate::ids::{FetchEpoch, Lane, PartitionId, TicketId};
 use crate::model::{Ask, BufferConfig, Completed, Effect, Item, MaxWait, Origin, ResetPolicy};
 use crate::small_map::SmallMap;
 
-/// The machine's effects, in the order in which to perform them. `D` is the type of the records, which the machine
-/// never inspects.
+/// The machine's effects, in the order in which to perform them. `D` is the type of the records,
+/// which the machine never inspects.
 pub type Effects<D> = Vec<Effect<D>>;
 
 /// The error for a call that names a partition which is not assigned to this consumer.
@@ -135,16 +139,16 @@ struct Ticket {
     max_wait: MaxWait,
     /// The request's byte limit, kept for error messages and retries.
     max_bytes: u32,
-    /// The size of this request's response, and the number of partitions for which it has records. Both are 0 until the
-    /// response arrives.
+    /// The size of this request's response, and the number of partitions for which it has records.
+    /// Both are 0 until the response arrives.
     origin: Origin,
     /// The large batches that the response has truncated.
     truncated: Vec<TruncatedBatch>,
 }
 
 impl Ticket {
-    /// The partitions that the request fetches, without the parked ones. The request may have lost custody of some of
-    /// them since the grant, for example by a seek.
+    /// The partitions that the request fetches, without the parked ones. The request may have lost
+    /// custody of some of them since the grant, for example by a seek.
     fn asked(&self) -> impl Iterator<Item = &Ask> {
         self.asks.iter().filter(|ask| !ask.parked)
     }
@@ -157,23 +161,25 @@ pub struct BufferCounters {
     pub discarded_replies: u64,
     /// Responses that were read although the budget was full.
     pub overdrawn_replies: u64,
-    /// Completed fetches of paused partitions that were evicted to free memory for other partitions.
+    /// Completed fetches of paused partitions that were evicted to free memory for other
+    /// partitions.
     pub dropped_paused: u64,
-    /// The number of times that a partition's part of a Fetch response was ignored as stale, for example because of a
-    /// seek or a leader change while the request was in flight.
+    /// The number of times that a partition's part of a Fetch response was ignored as stale, for
+    /// example because of a seek or a leader change while the request was in flight.
     pub stale_replies: u64,
 }
 
-/// The minimum backoff before the error "no position, and `auto.offset.reset` is `none`" is reported again. Only a
-/// timer repeats that error, with no request in between, so a configured backoff of 0 would put the actor in a busy
-/// loop.
+/// The minimum backoff before the error "no position, and `auto.offset.reset` is `none`" is
+/// reported again. Only a timer repeats that error, with no request in between, so a configured
+/// backoff of 0 would put the actor in a busy loop.
 const MIN_BACKOFF: Duration = Duration::from_millis(1);
 
 /// The buffer's state machine. See the [module's documentation](self) for its contract.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct BufferMachine<D> {
     config: BufferConfig,
-    /// Where a partition starts that has never had a position. `config.reset` applies to one that has lost it.
+    /// Where a partition starts that has never had a position. `config.reset` applies to one that
+    /// has lost it.
     first_start: ResetPolicy,
     start_mode: start::StartMode,
     /// What a newly assigned partition knows about its previous owner.
@@ -182,10 +188,12 @@ pub struct BufferMachine<D> {
 
     partitions: Partitions<D>,
     nodes: SmallMap<NodeId, Node>,
-    /// The nodes with an idle lane for which the machine is about to try to grant a request, the longest-waiting node
-    /// last. It is empty between events, and is a field only to reuse the allocation.
+    /// The nodes with an idle lane for which the machine is about to try to grant a request, the
+    /// longest-waiting node last. It is empty between events, and is a field only to reuse the
+    /// allocation.
     due: Vec<(u64, NodeId)>,
-    /// The partitions that lane 2 is examining. Like `due`, it is a field only to reuse the allocation.
+    /// The partitions that lane 2 is examining. Like `due`, it is a field only to reuse the
+    /// allocation.
     examined: Derived<Vec<PartitionId>>,
     /// The shell may return the vectors of leases and grants here.
     pub(crate) spare_items: Spare<Item<D>>,
@@ -193,10 +201,11 @@ pub struct BufferMachine<D> {
     tickets: SmallMap<TicketId, Ticket>,
     budget: Budget,
     memory_queue: MemoryQueue,
-    /// The Fetch requests to repeat because their responses were discarded for lack of memory, oldest first.
-    rooms: Vec<Room>,
-    /// Partitions for which a Fetch response contained no records although the broker has some: at most one per node,
+    /// The Fetch requests to repeat because their responses were discarded for lack of memory,
     /// oldest first.
+    rooms: Vec<Room>,
+    /// Partitions for which a Fetch response contained no records although the broker has some: at
+    /// most one per node, oldest first.
     passed_over: Vec<PassedOver>,
     reader: Reader,
     /// Partitions that have records or an error for the reader, the least recently served first.
@@ -205,22 +214,24 @@ pub struct BufferMachine<D> {
     backoffs: BTreeSet<(Instant, PartitionId)>,
     /// When each preferred read replica expires.
     replicas: BTreeSet<(Instant, PartitionId)>,
-    /// Partitions whose leader's log was truncated below their position. Each is fetched again only after the
-    /// application has received its buffered records.
+    /// Partitions whose leader's log was truncated below their position. Each is fetched again only
+    /// after the application has received its buffered records.
     diverged: BTreeSet<PartitionId>,
-    /// The last error reported for each partition, keyed by the partition's table index, until a Fetch response has
-    /// no error for it. It serves diagnosis only.
+    /// The last error reported for each partition, keyed by the partition's table index, until a
+    /// Fetch response has no error for it. It serves diagnosis only.
     last_errors: Derived<BTreeMap<usize, (FetchEpoch, PartitionError)>>,
     jitter: Jitter,
     queued_bytes: u64,
     leased_bytes: u64,
     last_epoch: u64,
     last_ticket: u64,
-    /// A counter that rises each time a partition receives records in a Fetch response. The partition stores the
-    /// current value, so that later requests can list the least recently served partitions first.
+    /// A counter that rises each time a partition receives records in a Fetch response. The
+    /// partition stores the current value, so that later requests can list the least recently
+    /// served partitions first.
     replies: u64,
     counters: BufferCounters,
-    /// The evicted bytes that later responses have not yet made up for. Only the processor's pauses depend on it.
+    /// The evicted bytes that later responses have not yet made up for. Only the processor's pauses
+    /// depend on it.
     eviction_debt: Derived<u64>,
     /// Whether `isolation.level` is `read_committed`.
     pub(crate) reads_committed: bool,
@@ -268,8 +279,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Creates the buffer that the actor runs, and that the explorer therefore checks. Its caller must also report each
-    /// response to [`measured`](Self::measured), and join the consecutive fetches of a partition in a lease.
+    /// Creates the buffer that the actor runs, and that the explorer therefore checks. Its caller
+    /// must also report each response to [`measured`](Self::measured), and join the consecutive
+    /// fetches of a partition in a lease.
     #[doc(hidden)]
     pub fn for_actor(config: BufferConfig, seed: u64) -> Self {
         let mut machine = Self::new(config, seed);
@@ -311,8 +323,9 @@ impl<D> BufferMachine<D> {
             .map(|(id, partition)| (id, &partition.name))
     }
 
-    /// Pauses or resumes partitions. A pause can cause a Fetch request to be granted: lane 1 sends no request while a
-    /// partition in its fetch session is at its prefetch limit, and a paused partition leaves the session (I8).
+    /// Pauses or resumes partitions. A pause can cause a Fetch request to be granted: lane 1 sends
+    /// no request while a partition in its fetch session is at its prefetch limit, and a paused
+    /// partition leaves the session (I8).
     ///
     /// # Errors
     /// One of the partitions is not assigned. Nothing is changed in that case.
@@ -354,8 +367,9 @@ impl<D> BufferMachine<D> {
             } else {
                 self.notice_withdrawal(effects);
             }
-            // If a resumed partition is stopped at a corrupt batch, `poll` must return the decoding error again. The
-            // reader, not the buffer, stores that error, so the reader's waiting take is ended.
+            // If a resumed partition is stopped at a corrupt batch, `poll` must return the decoding
+            // error again. The reader, not the buffer, stores that error, so the reader's waiting
+            // take is ended.
             if repeats_error {
                 self.wake_reader(effects);
             }
@@ -364,7 +378,8 @@ impl<D> BufferMachine<D> {
         Ok(())
     }
 
-    /// Stops fetching a partition until the application seeks, because the reader failed to decode one of its batches.
+    /// Stops fetching a partition until the application seeks, because the reader failed to decode
+    /// one of its batches.
     pub fn block(&mut self, id: PartitionId, data_epoch: FetchEpoch, effects: &mut Effects<D>) {
         let epoch = self.next_epoch();
         let Some(partition) = self.partitions.get_mut(id) else {
@@ -376,11 +391,12 @@ impl<D> BufferMachine<D> {
         partition.blocked = true;
         partition.queue.clear();
         self.queued_bytes -= std::mem::take(&mut partition.queued_bytes);
-        // After the decoding error, the reader discards its remaining records of the partition. They stop counting as
-        // leased now; otherwise other requests could wait for their memory until the application seeks.
+        // After the decoding error, the reader discards its remaining records of the partition.
+        // They stop counting as leased now; otherwise other requests could wait for their memory
+        // until the application seeks.
         self.leased_bytes -= std::mem::take(&mut partition.leased_bytes);
-        // A request in flight fetches offsets after the undecodable batch. The new fetch epoch makes the buffer ignore
-        // its response for this partition.
+        // A request in flight fetches offsets after the undecodable batch. The new fetch epoch
+        // makes the buffer ignore its response for this partition.
         partition.epoch = epoch;
         partition.release();
         self.check_partition(id);
@@ -396,8 +412,8 @@ impl<D> BufferMachine<D> {
         earlier(earlier(backoff, replica), waits)
     }
 
-    /// Handles the deadlines that have passed: backoffs, preferred replicas, responses that wait for memory, and the
-    /// reader's take.
+    /// Handles the deadlines that have passed: backoffs, preferred replicas, responses that wait
+    /// for memory, and the reader's take.
     pub fn timeout(&mut self, now: Instant, effects: &mut Effects<D>) {
         self.end_enlargement(now);
         while let Some(&(at, id)) = self.backoffs.first()
@@ -500,7 +516,8 @@ impl<D> BufferMachine<D> {
         FetchEpoch(self.last_epoch)
     }
 
-    /// The request in flight that has custody of the partition, and may therefore advance its position.
+    /// The request in flight that has custody of the partition, and may therefore advance its
+    /// position.
     fn holder(&self, partition: &Partition<D>) -> Option<TicketId> {
         match partition.custody {
             Custody::Free => None,
@@ -517,11 +534,11 @@ impl<D> BufferMachine<D> {
 /// Selects how long a partition's backoff lasts after an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum BackoffKind {
-    /// The backoff starts at `retry.backoff.ms` and doubles with each failure. It is used for errors that usually end
-    /// soon, such as NOT_LEADER_OR_FOLLOWER.
+    /// The backoff starts at `retry.backoff.ms` and doubles with each failure. It is used for
+    /// errors that usually end soon, such as NOT_LEADER_OR_FOLLOWER.
     Exponential,
-    /// The backoff is always `retry.backoff.max.ms`. It is used for errors that are unlikely to end soon, such as
-    /// TOPIC_AUTHORIZATION_FAILED.
+    /// The backoff is always `retry.backoff.max.ms`. It is used for errors that are unlikely to end
+    /// soon, such as TOPIC_AUTHORIZATION_FAILED.
     Maximum,
 }
 

@@ -1,5 +1,5 @@
-//! A pool of reusable buffers for Fetch responses and decompressed batches. A buffer's bytes count against the budget
-//! from when it is filled until its last slice is dropped, on any thread.
+//! A pool of reusable buffers for Fetch responses and decompressed batches. A buffer's bytes count
+//! against the budget from when it is filled until its last slice is dropped, on any thread.
 
 mod idle;
 mod kept;
@@ -20,25 +20,26 @@ pub use self::reply::ReplyBuffer;
 use crate::messages::MemoryReleased;
 use crate::shared::PartitionState;
 
-/// Capacities are rounded up to a multiple of this, so that responses of similar size can reuse the same buffers.
+/// Capacities are rounded up to a multiple of this, so that responses of similar size can reuse the
+/// same buffers.
 const GRAIN: usize = 16 * 1024;
-/// The pool may allocate `buffer.memory / MARGIN_DIVISOR` bytes beyond `buffer.memory`. A response can be half of the
-/// budget plus its headers, so without this margin the pool could not keep two such buffers, and would reallocate one
-/// for every response.
+/// The pool may allocate `buffer.memory / MARGIN_DIVISOR` bytes beyond `buffer.memory`. A response
+/// can be half of the budget plus its headers, so without this margin the pool could not keep two
+/// such buffers, and would reallocate one for every response.
 const MARGIN_DIVISOR: usize = 32;
-/// Buffers in use may together have at most `buffer.memory / WASTE_DIVISOR` bytes of unused capacity. Beyond that, an
-/// oversized buffer is shrunk before it is reused.
+/// Buffers in use may together have at most `buffer.memory / WASTE_DIVISOR` bytes of unused
+/// capacity. Beyond that, an oversized buffer is shrunk before it is reused.
 const WASTE_DIVISOR: usize = 16;
-/// When the pool is over its limit, a large idle buffer is shrunk by at most `capacity / TRIM_DIVISOR` bytes. If that
-/// is not enough, the buffer is not kept.
+/// When the pool is over its limit, a large idle buffer is shrunk by at most
+/// `capacity / TRIM_DIVISOR` bytes. If that is not enough, the buffer is not kept.
 const TRIM_DIVISOR: usize = 8;
 /// Only a buffer of at least this size is shrunk to fit within the pool's limit.
 const LARGE: usize = 2 << 20;
 /// Buffers smaller than this are not worth keeping for reuse.
 const SMALLEST_KEPT: usize = GRAIN;
 
-/// The memory of one consumer: shared by the sessions that fill buffers, the reader that decompresses into them, and the
-/// buffer actor that keeps the budget.
+/// The memory of one consumer: shared by the sessions that fill buffers, the reader that
+/// decompresses into them, and the buffer actor that keeps the budget.
 #[derive(Debug, Clone)]
 pub struct Memory(Arc<Shared>);
 
@@ -49,24 +50,26 @@ struct Shared {
     idle: Mutex<IdleBuffers>,
     /// The capacity of all buffers, in use or idle.
     allocated: AtomicU64,
-    /// The total unused capacity of the buffers in use: the part that their contents do not fill and that the budget
-    /// does not count.
+    /// The total unused capacity of the buffers in use: the part that their contents do not fill
+    /// and that the budget does not count.
     wasted: AtomicU64,
     /// The total bytes that the buffers in use count against the budget.
     alive: AtomicU64,
-    /// The bytes in use that the consumer itself still needs, because their records are not delivered yet. The
-    /// application holds the rest.
+    /// The bytes in use that the consumer itself still needs, because their records are not
+    /// delivered yet. The application holds the rest.
     claimed: AtomicU64,
     /// Bytes reserved for requests in flight.
     reserved: AtomicU64,
-    /// The bytes of the buffers that were freed since the buffer actor last read and reset this counter.
+    /// The bytes of the buffers that were freed since the buffer actor last read and reset this
+    /// counter.
     released: AtomicU64,
-    /// The bytes that were allocated outside any request's reservation, for example for decompression, since the buffer
-    /// actor last read and reset this counter.
+    /// The bytes that were allocated outside any request's reservation, for example for
+    /// decompression, since the buffer actor last read and reset this counter.
     charged: AtomicU64,
     /// The buffer actor is waiting for memory, so it must be sent a message when a buffer is freed.
     wanted: AtomicBool,
-    /// Records of paused partitions were evicted, and too little has been fetched since to make up for that.
+    /// Records of paused partitions were evicted, and too little has been fetched since to make up
+    /// for that.
     has_evicted_much: AtomicBool,
     /// The number of Fetch responses received.
     responses: AtomicU64,
@@ -93,8 +96,8 @@ impl Memory {
         }))
     }
 
-    /// Sets the actor that is sent a message when memory is freed while it waits for memory. Only the first call has an
-    /// effect.
+    /// Sets the actor that is sent a message when memory is freed while it waits for memory. Only
+    /// the first call has an effect.
     pub fn set_wake(&self, wake: Recipient<MemoryReleased>) {
         let _ = self.0.wake.set(wake);
     }
@@ -104,9 +107,10 @@ impl Memory {
         self.0.buffer(capacity)
     }
 
-    /// Adds `bytes` to the budget's usage for a buffer that no [`FetchDone`](crate::messages::FetchDone) reports, such
-    /// as the response to a request that only keeps a fetch session alive. Freeing a pooled buffer always subtracts its
-    /// size, so the usage would otherwise become too low.
+    /// Adds `bytes` to the budget's usage for a buffer that no
+    /// [`FetchDone`](crate::messages::FetchDone) reports, such as the response to a request that
+    /// only keeps a fetch session alive. Freeing a pooled buffer always subtracts its size, so the
+    /// usage would otherwise become too low.
     pub fn charge(&self, bytes: u64) {
         self.0.charged.fetch_add(bytes, Ordering::AcqRel);
     }
@@ -117,15 +121,17 @@ impl Memory {
         self.seal(filled, counted, None)
     }
 
-    /// Returns the number of Fetch responses received so far if the buffer actor is waiting for memory, and `None`
-    /// otherwise. If two calls return the same number, nothing was fetched between them.
+    /// Returns the number of Fetch responses received so far if the buffer actor is waiting for
+    /// memory, and `None` otherwise. If two calls return the same number, nothing was fetched
+    /// between them.
     #[doc(hidden)]
     pub fn shortage(&self) -> Option<u64> {
         let is_waiting = self.0.wanted.load(Ordering::Relaxed);
         is_waiting.then(|| self.0.responses.load(Ordering::Relaxed))
     }
 
-    /// Whether further evictions of paused partitions' records would make up a large part of the traffic.
+    /// Whether further evictions of paused partitions' records would make up a large part of the
+    /// traffic.
     #[doc(hidden)]
     pub fn has_evicted_much(&self) -> bool {
         self.0.has_evicted_much.load(Ordering::Relaxed)
@@ -137,7 +143,8 @@ impl Memory {
             .store(has_evicted_much, Ordering::Relaxed);
     }
 
-    /// Whether the memory in use, including reservations, exceeds `buffer.memory`. Decompressed batches can cause that.
+    /// Whether the memory in use, including reservations, exceeds `buffer.memory`. Decompressed
+    /// batches can cause that.
     pub fn is_over_limit(&self) -> bool {
         let used = self.0.alive.load(Ordering::Relaxed) + self.0.reserved.load(Ordering::Relaxed);
         used > self.0.limit as u64
@@ -148,7 +155,8 @@ impl Memory {
         self.0.reserved.store(bytes, Ordering::Relaxed);
     }
 
-    /// Charges a copy of fetched records to the budget. The claim counts it as needed by the consumer.
+    /// Charges a copy of fetched records to the budget. The claim counts it as needed by the
+    /// consumer.
     pub(crate) fn adopt(&self, mut copy: Vec<u8>) -> (Bytes, Claim) {
         copy.shrink_to_fit();
         let counted = copy.capacity() as u64;
@@ -170,17 +178,17 @@ impl Memory {
         })
     }
 
-    /// Returns how many bytes were added to the budget's usage and how many were freed since the last call, and resets
-    /// both counters.
+    /// Returns how many bytes were added to the budget's usage and how many were freed since the
+    /// last call, and resets both counters.
     pub(crate) fn drain(&self) -> (u64, u64) {
         let charged = self.0.charged.swap(0, Ordering::AcqRel);
         let released = self.0.released.swap(0, Ordering::AcqRel);
         (charged, released)
     }
 
-    /// Sets whether the buffer actor is sent a message when memory is next freed. Returns true if `wanted` is set and
-    /// memory has already been freed that the actor has not counted. The actor must then call `drain` instead of
-    /// waiting.
+    /// Sets whether the buffer actor is sent a message when memory is next freed. Returns true if
+    /// `wanted` is set and memory has already been freed that the actor has not counted. The actor
+    /// must then call `drain` instead of waiting.
     pub(crate) fn want(&self, wanted: bool) -> bool {
         self.0.wanted.store(wanted, Ordering::SeqCst);
         wanted && self.0.released.load(Ordering::SeqCst) > 0
@@ -198,8 +206,8 @@ impl Shared {
         if let Some(stale) = idle.pop_stale() {
             self.free(stale);
         }
-        // An idle buffer is reused only if it is at most twice the requested size, because most of a larger one would
-        // be wasted.
+        // An idle buffer is reused only if it is at most twice the requested size, because most of
+        // a larger one would be wasted.
         if let Some(mut buffer) = idle.take(capacity, rounded.saturating_mul(2)) {
             drop(idle);
             let wasted = usize::try_from(self.wasted.load(Ordering::Relaxed)).unwrap_or(usize::MAX);
@@ -213,9 +221,9 @@ impl Shared {
             }
             return buffer;
         }
-        // No idle buffer has a suitable size, so a new one is needed, and the loops below remove idle buffers to make
-        // space for it. If the new buffer is large, the largest removed buffer is resized and reused for it, which
-        // avoids the page faults of a fresh allocation.
+        // No idle buffer has a suitable size, so a new one is needed, and the loops below remove
+        // idle buffers to make space for it. If the new buffer is large, the largest removed buffer
+        // is resized and reused for it, which avoids the page faults of a fresh allocation.
         let mut buffer = Vec::new();
         let mut retire = |mut other: Vec<u8>| {
             self.resized(other.capacity(), 0);
@@ -224,7 +232,8 @@ impl Shared {
             }
             deallocate(other);
         };
-        // Idle buffers are shrunk or removed, oldest first, until the new buffer fits within the pool's limit.
+        // Idle buffers are shrunk or removed, oldest first, until the new buffer fits within the
+        // pool's limit.
         while self.allocated().saturating_add(rounded) > self.most_allocated()
             && let Some(mut oldest) = idle.pop()
         {
@@ -234,9 +243,9 @@ impl Shared {
             }
             retire(oldest);
         }
-        // Idle buffers that are too small for this request are freed, up to about the size of the new buffer. They are
-        // unlikely to be needed again, because a producer's batches tend to grow as its estimate of the compression
-        // ratio improves.
+        // Idle buffers that are too small for this request are freed, up to about the size of the
+        // new buffer. They are unlikely to be needed again, because a producer's batches tend to
+        // grow as its estimate of the compression ratio improves.
         let mut room = 0;
         while room < rounded
             && let Some(smaller) = idle.pop_smaller(rounded)
@@ -263,9 +272,10 @@ impl Shared {
         }
     }
 
-    /// Shrinks a large buffer so that `needed` more bytes fit within the pool's limit, and returns true. It does
-    /// nothing if the buffer would lose more than an eighth of its capacity. Shrinking is preferred to freeing, because
-    /// a new buffer would cause page faults for the next response.
+    /// Shrinks a large buffer so that `needed` more bytes fit within the pool's limit, and returns
+    /// true. It does nothing if the buffer would lose more than an eighth of its capacity.
+    /// Shrinking is preferred to freeing, because a new buffer would cause page faults for the next
+    /// response.
     fn trim(&self, buffer: &mut Vec<u8>, needed: usize) -> bool {
         let capacity = buffer.capacity();
         let excess = (self.allocated() + needed).saturating_sub(self.most_allocated());
@@ -288,7 +298,8 @@ impl Shared {
         }
     }
 
-    /// A full budget is exceeded by one batch at a time. Its buffer stays, because the next batch would otherwise need a new one.
+    /// A full budget is exceeded by one batch at a time. Its buffer stays, because the next batch
+    /// would otherwise need a new one.
     fn give_back_batch(&self, buffer: Vec<u8>) {
         let others = self.allocated().saturating_sub(buffer.capacity());
         if others <= self.most_allocated() && (MAPPED..LARGE).contains(&buffer.capacity()) {
@@ -305,8 +316,8 @@ impl Shared {
         deallocate(buffer);
     }
 
-    /// The pool's limit: if the capacity of all its buffers exceeds this many bytes, a returned buffer is shrunk or
-    /// freed.
+    /// The pool's limit: if the capacity of all its buffers exceeds this many bytes, a returned
+    /// buffer is shrunk or freed.
     const fn most_allocated(&self) -> usize {
         self.limit.saturating_add(self.limit / MARGIN_DIVISOR)
     }
@@ -321,7 +332,8 @@ struct Owner {
     buffer: Vec<u8>,
     counted: u64,
     wasted: u64,
-    /// The partition that the bytes are attributed to, if the buffer holds only that partition's batches.
+    /// The partition that the bytes are attributed to, if the buffer holds only that partition's
+    /// batches.
     lent: Option<Arc<PartitionState>>,
     shared: Arc<Shared>,
 }
@@ -348,9 +360,9 @@ impl Drop for Owner {
             .released
             .fetch_add(self.counted, Ordering::SeqCst)
             + self.counted;
-        // A decompressed batch may be allocated and freed again before the buffer actor has counted it, which gives the
-        // actor no additional memory. So freeing a batch wakes the actor only if more bytes were freed than allocated
-        // since the actor last counted them.
+        // A decompressed batch may be allocated and freed again before the buffer actor has counted
+        // it, which gives the actor no additional memory. So freeing a batch wakes the actor only
+        // if more bytes were freed than allocated since the actor last counted them.
         let frees_memory =
             self.lent.is_none() || released > self.shared.charged.load(Ordering::SeqCst);
         if frees_memory
@@ -374,8 +386,8 @@ mod tests {
         buffer
     }
 
-    /// Whether the pool returned a reused buffer. A new buffer is empty, whereas a reused one still has its old
-    /// contents.
+    /// Whether the pool returned a reused buffer. A new buffer is empty, whereas a reused one still
+    /// has its old contents.
     fn is_recycled(buffer: &[u8]) -> bool {
         !buffer.is_empty()
     }
@@ -411,8 +423,8 @@ mod tests {
         assert!(memory.0.allocated() <= (1 << 20) + (1 << 15));
     }
 
-    /// Two response buffers are in use at once when the application reads one response while the next arrives. The pool
-    /// must keep both for reuse.
+    /// Two response buffers are in use at once when the application reads one response while the
+    /// next arrives. The pool must keep both for reuse.
     #[test]
     fn two_response_buffers_of_half_the_budget_are_recycled() {
         for limit in [1 << 20, 64 << 20] {
@@ -429,7 +441,8 @@ mod tests {
         }
     }
 
-    /// A consumer whose large responses are followed only by small ones does not keep the large buffers.
+    /// A consumer whose large responses are followed only by small ones does not keep the large
+    /// buffers.
     #[test]
     fn large_idle_buffers_are_freed_after_the_pool_has_served_many_small_allocations() {
         let memory = Memory::new(64 << 20);
@@ -443,15 +456,16 @@ mod tests {
         assert_eq!(memory.0.allocated(), GRAIN);
     }
 
-    /// The decompressed batches grow from 30 KiB to ten times that, as they do while a producer's estimate of the
-    /// compression ratio improves. The pool must free the buffers that have become too small.
+    /// The decompressed batches grow from 30 KiB to ten times that, as they do while a producer's
+    /// estimate of the compression ratio improves. The pool must free the buffers that have become
+    /// too small.
     #[test]
     fn pool_frees_its_small_idle_buffers_when_batch_sizes_grow() {
         let memory = Memory::new(64 << 20);
         let mut replies: VecDeque<_> = (0..3).map(|_| filled(&memory, 4 << 20)).collect();
         for round in 0..3_000_usize {
-            // Three response buffers are in use at a time. The oldest is returned to the pool, and the next response
-            // must reuse it.
+            // Three response buffers are in use at a time. The oldest is returned to the pool, and
+            // the next response must reuse it.
             if round % 50 == 0 {
                 memory.0.give_back(replies.pop_front().unwrap());
                 let next = memory.buffer(4 << 20);
@@ -467,7 +481,8 @@ mod tests {
         assert!(memory.0.allocated() <= most, "{}", memory.0.allocated());
     }
 
-    /// The two buffer sizes imitate responses from two brokers, one with a large backlog and one with little traffic.
+    /// The two buffer sizes imitate responses from two brokers, one with a large backlog and one
+    /// with little traffic.
     #[test]
     fn alternating_large_and_small_response_buffers_are_recycled() {
         let memory = Memory::new(64 << 20);

@@ -1,11 +1,12 @@
 //! The messages that the buffer receives and sends.
 //!
-//! A message is one-way unless it is marked as a *call*, whose sender awaits the result. Messages between two actors
-//! arrive in the order in which they were sent.
+//! A message is one-way unless it is marked as a *call*, whose sender awaits the result. Messages
+//! between two actors arrive in the order in which they were sent.
 //!
-//! The *planner* chooses the broker for each partition. A *lane* is one of the two fetch connections to a broker, and a
-//! *session* is the actor that runs it. The *reader* runs inside `poll`, and a *handle* makes the application's other
-//! calls. `docs/glossary.md` has the other terms, and `ARCHITECTURE.md` the invariants I1 to I9.
+//! The *planner* chooses the broker for each partition. A *lane* is one of the two fetch
+//! connections to a broker, and a *session* is the actor that runs it. The *reader* runs inside
+//! `poll`, and a *handle* makes the application's other calls. `docs/glossary.md` has the other
+//! terms, and `ARCHITECTURE.md` the invariants I1 to I9.
 
 use std::time::Instant;
 
@@ -23,8 +24,9 @@ use crate::model::{
 use crate::records::{FetchedRecords, LeasedItem};
 use crate::ticket::Ticket;
 
-/// Planner -> Buffer: offers an idle lane for fetching these partitions. The buffer keeps the offer until it can grant
-/// a request, and then responds with [`Granted`]. A new offer replaces any earlier one for the same lane.
+/// Planner -> Buffer: offers an idle lane for fetching these partitions. The buffer keeps the offer
+/// until it can grant a request, and then responds with [`Granted`]. A new offer replaces any
+/// earlier one for the same lane.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Reserve {
@@ -32,8 +34,8 @@ pub struct Reserve {
     pub node: NodeId,
     /// The idle lane of that broker.
     pub lane: Lane,
-    /// The version number of the planner's partition list. The grant repeats it, so that the planner can recognize a
-    /// grant for an outdated list.
+    /// The version number of the planner's partition list. The grant repeats it, so that the
+    /// planner can recognize a grant for an outdated list.
     pub plan: u64,
     /// The partitions to fetch from this broker.
     pub candidates: Candidates,
@@ -52,19 +54,21 @@ pub struct Withdraw {
     pub lane: Lane,
 }
 
-/// Planner -> Buffer: these partitions have a new leader. It is sent before any [`Reserve`] that lists them for that
-/// leader.
+/// Planner -> Buffer: these partitions have a new leader. It is sent before any [`Reserve`] that
+/// lists them for that leader.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LeadersChanged(pub Vec<PartitionId>);
 
-/// Metadata -> Buffer: the topics of these partitions were deleted and recreated under the same names (KIP-516).
+/// Metadata -> Buffer: the topics of these partitions were deleted and recreated under the same
+/// names (KIP-516).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct TopicsRecreated(pub Vec<PartitionId>);
 
-/// Metadata -> Buffer: the id of these partitions' topic has changed. [`TopicsRecreated`] always means that this
-/// happened while they were assigned, whereas this message also covers a change that may have preceded the assignment.
+/// Metadata -> Buffer: the id of these partitions' topic has changed. [`TopicsRecreated`] always
+/// means that this happened while they were assigned, whereas this message also covers a change
+/// that may have preceded the assignment.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -86,15 +90,17 @@ impl TopicIdChanged {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum IdChange {
-    /// The topic id changed after the partitions were assigned, so their positions belong to the old topic.
+    /// The topic id changed after the partitions were assigned, so their positions belong to the
+    /// old topic.
     WhileAssigned,
-    /// The topic id changed at about the time of the assignment, so it is unclear which topic the positions belong to.
-    /// If a Fetch for the partitions has already succeeded, the positions count as the old topic's. Otherwise only the
-    /// committed offsets are looked up again.
+    /// The topic id changed at about the time of the assignment, so it is unclear which topic the
+    /// positions belong to. If a Fetch for the partitions has already succeeded, the positions
+    /// count as the old topic's. Otherwise only the committed offsets are looked up again.
     AroundAssignment,
 }
 
-/// Buffer -> Planner: grants a Fetch request. If the message is dropped unhandled, its ticket cancels the grant.
+/// Buffer -> Planner: grants a Fetch request. If the message is dropped unhandled, its ticket
+/// cancels the grant.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Granted {
@@ -104,8 +110,8 @@ pub struct Granted {
     pub ticket: Ticket,
 }
 
-/// Buffer -> Planner, Metadata: the assignment changed. It is sent before any [`Granted`] that includes an added
-/// partition.
+/// Buffer -> Planner, Metadata: the assignment changed. It is sent before any [`Granted`] that
+/// includes an added partition.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct AssignmentChanged {
@@ -115,8 +121,8 @@ pub struct AssignmentChanged {
     pub removed: Vec<PartitionId>,
 }
 
-/// Session -> Buffer: a granted request has ended. The session sends this before it reports its lane idle to the
-/// planner (I7).
+/// Session -> Buffer: a granted request has ended. The session sends this before it reports its
+/// lane idle to the planner (I7).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct FetchDone {
@@ -124,7 +130,8 @@ pub struct FetchDone {
     pub ticket: Ticket,
     /// How the request ended.
     pub outcome: Outcome<FetchedRecords>,
-    /// The size of the response in bytes. It counts against the budget until the response's last slice is dropped.
+    /// The size of the response in bytes. It counts against the budget until the response's last
+    /// slice is dropped.
     pub received: u64,
 }
 
@@ -133,8 +140,8 @@ pub struct FetchDone {
 #[rtype(result = "()")]
 pub struct Abandoned(pub TicketId);
 
-/// Session -> Buffer: a response is longer than its reservation. The buffer responds with [`MemoryDecision`], now or
-/// later.
+/// Session -> Buffer: a response is longer than its reservation. The buffer responds with
+/// [`MemoryDecision`], now or later.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct NeedMemory {
@@ -152,38 +159,40 @@ pub struct NeedMemory {
 pub struct MemoryDecision {
     /// The request whose response waits unread.
     pub ticket: TicketId,
-    /// True if the memory is now reserved. If false, the session must read the response and discard it.
+    /// True if the memory is now reserved. If false, the session must read the response and discard
+    /// it.
     pub keep: bool,
 }
 
-/// [`Memory`](crate::Memory) -> Buffer: bytes were released while the buffer was waiting for memory. Any thread may
-/// send it.
+/// [`Memory`](crate::Memory) -> Buffer: bytes were released while the buffer was waiting for
+/// memory. Any thread may send it.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct MemoryReleased;
 
-/// Reader -> Buffer: requests records. The reader keeps the receiving end of `reply` across polls, so a cancelled poll
-/// loses no records. If the buffer has nothing to deliver, the reader may store this message in the
-/// [`TakeSlot`](crate::TakeSlot) instead of sending it, which avoids waking the actor.
+/// Reader -> Buffer: requests records. The reader keeps the receiving end of `reply` across polls,
+/// so a cancelled poll loses no records. If the buffer has nothing to deliver, the reader may store
+/// this message in the [`TakeSlot`](crate::TakeSlot) instead of sending it, which avoids waking the
+/// actor.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Take {
-    /// The partitions of which the reader still holds records, and the take's deadline. The buffer overwrites the `id`
-    /// field with a new take id.
+    /// The partitions of which the reader still holds records, and the take's deadline. The buffer
+    /// overwrites the `id` field with a new take id.
     pub request: TakeRequest<FetchedRecords>,
     /// The channel for the leased records and errors.
     pub reply: oneshot::Sender<Vec<LeasedItem>>,
 }
 
-/// Reader -> Buffer: a batch of this partition cannot be decoded, so nothing after it is fetched until the application
-/// seeks.
+/// Reader -> Buffer: a batch of this partition cannot be decoded, so nothing after it is fetched
+/// until the application seeks.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Block {
     /// The partition.
     pub partition: PartitionId,
-    /// The epoch of the leased records that contain the undecodable batch. The message is ignored if a seek has since
-    /// raised the partition's data epoch above it.
+    /// The epoch of the leased records that contain the undecodable batch. The message is ignored
+    /// if a seek has since raised the partition's data epoch above it.
     pub epoch: FetchEpoch,
 }
 
@@ -192,9 +201,10 @@ pub struct Block {
 #[rtype(result = "()")]
 pub struct ReaderGone;
 
-/// Handle, Coordinator -> Buffer, *call*: replaces the assignment, and completes when the new one is in effect. For a
-/// manual assignment, the handle first waits until the coordinator has ended any subscription and released the group's
-/// partitions ([`Commands`](crate::Commands)). For a partition that is already assigned, [`Start::Offset`] is a [`Seek`].
+/// Handle, Coordinator -> Buffer, *call*: replaces the assignment, and completes when the new one
+/// is in effect. For a manual assignment, the handle first waits until the coordinator has ended
+/// any subscription and released the group's partitions ([`Commands`](crate::Commands)). For a
+/// partition that is already assigned, [`Start::Offset`] is a [`Seek`].
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Assign(pub Vec<(TopicPartition, Start)>);
@@ -209,8 +219,8 @@ pub struct Seek {
     pub to: SeekTo,
 }
 
-/// Handle -> Buffer, *call*: a [`Seek`] that cannot undo another. It applies only if the partition is still in the data
-/// epoch in which the caller chose the target, and returns whether it did.
+/// Handle -> Buffer, *call*: a [`Seek`] that cannot undo another. It applies only if the partition
+/// is still in the data epoch in which the caller chose the target, and returns whether it did.
 #[doc(hidden)]
 #[derive(Debug, Message)]
 #[rtype(result = "bool")]
@@ -232,15 +242,16 @@ impl SeekInEpoch {
 pub enum SeekTo {
     /// Seek to the given offset.
     Offset(i64),
-    /// An offset, and the leader epoch of the record before it. The position is first validated against the leader's
-    /// log (KIP-320).
+    /// An offset, and the leader epoch of the record before it. The position is first validated
+    /// against the leader's log (KIP-320).
     #[doc(alias = "OffsetAndEpoch")]
     Behind(i64, i32),
     /// A position that must be looked up, such as the start or end of the log.
     End(ResetTo),
 }
 
-/// Handle -> Buffer, *call*: pauses or resumes partitions. If one of them is not assigned, none is changed.
+/// Handle -> Buffer, *call*: pauses or resumes partitions. If one of them is not assigned, none is
+/// changed.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), NotAssigned>")]
 pub struct Pause {
@@ -250,24 +261,26 @@ pub struct Pause {
     pub paused: bool,
 }
 
-/// Buffer -> Metadata: requests offset lookups or validations at the partitions' leaders. The response is
-/// [`PositionsFound`] or [`EpochsEnd`], or [`ReportError`] for a failure that the application must see. Each lookup is
-/// retried until it succeeds or a newer lookup of the partition replaces it.
+/// Buffer -> Metadata: requests offset lookups or validations at the partitions' leaders. The
+/// response is [`PositionsFound`] or [`EpochsEnd`], or [`ReportError`] for a failure that the
+/// application must see. Each lookup is retried until it succeeds or a newer lookup of the
+/// partition replaces it.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LookUp(pub Vec<Lookup>);
 
-/// Buffer -> Coordinator: requests the group's committed offsets ([`Start::Committed`]). The response is
-/// [`CommittedFound`], or [`ReportError`] for a failure that the application must see. Each lookup is retried until it
-/// succeeds, a newer one replaces it, or the partition is unassigned. A seek does not cancel the lookup; the buffer
-/// then ignores its result.
+/// Buffer -> Coordinator: requests the group's committed offsets ([`Start::Committed`]). The
+/// response is [`CommittedFound`], or [`ReportError`] for a failure that the application must see.
+/// Each lookup is retried until it succeeds, a newer one replaces it, or the partition is
+/// unassigned. A seek does not cancel the lookup; the buffer then ignores its result.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LookUpCommitted(pub Vec<LookupCommitted>);
 
-/// Coordinator -> Buffer: the group's committed offsets; `None` if nothing was committed. Each carries the partition's
-/// data epoch from when its lookup began, so that the buffer can ignore it after a seek. The results of one response
-/// arrive together, so that one Fetch request can include all of their partitions.
+/// Coordinator -> Buffer: the group's committed offsets; `None` if nothing was committed. Each
+/// carries the partition's data epoch from when its lookup began, so that the buffer can ignore it
+/// after a seek. The results of one response arrive together, so that one Fetch request can include
+/// all of their partitions.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct CommittedFound(pub Vec<(PartitionId, FetchEpoch, Option<CommittedOffset>)>);
@@ -277,9 +290,9 @@ pub struct CommittedFound(pub Vec<(PartitionId, FetchEpoch, Option<CommittedOffs
 #[rtype(result = "()")]
 pub struct MetadataStale(pub TopicPartition);
 
-/// Metadata -> Buffer: the offsets that ListOffsets returned. Each carries the partition's fetch epoch from when its
-/// lookup began, so that the buffer can ignore it after a seek. The results of one response arrive together, so that
-/// one Fetch request can include all of their partitions.
+/// Metadata -> Buffer: the offsets that ListOffsets returned. Each carries the partition's fetch
+/// epoch from when its lookup began, so that the buffer can ignore it after a seek. The results of
+/// one response arrive together, so that one Fetch request can include all of their partitions.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct PositionsFound(pub Vec<(PartitionId, FetchEpoch, i64)>);
@@ -290,21 +303,21 @@ pub struct PositionsFound(pub Vec<(PartitionId, FetchEpoch, i64)>);
 #[rtype(result = "()")]
 pub struct PositionEpochs(pub Vec<(PartitionId, FetchEpoch, i32)>);
 
-/// Metadata -> Buffer: the end offsets of leader epochs (OffsetForLeaderEpoch), each with the fetch epoch of its
-/// lookup. The results of one response arrive together.
+/// Metadata -> Buffer: the end offsets of leader epochs (OffsetForLeaderEpoch), each with the fetch
+/// epoch of its lookup. The results of one response arrive together.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct EpochsEnd(pub Vec<(PartitionId, FetchEpoch, EpochAnswer)>);
 
-/// Buffer -> Planner: each partition must be fetched from the given follower or, for `None`, from its leader again
-/// (KIP-392). The planner responds with a [`Reserve`] whose new list includes the partition. It offers the leader if it
-/// does not know the follower.
+/// Buffer -> Planner: each partition must be fetched from the given follower or, for `None`, from
+/// its leader again (KIP-392). The planner responds with a [`Reserve`] whose new list includes the
+/// partition. It offers the leader if it does not know the follower.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct ReadFrom(pub Vec<(PartitionId, Option<NodeId>)>);
 
-/// Metadata, Coordinator -> Buffer: an error that `poll` must return for a partition, such as a missing topic or a
-/// failed offset lookup. The message is repeated until the failure ends.
+/// Metadata, Coordinator -> Buffer: an error that `poll` must return for a partition, such as a
+/// missing topic or a failed offset lookup. The message is repeated until the failure ends.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ReportError {
@@ -314,13 +327,14 @@ pub struct ReportError {
     pub error: PartitionError,
 }
 
-/// Metadata, Coordinator, Handle -> Buffer: ends a waiting poll, so that the reader notices an event outside the
-/// buffer, such as a rebalance, a failure or a close.
+/// Metadata, Coordinator, Handle -> Buffer: ends a waiting poll, so that the reader notices an
+/// event outside the buffer, such as a rebalance, a failure or a close.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct WakeReader;
 
-/// Handle -> Buffer, *call*: returns the position of an assigned partition, waiting for its lookup if necessary.
+/// Handle -> Buffer, *call*: returns the position of an assigned partition, waiting for its lookup
+/// if necessary.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<i64, NoPosition>")]
 pub struct AwaitPosition {
@@ -342,7 +356,8 @@ pub enum NoPosition {
     TimedOut(TopicPartition),
 }
 
-/// Any sender -> Buffer, *call*: returns the buffer's counters, its memory use and the fetch state of each partition.
+/// Any sender -> Buffer, *call*: returns the buffer's counters, its memory use and the fetch state
+/// of each partition.
 #[derive(Debug, Message)]
 #[rtype(result = "BufferStatus")]
 pub struct GetStatus;
@@ -360,18 +375,20 @@ pub struct BufferStatus {
     pub memory_kept: u64,
     /// The total time during which a request or a response waited for memory.
     pub budget_depleted: std::time::Duration,
-    /// The total time during which a node's session waited because a partition had reached its prefetch limit.
+    /// The total time during which a node's session waited because a partition had reached its
+    /// prefetch limit.
     pub credit_depleted: std::time::Duration,
     /// Messages delivered to the buffer's mailbox.
     pub messages: u64,
-    /// The number of partitions that have been fetchable for too long without a request, as of the watchdog's last
-    /// check.
+    /// The number of partitions that have been fetchable for too long without a request, as of the
+    /// watchdog's last check.
     pub unasked: usize,
     /// For each assigned partition, whether it has a request in flight, and if not, why.
     pub reasons: Vec<(TopicPartition, crate::machine::Reason)>,
 }
 
-/// Session -> Buffer: a broker throttles this client (KIP-219), so its partitions are expected to go without Fetch requests.
+/// Session -> Buffer: a broker throttles this client (KIP-219), so its partitions are expected to
+/// go without Fetch requests.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -389,8 +406,9 @@ impl Throttled {
     }
 }
 
-/// From the next [`Assign`] on, makes each partition's fetches small enough for those of all partitions to fit in the budget. It suits
-/// a reader that leaves the records of many partitions waiting.
+/// From the next [`Assign`] on, makes each partition's fetches small enough for those of all
+/// partitions to fit in the budget. It suits a reader that leaves the records of many partitions
+/// waiting.
 #[derive(Debug, Clone, Copy, Default, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]

@@ -15,17 +15,21 @@ use crate::policy::Policy;
 pub struct BufferConfig {
     /// `buffer.memory`: the budget in bytes for all fetched data (KIP-81).
     pub buffer_memory: u64,
-    /// `fetch.min.bytes`: the amount of data that a broker waits for before it responds to a long poll.
+    /// `fetch.min.bytes`: the amount of data that a broker waits for before it responds to a long
+    /// poll.
     pub fetch_min_bytes: u32,
     /// `fetch.max.bytes`: the byte limit of one request.
     pub fetch_max_bytes: u32,
     /// `max.partition.fetch.bytes`. Up to twice as much is prefetched per partition.
     pub max_partition_fetch_bytes: u32,
-    /// `retry.backoff.ms` and `retry.backoff.max.ms`: the backoff of a partition whose fetch returned an error.
+    /// `retry.backoff.ms` and `retry.backoff.max.ms`: the backoff of a partition whose fetch
+    /// returned an error.
     pub retry: Backoff,
-    /// `request.timeout.ms`. A response is discarded after it has waited half of this time for memory.
+    /// `request.timeout.ms`. A response is discarded after it has waited half of this time for
+    /// memory.
     pub request_timeout: Duration,
-    /// `metadata.max.age.ms`: how long a follower is fetched from before the partition returns to its leader (KIP-392).
+    /// `metadata.max.age.ms`: how long a follower is fetched from before the partition returns to
+    /// its leader (KIP-392).
     pub metadata_max_age: Duration,
     /// How long a partition may be fetchable without a request before the watchdog logs a warning.
     pub unasked_limit: Duration,
@@ -55,7 +59,8 @@ pub enum ResetTo {
     Earliest,
     /// The end of the log (ListOffsets timestamp -1).
     Latest,
-    /// The first record that is no older than this at the time of the request, or the end of the log if there is none.
+    /// The first record that is no older than this at the time of the request, or the end of the
+    /// log if there is none.
     Since(Duration),
 }
 
@@ -64,8 +69,9 @@ pub enum ResetTo {
 pub enum Start {
     /// The partition starts at the given offset.
     Offset(i64),
-    /// At the group's committed offset, or by the reset policy if there is none. This requires a group, because the
-    /// partition has no position until [`LookUpCommitted`](crate::messages::LookUpCommitted) gets its response.
+    /// At the group's committed offset, or by the reset policy if there is none. This requires a
+    /// group, because the partition has no position until
+    /// [`LookUpCommitted`](crate::messages::LookUpCommitted) gets its response.
     Committed,
     /// At the position that the reset policy selects.
     Reset,
@@ -76,12 +82,14 @@ pub enum Start {
 pub struct CommittedOffset {
     /// The next offset to read. A negative value means that nothing was committed.
     pub offset: i64,
-    /// The leader epoch of the last record before the committed offset, if the commit included one (KIP-320).
+    /// The leader epoch of the last record before the committed offset, if the commit included one
+    /// (KIP-320).
     pub leader_epoch: Option<i32>,
 }
 
 impl CommittedOffset {
-    /// The result of a lookup for a partition without an offset, in a topic that is not new to the group.
+    /// The result of a lookup for a partition without an offset, in a topic that is not new to the
+    /// group.
     #[doc(hidden)]
     pub const MISSING: Self = Self {
         offset: -2,
@@ -104,8 +112,8 @@ pub struct Candidate {
 pub struct Ask {
     /// The partition.
     pub partition: PartitionId,
-    /// The partition's fetch epoch at the time of the grant. The partition's part of the response is ignored if the
-    /// epoch has changed when it arrives.
+    /// The partition's fetch epoch at the time of the grant. The partition's part of the response
+    /// is ignored if the epoch has changed when it arrives.
     pub epoch: FetchEpoch,
     /// The offset to send.
     pub offset: i64,
@@ -113,12 +121,13 @@ pub struct Ask {
     pub leader_epoch: i32,
     /// The partition's byte limit to send.
     pub max_bytes: i32,
-    /// The partition is not fetched by this request, because the other lane has custody. It is listed at its high
-    /// watermark with a byte limit of 0, only to keep it in the fetch session. Any records that the broker sends for it
-    /// are discarded.
+    /// The partition is not fetched by this request, because the other lane has custody. It is
+    /// listed at its high watermark with a byte limit of 0, only to keep it in the fetch session.
+    /// Any records that the broker sends for it are discarded.
     pub parked: bool,
-    /// The sequence number of the last response that had records for the partition. A full Fetch request lists
-    /// partitions in ascending order of this number, so that the least recently served come first (KIP-74).
+    /// The sequence number of the last response that had records for the partition. A full Fetch
+    /// request lists partitions in ascending order of this number, so that the least recently
+    /// served come first (KIP-74).
     pub served: u64,
 }
 
@@ -127,13 +136,16 @@ pub struct Ask {
 pub enum MaxWait {
     /// The broker responds at once.
     Zero,
-    /// The broker waits only briefly, because the client may soon need this lane for a different request.
+    /// The broker waits only briefly, because the client may soon need this lane for a different
+    /// request.
     Short,
-    /// The broker may wait for the whole of `fetch.max.wait.ms`, which makes the request a long poll.
+    /// The broker may wait for the whole of `fetch.max.wait.ms`, which makes the request a long
+    /// poll.
     Full,
-    /// The broker may wait longer than `fetch.max.wait.ms` if the request is sent without a fetch session. That saves
-    /// traffic, because each such request lists every partition. The buffer chooses this wait only if it delays no
-    /// record: `fetch.min.bytes` is at most 1, and lane 2 serves partitions that become fetchable meanwhile.
+    /// The broker may wait longer than `fetch.max.wait.ms` if the request is sent without a fetch
+    /// session. That saves traffic, because each such request lists every partition. The buffer
+    /// chooses this wait only if it delays no record: `fetch.min.bytes` is at most 1, and lane 2
+    /// serves partitions that become fetchable meanwhile.
     #[doc(alias = "Extended")]
     Patient,
 }
@@ -147,8 +159,8 @@ pub struct Grant {
     pub node: NodeId,
     /// The node's connection to use.
     pub lane: Lane,
-    /// The version number of the planner's partition list for which the request was granted. If the planner has built a
-    /// newer list since, it cancels the grant instead of sending the request.
+    /// The version number of the planner's partition list for which the request was granted. If the
+    /// planner has built a newer list since, it cancels the grant instead of sending the request.
     pub plan: u64,
     /// For how long the broker may wait for data.
     pub max_wait: MaxWait,
@@ -169,8 +181,8 @@ pub struct Changes {
     pub since: TicketId,
     /// The entries of [`Grant::asks`] that may be new or changed.
     pub asks: Vec<Ask>,
-    /// Partitions that are not in this grant and must leave the fetch session. The list may include partitions that
-    /// were not in the previous grant either.
+    /// Partitions that are not in this grant and must leave the fetch session. The list may include
+    /// partitions that were not in the previous grant either.
     pub gone: Vec<PartitionId>,
 }
 
@@ -191,7 +203,8 @@ pub struct PartitionReply<D> {
     pub log_start_offset: i64,
     /// The replica to fetch from instead of the responding broker, if it named one (KIP-392).
     pub preferred_replica: Option<NodeId>,
-    /// Where the broker's log diverges from the fetched records, if the broker reported that (Fetch v12).
+    /// Where the broker's log diverges from the fetched records, if the broker reported that (Fetch
+    /// v12).
     pub diverging: Option<EpochEnd>,
     /// The records, if the response had any.
     pub fetched: Option<Fetched<D>>,
@@ -202,8 +215,8 @@ pub struct PartitionReply<D> {
 pub struct Fetched<D> {
     /// Bytes of the records field.
     pub bytes: u32,
-    /// The offset after the last whole batch: the last offset in its header plus 1, even if compaction has removed
-    /// records.
+    /// The offset after the last whole batch: the last offset in its header plus 1, even if
+    /// compaction has removed records.
     pub next_offset: i64,
     /// The leader epoch of the last whole batch, if it has one (KIP-320).
     pub leader_epoch: Option<i32>,
@@ -221,11 +234,11 @@ pub struct Fetched<D> {
 pub enum Flaw {
     /// The scan of the batch headers found no defect.
     None,
-    /// The scan found bytes that are not a valid batch. The reader reports the error when it reaches them, and nothing
-    /// after them is fetched.
+    /// The scan found bytes that are not a valid batch. The reader reports the error when it
+    /// reaches them, and nothing after them is fetched.
     Corrupt,
-    /// The response has bytes for the partition but no whole batch. Only brokers older than Fetch v3 should do that,
-    /// because newer ones return the first batch whole (KIP-74).
+    /// The response has bytes for the partition but no whole batch. Only brokers older than Fetch
+    /// v3 should do that, because newer ones return the first batch whole (KIP-74).
     NoWholeBatch {
         /// The size of the first batch in bytes, according to its length field.
         needed: u64,
@@ -237,18 +250,18 @@ pub enum Flaw {
 pub enum Outcome<D> {
     /// The broker responded, and the session accepted the response.
     Reply(Vec<PartitionReply<D>>),
-    /// No usable response came, because of a disconnect, a timeout, a rejection or a session error. Custody is freed
-    /// and no position moves.
+    /// No usable response came, because of a disconnect, a timeout, a rejection or a session error.
+    /// Custody is freed and no position moves.
     Failed,
     /// The response waited too long for memory, and was read and discarded.
     Discarded,
-    /// No request was sent, because the planner's partition list had changed since the grant, or because the ticket was
-    /// dropped unused.
+    /// No request was sent, because the planner's partition list had changed since the grant, or
+    /// because the ticket was dropped unused.
     Abandoned,
 }
 
-/// The response that a completed fetch came from. It is one allocation, which is freed only when all of its partitions'
-/// records are dropped.
+/// The response that a completed fetch came from. It is one allocation, which is freed only when
+/// all of its partitions' records are dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Origin {
     /// The ticket of the request.
@@ -259,13 +272,14 @@ pub struct Origin {
     pub parts: u32,
 }
 
-/// A completed fetch: one partition's records from one response, queued in the buffer or leased to the reader.
+/// A completed fetch: one partition's records from one response, queued in the buffer or leased to
+/// the reader.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Completed<D> {
     /// The partition.
     pub partition: PartitionId,
-    /// The partition's fetch epoch or data epoch, whichever was greater, when the records were buffered. They are stale
-    /// once the partition's data epoch exceeds this value.
+    /// The partition's fetch epoch or data epoch, whichever was greater, when the records were
+    /// buffered. They are stale once the partition's data epoch exceeds this value.
     pub epoch: FetchEpoch,
     /// The first offset to deliver, initially the requested one.
     pub from: i64,
@@ -295,12 +309,12 @@ pub enum Item<D> {
 pub struct TakeRequest<D> {
     /// Identifies the take, so that its result can be matched to it.
     pub id: TakeId,
-    /// How many responses to its takes the reader has received. If the buffer has sent more, the reader has yet to see
-    /// a lease and could not list it in `holding`. The buffer keeps such a lease open, because later records of its
-    /// partitions could otherwise be delivered first.
+    /// How many responses to its takes the reader has received. If the buffer has sent more, the
+    /// reader has yet to see a lease and could not list it in `holding`. The buffer keeps such a
+    /// lease open, because later records of its partitions could otherwise be delivered first.
     pub received: u64,
-    /// The partitions of which the reader still has unread records. The buffer leases no further records of these
-    /// partitions.
+    /// The partitions of which the reader still has unread records. The buffer leases no further
+    /// records of these partitions.
     pub holding: Vec<PartitionId>,
     /// Unread records of paused partitions, which the reader returns to the buffer.
     pub returned: Vec<Completed<D>>,
@@ -308,8 +322,8 @@ pub struct TakeRequest<D> {
     pub until: Option<Instant>,
 }
 
-/// The result of a [`TakeRequest`]: at most one completed fetch per partition, the least recently served partition
-/// first.
+/// The result of a [`TakeRequest`]: at most one completed fetch per partition, the least recently
+/// served partition first.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Lease<D> {
     /// Records and errors, in delivery order.
@@ -322,8 +336,9 @@ pub struct Lease<D> {
 pub enum Sought {
     /// An offset such as the start or end of the log (ListOffsets).
     End(ResetTo),
-    /// The end offset of the given leader epoch (OffsetForLeaderEpoch, KIP-320). It validates a position whose
-    /// preceding record has that epoch: a position beyond the end offset means that the log was truncated.
+    /// The end offset of the given leader epoch (OffsetForLeaderEpoch, KIP-320). It validates a
+    /// position whose preceding record has that epoch: a position beyond the end offset means that
+    /// the log was truncated.
     EpochEnd(i32),
 }
 
@@ -344,8 +359,8 @@ pub enum EpochAnswer {
     Ends(EpochEnd),
     /// The leader does not know the epoch.
     Undefined,
-    /// The leader cannot validate positions, because it lacks OffsetForLeaderEpoch version 3, the first that consumers
-    /// may use.
+    /// The leader cannot validate positions, because it lacks OffsetForLeaderEpoch version 3, the
+    /// first that consumers may use.
     Unsupported,
 }
 
@@ -356,10 +371,11 @@ pub struct Lookup {
     pub partition: PartitionId,
     /// The partition's topic and index.
     pub name: TopicPartition,
-    /// The partition's fetch epoch when the lookup began. The result is ignored if that epoch has changed, for example
-    /// by a seek.
+    /// The partition's fetch epoch when the lookup began. The result is ignored if that epoch has
+    /// changed, for example by a seek.
     pub epoch: FetchEpoch,
-    /// What to look up: an offset such as the start or end of the log, or the end offset of a leader epoch.
+    /// What to look up: an offset such as the start or end of the log, or the end offset of a
+    /// leader epoch.
     pub sought: Sought,
 }
 
@@ -370,8 +386,9 @@ pub struct LookupCommitted {
     pub partition: PartitionId,
     /// The partition's topic and index.
     pub name: TopicPartition,
-    /// The partition's data epoch when the lookup began. The result is ignored if that epoch has changed, for example
-    /// by a seek. A leader change keeps the data epoch, so it does not invalidate the coordinator's result.
+    /// The partition's data epoch when the lookup began. The result is ignored if that epoch has
+    /// changed, for example by a seek. A leader change keeps the data epoch, so it does not
+    /// invalidate the coordinator's result.
     pub epoch: FetchEpoch,
 }
 
@@ -395,14 +412,16 @@ pub enum Effect<D> {
     LookupCommitted(LookupCommitted),
     /// To the metadata actor: the metadata of this partition's topic is stale.
     RefreshMetadata(TopicPartition),
-    /// To the session whose response waits for memory: the memory is reserved, so read the response.
+    /// To the session whose response waits for memory: the memory is reserved, so read the
+    /// response.
     ReadReply(TicketId),
     /// To the session whose response waited too long for memory: read the response and discard it.
     DiscardReply(TicketId),
-    /// To the reader: a seek, a pause, an assignment change or new records may affect it, so it must check the shared
-    /// state before it delivers another record.
+    /// To the reader: a seek, a pause, an assignment change or new records may affect it, so it
+    /// must check the shared state before it delivers another record.
     Changed,
-    /// For the shared state: the partition has a new position, and records of older epochs are stale.
+    /// For the shared state: the partition has a new position, and records of older epochs are
+    /// stale.
     Position {
         /// The partition.
         partition: PartitionId,
@@ -426,22 +445,23 @@ pub enum Effect<D> {
         /// The log start offset, or -1 if unknown.
         log_start_offset: i64,
     },
-    /// To the planner: fetch this partition from a follower (KIP-392), or from its leader again. It is not fetched
-    /// until the planner offers a node for it.
+    /// To the planner: fetch this partition from a follower (KIP-392), or from its leader again. It
+    /// is not fetched until the planner offers a node for it.
     ReadFrom(PartitionId, Option<NodeId>),
     /// The shell must log a warning that the leader's log was truncated below the partition's
-    /// position. The next effect is the [`Position`](Self::Position) at which the partition resumes,
-    /// once its buffered records were delivered or a seek has discarded them.
+    /// position. The next effect is the [`Position`](Self::Position) at which the partition
+    /// resumes, once its buffered records were delivered or a seek has discarded them.
     Truncated {
         /// The partition.
         name: TopicPartition,
         /// The partition's fetch position before it resumes.
         offset: i64,
-        /// The divergence offset; `None` if the leader does not know the epoch of the fetched records.
+        /// The divergence offset; `None` if the leader does not know the epoch of the fetched
+        /// records.
         end: Option<EpochEnd>,
     },
-    /// The shell must log a warning that a partition's fetch returned an error. The buffer handles that error without
-    /// reporting it to the application.
+    /// The shell must log a warning that a partition's fetch returned an error. The buffer handles
+    /// that error without reporting it to the application.
     #[doc(alias = "FetchError")]
     Troubled {
         /// The partition.
@@ -453,6 +473,6 @@ pub enum Effect<D> {
     },
 }
 
-/// The list of partitions that the planner wants to fetch from one node. The planner and the buffer share one
-/// allocation of it.
+/// The list of partitions that the planner wants to fetch from one node. The planner and the buffer
+/// share one allocation of it.
 pub type Candidates = Arc<[Candidate]>;

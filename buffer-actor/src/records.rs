@@ -15,16 +15,18 @@ use crate::shared::PartitionState;
 /// The `records` field of one partition in a response, with what is needed to decode it.
 #[derive(Clone)]
 pub struct FetchedRecords {
-    /// A slice of the response's buffer, which counts against the budget for as long as the slice exists.
+    /// A slice of the response's buffer, which counts against the budget for as long as the slice
+    /// exists.
     pub bytes: Bytes,
     /// The aborted transactions that overlap these records (KIP-98).
     pub aborted: Vec<AbortedTransaction>,
-    /// A guard that counts the response's memory as needed by the consumer, rather than as held by the application. The
-    /// buffer sets it when the response arrives.
+    /// A guard that counts the response's memory as needed by the consumer, rather than as held by
+    /// the application. The buffer sets it when the response arrives.
     pub claim: Option<Claim>,
 }
 
-/// Omits the records' contents, because the buffer's state is logged after a panic and records may be confidential.
+/// Omits the records' contents, because the buffer's state is logged after a panic and records may
+/// be confidential.
 impl fmt::Debug for FetchedRecords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FetchedRecords")
@@ -35,7 +37,8 @@ impl fmt::Debug for FetchedRecords {
 }
 
 impl Completed<FetchedRecords> {
-    /// Copies this fetch and the partition's `later` ones into one buffer, as if one response had returned them all.
+    /// Copies this fetch and the partition's `later` ones into one buffer, as if one response had
+    /// returned them all.
     #[cold]
     pub(crate) fn append(
         &mut self,
@@ -79,8 +82,8 @@ pub enum LeasedItem {
 pub struct LeasedError {
     /// The partition.
     pub state: Arc<PartitionState>,
-    /// The partition's data epoch when the error was leased. A seek or reset raises that epoch, and the reader then
-    /// discards the error instead of returning it.
+    /// The partition's data epoch when the error was leased. A seek or reset raises that epoch, and
+    /// the reader then discards the error instead of returning it.
     pub epoch: FetchEpoch,
     /// The error for `poll` to return.
     pub error: PartitionError,

@@ -1,6 +1,8 @@
-//! The rules for whether an offset belongs to a topic, or to a deleted one of the same name (KIP-516). No clock, no I/O.
+//! The rules for whether an offset belongs to a topic, or to a deleted one of the same name
+//! (KIP-516). No clock, no I/O.
 //!
-//! Trusting an offset of the deleted topic skips records, and distrusting one of the new topic repeats them.
+//! Trusting an offset of the deleted topic skips records, and distrusting one of the new topic
+//! repeats them.
 
 use std::time::Duration;
 
@@ -8,8 +10,8 @@ use crate::messages::IdChange;
 use crate::model::ResetPolicy;
 use crate::shared::CommitBinding;
 
-/// For how long the id of an unassigned topic is remembered. A topic can be recreated during a rebalance, which can take the default
-/// `max.poll.interval.ms`.
+/// For how long the id of an unassigned topic is remembered. A topic can be recreated during a
+/// rebalance, which can take the default `max.poll.interval.ms`.
 pub const TOPIC_ID_RETENTION: Duration = Duration::from_secs(300);
 
 /// For how long the offsets of an unassigned partition are remembered. They must still be known
@@ -52,30 +54,34 @@ pub(crate) enum Trust {
 }
 
 impl Trust {
-    /// `seen` is the highest offset that the member knew the deleted partition to have. Another member may have read and
-    /// committed more since, so the log is allowed to have doubled.
+    /// `seen` is the highest offset that the member knew the deleted partition to have. Another
+    /// member may have read and committed more since, so the log is allowed to have doubled.
     pub(crate) fn accepts(self, offset: i64, seen: Option<i64>) -> bool {
         self != Self::Unseen || seen.is_some_and(|seen| offset > seen.saturating_mul(2))
     }
 }
 
-/// Whether offsets of a deleted topic stay in use, because the policy would skip at least as many records.
+/// Whether offsets of a deleted topic stay in use, because the policy would skip at least as many
+/// records.
 pub(crate) fn keeps_positions(reset: ResetPolicy) -> bool {
     reset == ResetPolicy::Latest
 }
 
 impl Recreation {
-    /// Whether the consumer may have read the deleted topic, so that the offsets which it knows from there are stale.
+    /// Whether the consumer may have read the deleted topic, so that the offsets which it knows
+    /// from there are stale.
     pub(crate) fn was_read(self) -> bool {
         self.change != IdChange::AroundAssignment || self.was_fetched
     }
 
-    /// Whether the policy may skip records of the new topic, so that the application must get an error.
+    /// Whether the policy may skip records of the new topic, so that the application must get an
+    /// error.
     pub(crate) fn may_skip(self) -> bool {
         self.was_read() && matches!(self.reset, ResetPolicy::Latest | ResetPolicy::Since(_))
     }
 
-    /// `is_at_commit` says that the position is the group's offset, and that no Fetch has succeeded from there.
+    /// `is_at_commit` says that the position is the group's offset, and that no Fetch has succeeded
+    /// from there.
     pub(crate) fn step(self, is_at_commit: bool) -> Step {
         match (self.was_read(), is_at_commit, self.binding) {
             (true, ..) if keeps_positions(self.reset) => Step::Keep,

@@ -1,4 +1,5 @@
-//! Signatures that a release had, and that nothing in this workspace calls. They keep programs for that release compiling.
+//! Signatures that a release had, and that nothing in this workspace calls. They keep programs for
+//! that release compiling.
 
 use std::sync::Arc;
 

@@ -1,11 +1,12 @@
 //! Each partition's delivered, processed and committed offsets, from which commits are derived.
 //!
-//! The reader, the handles, the partition streams, the buffer, the coordinator, the processor and a producer's
-//! transaction all write them directly, which keeps messages off the path of a poll. The state also lets the reader check
-//! whether its records are stale, and serves monitoring. The fetch positions are not here: the buffer's machine owns them.
+//! The reader, the handles, the partition streams, the buffer, the coordinator, the processor and a
+//! producer's transaction all write them directly, which keeps messages off the path of a poll. The
+//! state also lets the reader check whether its records are stale, and serves monitoring. The fetch
+//! positions are not here: the buffer's machine owns them.
 //!
-//! Lock a partition's `progress` before its `end`, and before the `index` of all partitions. `ARCHITECTURE.md` has the
-//! whole lock order.
+//! Lock a partition's `progress` before its `end`, and before the `index` of all partitions.
+//! `ARCHITECTURE.md` has the whole lock order.
 //!
 //! The *buffer* is the actor that holds fetched records, and the *reader* is the code in `poll`
 //! that delivers them. The reader requests records with a *take*, and receives them as a *lease*.
@@ -62,8 +63,8 @@ use crate::take_slot::TakeSlot;
 /// The node id that means "no follower", as in the Fetch protocol.
 const LEADER: i32 = -1;
 
-/// The data epoch given to a partition that is no longer assigned. It is the largest possible epoch, so all fetched
-/// records are stale.
+/// The data epoch given to a partition that is no longer assigned. It is the largest possible
+/// epoch, so all fetched records are stale.
 const RETIRED: FetchEpoch = FetchEpoch(u64::MAX);
 
 /// A topic's name, with a value for that topic.
@@ -72,17 +73,17 @@ type ByTopic<T> = (Arc<str>, T);
 /// The offsets of one partition that the application reads or commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offsets {
-    /// The partition's data epoch. Records fetched under an older epoch are stale, and delivering them does not advance
-    /// the position.
+    /// The partition's data epoch. Records fetched under an older epoch are stale, and delivering
+    /// them does not advance the position.
     pub data_epoch: FetchEpoch,
     /// The consumed position: the next offset to deliver. `None` while it is being looked up.
     #[doc(alias = "position")]
     pub given: Option<i64>,
-    /// The next offset that the application has not processed: the position when it last requested records, or an offset
-    /// that it has stored since.
+    /// The next offset that the application has not processed: the position when it last requested
+    /// records, or an offset that it has stored since.
     pub processed: Option<i64>,
-    /// The leader epoch of the last record before `given`, if known. It comes from the last delivered record or the
-    /// committed offset.
+    /// The leader epoch of the last record before `given`, if known. It comes from the last
+    /// delivered record or the committed offset.
     pub leader_epoch: Option<i32>,
 }
 
@@ -105,8 +106,8 @@ struct LagSamples {
 #[derive(Debug)]
 pub struct PartitionState {
     name: TopicPartition,
-    /// A copy of the partition's data epoch, so that the reader can check for stale records without taking the
-    /// `progress` lock.
+    /// A copy of the partition's data epoch, so that the reader can check for stale records without
+    /// taking the `progress` lock.
     data_epoch: AtomicU64,
     paused: AtomicBool,
     progress: Mutex<Progress>,
@@ -163,7 +164,8 @@ impl PartitionState {
         self.paused.load(Ordering::Acquire)
     }
 
-    /// The partition's bytes that the reader or the application holds, including decompressed batches.
+    /// The partition's bytes that the reader or the application holds, including decompressed
+    /// batches.
     pub fn lent(&self) -> u64 {
         self.lent.load(Ordering::Relaxed)
     }
@@ -215,8 +217,9 @@ impl PartitionState {
         self.consumed.add(now, portion);
     }
 
-    /// Records a sample of the lag (from `position` to `end`) and of the lead (from the log start to `position`). The
-    /// lag is skipped if `end` is unknown, and the lead if the log start offset is unknown.
+    /// Records a sample of the lag (from `position` to `end`) and of the lead (from the log start
+    /// to `position`). The lag is skipped if `end` is unknown, and the lead if the log start offset
+    /// is unknown.
     pub fn observe_lag(&self, now: Instant, position: i64, end: i64) {
         let start = self.log_start_offset();
         let mut lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
@@ -286,8 +289,9 @@ impl PartitionState {
             progress.offsets.given
         };
         if let Some(position) = position {
-            // The log end is passed as -1 (unknown), so only the lead is sampled: the distance from the log start to
-            // the position. The reader samples the lag, because the log end depends on the isolation level.
+            // The log end is passed as -1 (unknown), so only the lead is sampled: the distance from
+            // the log start to the position. The reader samples the lag, because the log end
+            // depends on the isolation level.
             self.observe_lag(now, position, -1);
         }
     }
@@ -308,8 +312,8 @@ impl PartitionState {
     }
 }
 
-/// The shared state of all assigned partitions, and a counter that signals seeks, pauses and other changes to the
-/// reader. It is cheap to clone.
+/// The shared state of all assigned partitions, and a counter that signals seeks, pauses and other
+/// changes to the reader. It is cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct SharedState(Arc<Inner>);
 
@@ -324,8 +328,8 @@ struct Inner {
     stores_manually: AtomicBool,
     /// The commit rules for each new partition. If they are not set, Java's apply.
     rules: OnceLock<CommitRules>,
-    /// Offsets that this consumer committed before their topic was deleted and recreated. If a later lookup returns
-    /// such an offset, it is ignored.
+    /// Offsets that this consumer committed before their topic was deleted and recreated. If a
+    /// later lookup returns such an offset, it is ignored.
     stale_commits: ByPartition<i64>,
     /// Whether `stale_commits` has ever had an entry. Until it has, a commit need not search it for
     /// each partition.
@@ -351,8 +355,8 @@ impl SharedState {
         &self.0.commands
     }
 
-    /// Returns the shared cell in which the reader can store a take instead of sending it as a message. That avoids
-    /// waking the buffer actor when no records are ready.
+    /// Returns the shared cell in which the reader can store a take instead of sending it as a
+    /// message. That avoids waking the buffer actor when no records are ready.
     pub fn takes(&self) -> &TakeSlot {
         &self.0.takes
     }
@@ -362,8 +366,8 @@ impl SharedState {
         self.0.partitions.get(name)
     }
 
-    /// Returns the shared state of a partition whose offset may be committed: one that is assigned, or whose revocation
-    /// has not completed yet.
+    /// Returns the shared state of a partition whose offset may be committed: one that is assigned,
+    /// or whose revocation has not completed yet.
     pub fn owned(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
         let revoked = || self.0.revoked.get(name);
         self.get(name).or_else(revoked)
@@ -382,8 +386,9 @@ impl SharedState {
         Some(state)
     }
 
-    /// Records that the partition's topic id has changed. If the position was reset, the last committed offset is
-    /// marked as stale, so that a later assignment does not resume from an offset of the deleted topic.
+    /// Records that the partition's topic id has changed. If the position was reset, the last
+    /// committed offset is marked as stale, so that a later assignment does not resume from an
+    /// offset of the deleted topic.
     pub(crate) fn topic_id_changed(&self, state: &PartitionState) {
         let mut progress = state.lock();
         // The buffer has already reacted to the new id: it has either kept the position or reset
@@ -416,8 +421,8 @@ impl SharedState {
         self.0.stale_commits.get(name) == Some(offset)
     }
 
-    /// Records a successful commit for the partition. It overwrote any offset committed for a deleted topic of the same
-    /// name, so committed offsets can be trusted again.
+    /// Records a successful commit for the partition. It overwrote any offset committed for a
+    /// deleted topic of the same name, so committed offsets can be trusted again.
     pub fn committed(&self, name: &TopicPartition) {
         if self.0.has_had_stale_commits.load(Ordering::Acquire) {
             self.0.stale_commits.remove(name);
@@ -429,8 +434,8 @@ impl SharedState {
         self.0.revoked.remove(name);
     }
 
-    /// Applies a seek to a partition that is being revoked, so that its final commit uses the new position. Returns
-    /// false if the partition is not being revoked.
+    /// Applies a seek to a partition that is being revoked, so that its final commit uses the new
+    /// position. Returns false if the partition is not being revoked.
     pub(crate) fn seek_revoked(&self, name: &TopicPartition, to: SeekTo) -> bool {
         let Some(state) = self.0.revoked.get(name) else {
             return false;
@@ -457,8 +462,9 @@ impl SharedState {
         true
     }
 
-    /// Makes commits carry only [stored](PartitionState::store) offsets (`enable.auto.offset.store=false`). Records that
-    /// are already processed count as stored. Call it on the buffer's thread.
+    /// Makes commits carry only [stored](PartitionState::store) offsets
+    /// (`enable.auto.offset.store=false`). Records that are already processed count as stored. Call
+    /// it on the buffer's thread.
     pub fn store_offsets_manually(&self) {
         let was_manual = self.0.stores_manually.swap(true, Ordering::Relaxed);
         if !was_manual {
@@ -468,7 +474,8 @@ impl SharedState {
         }
     }
 
-    /// Makes commits carry only offsets that were consumed or stored. Call it before the first assignment.
+    /// Makes commits carry only offsets that were consumed or stored. Call it before the first
+    /// assignment.
     #[doc(hidden)]
     pub fn commit_like_librdkafka(&self) {
         self.0.rules.get_or_init(|| CommitRules::Librdkafka);
@@ -479,16 +486,17 @@ impl SharedState {
         self.0.partitions.values()
     }
 
-    /// Returns the delivery counters of each topic that is or was assigned, after removing the topics that have been
-    /// unassigned for a minute at `now`. The second value is the sum of the counters of all topics removed so far.
+    /// Returns the delivery counters of each topic that is or was assigned, after removing the
+    /// topics that have been unassigned for a minute at `now`. The second value is the sum of the
+    /// counters of all topics removed so far.
     pub fn consumed_at(&self, now: Instant) -> (Vec<ByTopic<Arc<Consumed>>>, Portion) {
         let mut topics = self.by_topic();
         let expired = topics.expire(now);
         (topics.list(), expired)
     }
 
-    /// Records an assignment change, so that the delivery counters of topics that are no longer assigned are removed
-    /// after a minute.
+    /// Records an assignment change, so that the delivery counters of topics that are no longer
+    /// assigned are removed after a minute.
     pub(crate) fn reassigned(&self, now: Instant) {
         let states = self.all();
         let assigned = states.iter().map(|state| state.name.topic()).collect();
@@ -502,14 +510,15 @@ impl SharedState {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A counter that rises with each seek, pause, rebalance or other event that concerns the reader. When it has
-    /// risen, the reader must check that its leases are still valid before it delivers another record.
+    /// A counter that rises with each seek, pause, rebalance or other event that concerns the
+    /// reader. When it has risen, the reader must check that its leases are still valid before it
+    /// delivers another record.
     pub fn changes(&self) -> u64 {
         self.0.changes.load(Ordering::Acquire)
     }
 
-    /// Increments the counter that makes the reader check for seeks, pauses and other events before it delivers another
-    /// record.
+    /// Increments the counter that makes the reader check for seeks, pauses and other events before
+    /// it delivers another record.
     pub fn notify(&self) {
         self.0.changes.fetch_add(1, Ordering::AcqRel);
     }
@@ -537,8 +546,8 @@ impl SharedState {
 
     /// Withdraws the state of an unassigned partition, and makes its fetched records stale.
     pub(crate) fn remove(&self, state: &Arc<PartitionState>) {
-        // The map entry is removed only if it is the same `Arc` as `state`, because the partition may have been
-        // assigned again and have a new state.
+        // The map entry is removed only if it is the same `Arc` as `state`, because the partition
+        // may have been assigned again and have a new state.
         self.0
             .partitions
             .remove_if(&state.name, |current| Arc::ptr_eq(current, state));
@@ -560,8 +569,8 @@ mod tests {
         assert!(!state.give(FetchEpoch(1), 20, Some(3)));
         assert_eq!(state.offsets().given, Some(5));
         assert!(!state.is_valid(FetchEpoch(1)));
-        // Records whose epoch is above the data epoch are valid too. They are fetched after a leader change, which
-        // raises the fetch epoch but not the data epoch.
+        // Records whose epoch is above the data epoch are valid too. They are fetched after a
+        // leader change, which raises the fetch epoch but not the data epoch.
         assert!(state.give(FetchEpoch(3), 7, None));
     }
 

@@ -1,6 +1,7 @@
 //! A map for the few entries that every event visits, such as the nodes and the requests in flight.
 
-/// Entries in a sorted vector. With a few of them, each operation takes a fraction of a `BTreeMap`'s instructions.
+/// Entries in a sorted vector. With a few of them, each operation takes a fraction of a
+/// `BTreeMap`'s instructions.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct SmallMap<K, V>(Vec<(K, V)>);
 

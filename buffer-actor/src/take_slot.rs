@@ -1,9 +1,10 @@
-//! The take slot: a shared cell in which the reader can store a take instead of sending it, so that the buffer actor is
-//! not woken.
+//! The take slot: a shared cell in which the reader can store a take instead of sending it, so that
+//! the buffer actor is not woken.
 //!
-//! When the brokers have no backlog, a take finds the buffer empty and only waits. Waking the actor thread for that is
-//! half the cost of a small fetch. So while the buffer has nothing to deliver, the reader stores its take here, and the
-//! buffer handles the take just before its next event, such as a Fetch response.
+//! When the brokers have no backlog, a take finds the buffer empty and only waits. Waking the actor
+//! thread for that is half the cost of a small fetch. So while the buffer has nothing to deliver,
+//! the reader stores its take here, and the buffer handles the take just before its next event,
+//! such as a Fetch response.
 //!
 //! If the buffer pushed records without a take, every seek would have to take them back.
 
@@ -15,11 +16,12 @@ use actor_kit::Spare;
 use crate::messages::Take;
 use crate::records::LeasedItem;
 
-/// How long the slot stays open after a lease whose take had no deadline left, such as that of a poll with a zero timeout.
+/// How long the slot stays open after a lease whose take had no deadline left, such as that of a
+/// poll with a zero timeout.
 const OPEN_PERIOD: Duration = Duration::from_millis(20);
 
-/// A shared cell in which the reader stores a take that the buffer actor collects at its next event, which saves waking
-/// the actor. It is cheap to clone.
+/// A shared cell in which the reader stores a take that the buffer actor collects at its next
+/// event, which saves waking the actor. It is cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct TakeSlot(Arc<Mutex<Slot>>);
 
@@ -53,9 +55,10 @@ impl Check {
 }
 
 impl TakeSlot {
-    /// Stores a take in the slot, from which the buffer will handle it like a message. The reader must hold no records
-    /// and have no other take outstanding. Returns the take if it must be sent as a message instead, because the slot
-    /// is closed or would be checked only after the take's deadline.
+    /// Stores a take in the slot, from which the buffer will handle it like a message. The reader
+    /// must hold no records and have no other take outstanding. Returns the take if it must be sent
+    /// as a message instead, because the slot is closed or would be checked only after the take's
+    /// deadline.
     pub fn leave(&self, take: Take) -> Option<Take> {
         let mut slot = self.lock();
         if slot.left.is_some() || !slot.check.is_in_time_for(&take) {
@@ -65,7 +68,8 @@ impl TakeSlot {
         None
     }
 
-    /// Returns a lease's emptied vector to the buffer. Memory that another thread frees is slow to allocate again.
+    /// Returns a lease's emptied vector to the buffer. Memory that another thread frees is slow to
+    /// allocate again.
     #[doc(hidden)]
     pub fn recycle(&self, lease: Vec<LeasedItem>) {
         self.lock().spare_lease.put(lease);
@@ -77,15 +81,15 @@ impl TakeSlot {
 
     /// Begins an event of the buffer, and returns the take that the reader has stored, if any.
     ///
-    /// The slot accepts any take until [`end_event`](Self::end_event). The event may wake the reader, whose next take
-    /// often arrives before the buffer has finished.
+    /// The slot accepts any take until [`end_event`](Self::end_event). The event may wake the
+    /// reader, whose next take often arrives before the buffer has finished.
     pub(crate) fn begin_event(&self) -> Option<Take> {
         self.set(Check::AfterEvent).left.take()
     }
 
-    /// Ends an event of the buffer. The slot stays open if the buffer has nothing to deliver and guarantees to check
-    /// the slot by `checked_by`. Returns a take that was stored during the event and cannot wait for that check, which
-    /// the buffer must handle now.
+    /// Ends an event of the buffer. The slot stays open if the buffer has nothing to deliver and
+    /// guarantees to check the slot by `checked_by`. Returns a take that was stored during the
+    /// event and cannot wait for that check, which the buffer must handle now.
     pub(crate) fn end_event(&self, checked_by: Option<Instant>) -> Option<Take> {
         let check = checked_by.map_or(Check::Never, Check::By);
         let mut slot = self.set(check);
@@ -103,30 +107,32 @@ impl TakeSlot {
     }
 }
 
-/// The end of the period after a lease in which the buffer expects the reader's next take. Until then, the reader may
-/// store that take in the shared `TakeSlot` instead of waking the buffer actor.
+/// The end of the period after a lease in which the buffer expects the reader's next take. Until
+/// then, the reader may store that take in the shared `TakeSlot` instead of waking the buffer
+/// actor.
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedReader(Option<Instant>);
 
 impl ExpectedReader {
     /// Records that the reader was leased records by a take with the deadline `until`.
     ///
-    /// The period ends at that deadline, unless an earlier end is already set. A next poll with the same timeout has a
-    /// later deadline, so its take may use the slot, and the buffer's timer fires once per poll timeout at most.
+    /// The period ends at that deadline, unless an earlier end is already set. A next poll with the
+    /// same timeout has a later deadline, so its take may use the slot, and the buffer's timer
+    /// fires once per poll timeout at most.
     pub(crate) fn answered(&mut self, now: Instant, until: Option<Instant>) {
         let end = until.filter(|&until| until > now);
         let end = end.unwrap_or(now + OPEN_PERIOD);
         self.0 = Some(self.0.map_or(end, |earlier| earlier.min(end)));
     }
 
-    /// When the buffer must check whether the reader has stored a take in the shared `TakeSlot` instead of sending it.
-    /// `None` if the reader may not store one now.
+    /// When the buffer must check whether the reader has stored a take in the shared `TakeSlot`
+    /// instead of sending it. `None` if the reader may not store one now.
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
         self.0
     }
 
-    /// Ends the period in which the reader may store a take in the shared `TakeSlot` instead of sending it, if that
-    /// period has expired at `now`.
+    /// Ends the period in which the reader may store a take in the shared `TakeSlot` instead of
+    /// sending it, if that period has expired at `now`.
     pub(crate) fn timeout(&mut self, now: Instant) {
         self.0.take_if(|by| *by <= now);
     }
@@ -161,7 +167,8 @@ mod tests {
     fn take_slot_accepts_a_take_only_if_the_buffer_will_check_the_slot_before_the_take_times_out() {
         let (slot, by) = (TakeSlot::default(), now());
         let (before, after) = (by - Duration::from_millis(1), by + Duration::from_millis(1));
-        // Columns: when the buffer checks the slot, the take's deadline, whether the take is left in the slot.
+        // Columns: when the buffer checks the slot, the take's deadline, whether the take is left
+        // in the slot.
         let table = [
             (None, Some(after), false),
             (Some(by), Some(after), true),
@@ -173,7 +180,8 @@ mod tests {
             assert!(slot.end_event(checked_by).is_none());
             assert_eq!(slot.leave(take(until)).is_none(), is_left);
             assert_eq!(slot.begin_event().is_some(), is_left);
-            // A take that arrives during an event is always accepted. If it cannot wait, the buffer gets it at once.
+            // A take that arrives during an event is always accepted. If it cannot wait, the buffer
+            // gets it at once.
             assert!(slot.leave(take(until)).is_none());
             assert_eq!(slot.end_event(checked_by).is_none(), is_left);
             assert_eq!(slot.begin_event().is_some(), is_left);

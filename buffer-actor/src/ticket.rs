@@ -12,8 +12,9 @@ use crate::messages::Abandoned;
 use crate::model::{Ask, PartitionReply};
 use crate::records::FetchedRecords;
 
-/// Holds the custody of one grant's partitions, and cannot be cloned. If it is dropped unused, for example with a dead
-/// session, a lost message or a panicked handler, it notifies the buffer, which takes custody back (I4).
+/// Holds the custody of one grant's partitions, and cannot be cloned. If it is dropped unused, for
+/// example with a dead session, a lost message or a panicked handler, it notifies the buffer, which
+/// takes custody back (I4).
 #[derive(Debug)]
 pub struct Ticket {
     id: TicketId,
@@ -21,8 +22,8 @@ pub struct Ticket {
     attachment: Option<Box<Attachment>>,
 }
 
-/// What travels with a ticket to a session and back. The buffer attaches it to a later ticket, so that the two actors
-/// reuse each other's vectors.
+/// What travels with a ticket to a session and back. The buffer attaches it to a later ticket, so
+/// that the two actors reuse each other's vectors.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Attachment {
@@ -43,13 +44,14 @@ pub struct Attachment {
 #[derive(Debug)]
 enum Buffer {
     Own(Recipient<Abandoned>),
-    /// The buffer's tickets share one address, because cloning a `Recipient` takes three allocations.
+    /// The buffer's tickets share one address, because cloning a `Recipient` takes three
+    /// allocations.
     Shared(Arc<Recipient<Abandoned>>),
 }
 
 impl Ticket {
-    /// Creates a ticket that reports to `buffer` when it is dropped. Only the tests of the buffer's neighbours need
-    /// this.
+    /// Creates a ticket that reports to `buffer` when it is dropped. Only the tests of the buffer's
+    /// neighbours need this.
     pub const fn new(id: TicketId, buffer: Recipient<Abandoned>) -> Self {
         Self {
             id,
@@ -75,7 +77,8 @@ impl Ticket {
         self.id
     }
 
-    /// Attaches the large batches that the response has truncated, by which the buffer sizes the next request.
+    /// Attaches the large batches that the response has truncated, by which the buffer sizes the
+    /// next request.
     #[doc(hidden)]
     pub fn set_truncated(&mut self, batches: Vec<TruncatedBatch>) {
         self.attachment().truncated = batches;
@@ -88,8 +91,8 @@ impl Ticket {
         self.attachment.get_or_insert_default()
     }
 
-    /// Consumes a ticket that a session has returned to the buffer, so that dropping it does not report the request as
-    /// abandoned.
+    /// Consumes a ticket that a session has returned to the buffer, so that dropping it does not
+    /// report the request as abandoned.
     pub(crate) fn redeem(mut self) -> (TicketId, Box<Attachment>) {
         self.buffer = None;
         (self.id, self.attachment.take().unwrap_or_default())

@@ -1,5 +1,5 @@
-//! The watchdog reports partitions that are fetchable but in no request. That is a bug in this client, and without a
-//! warning it would look like a partition without traffic.
+//! The watchdog reports partitions that are fetchable but in no request. That is a bug in this
+//! client, and without a warning it would look like a partition without traffic.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,12 +9,12 @@ use kafka_types::NodeId;
 use crate::ids::PartitionId;
 use crate::machine::Unasked;
 
-/// How many checks the watchdog runs within its limit, the time for which a fetchable partition may go without a
-/// request.
+/// How many checks the watchdog runs within its limit, the time for which a fetchable partition may
+/// go without a request.
 const CHECKS_PER_LIMIT: u32 = 4;
 
-/// Detects partitions that are fetchable but get no Fetch request. It checks all partitions on a timer, so that it adds
-/// no cost to a fetch.
+/// Detects partitions that are fetchable but get no Fetch request. It checks all partitions on a
+/// timer, so that it adds no cost to a fetch.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     limit: Duration,
@@ -31,7 +31,8 @@ struct Suspect {
     is_reported: bool,
 }
 
-/// A partition that has been fetchable without a request for too long, and for which the watchdog logs a warning.
+/// A partition that has been fetchable without a request for too long, and for which the watchdog
+/// logs a warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Finding {
     pub(crate) unasked: Unasked,
@@ -40,8 +41,8 @@ pub(crate) struct Finding {
 }
 
 impl Watchdog {
-    /// Creates a watchdog that reports a partition after it has had no request for between `limit` and 1.5 times
-    /// `limit`.
+    /// Creates a watchdog that reports a partition after it has had no request for between `limit`
+    /// and 1.5 times `limit`.
     pub(crate) const fn new(limit: Duration) -> Self {
         Self {
             limit,
@@ -66,20 +67,21 @@ impl Watchdog {
         }
     }
 
-    /// Records that the broker `node` throttles the client until `until`, so that its partitions are not reported for
-    /// lacking requests meanwhile.
+    /// Records that the broker `node` throttles the client until `until`, so that its partitions
+    /// are not reported for lacking requests meanwhile.
     pub(crate) fn throttled(&mut self, node: NodeId, until: Instant) {
         let end = self.throttled.entry(node).or_insert(until);
         *end = until.max(*end);
     }
 
-    /// Schedules the watchdog's next check. No timer is set if the interval is so long that it overflows the clock.
+    /// Schedules the watchdog's next check. No timer is set if the interval is so long that it
+    /// overflows the clock.
     fn plan(&mut self, now: Instant) {
         self.next = now.checked_add(self.limit / CHECKS_PER_LIMIT);
     }
 
-    /// Records which partitions are now fetchable but in no request. Returns those that have been in that state for at
-    /// least the watchdog's time limit and were not reported before.
+    /// Records which partitions are now fetchable but in no request. Returns those that have been
+    /// in that state for at least the watchdog's time limit and were not reported before.
     pub(crate) fn check(&mut self, now: Instant, unasked: Vec<Unasked>) -> Vec<Finding> {
         self.plan(now);
         let before = std::mem::take(&mut self.suspects);
@@ -104,8 +106,8 @@ impl Watchdog {
         findings
     }
 
-    /// How many partitions have been fetchable without a Fetch request for longer than the watchdog's time limit, as of
-    /// the last check.
+    /// How many partitions have been fetchable without a Fetch request for longer than the
+    /// watchdog's time limit, as of the last check.
     pub(crate) fn count(&self) -> usize {
         self.suspects
             .values()
@@ -137,8 +139,9 @@ mod tests {
         }
     }
 
-    /// Runs the watchdog for `seconds` simulated seconds. `seen` supplies the partitions that are in no Fetch request
-    /// at a given second. Returns each warning as its second, its partition and the time without a request.
+    /// Runs the watchdog for `seconds` simulated seconds. `seen` supplies the partitions that are
+    /// in no Fetch request at a given second. Returns each warning as its second, its partition and
+    /// the time without a request.
     fn watch(seconds: u64, seen: impl Fn(u64) -> Vec<Unasked>) -> Vec<(u64, u32, Duration)> {
         let begin = start();
         let mut watchdog = Watchdog::new(LIMIT);

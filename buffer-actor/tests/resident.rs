@@ -1,5 +1,5 @@
-//! Tests resident memory under glibc's allocator. This is a separate test target, because it measures the whole
-//! process.
+//! Tests resident memory under glibc's allocator. This is a separate test target, because it
+//! measures the whole process.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 

@@ -1,4 +1,5 @@
-//! A processor in an actix system. A supervised actor books each payment, and its reply lets the processor commit the record.
+//! A processor in an actix system. A supervised actor books each payment, and its reply lets the
+//! processor commit the record.
 
 #![expect(
     clippy::disallowed_types,
@@ -20,7 +21,8 @@ use tokio::time::sleep;
 
 #[derive(Default)]
 struct Ledger {
-    /// Stands in for your database. It is keyed by partition and offset, so a redelivered payment counts once.
+    /// Stands in for your database. It is keyed by partition and offset, so a redelivered payment
+    /// counts once.
     payments: HashMap<(i32, i64), i64>,
     has_restarted: bool,
 }

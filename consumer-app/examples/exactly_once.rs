@@ -1,4 +1,5 @@
-//! Turns payments into receipts exactly once, although the broker loses responses and every seventh call fails at first.
+//! Turns payments into receipts exactly once, although the broker loses responses and every seventh
+//! call fails at first.
 
 mod demo;
 

@@ -1,6 +1,8 @@
-//! Manual commits every few seconds, with a listener that commits the rest on a rebalance and on close.
+//! Manual commits every few seconds, with a listener that commits the rest on a rebalance and on
+//! close.
 //!
-//! Commits cover only stored offsets. Otherwise, closing after a failed payment would commit that payment too.
+//! Commits cover only stored offsets. Otherwise, closing after a failed payment would commit that
+//! payment too.
 
 mod demo;
 
@@ -27,7 +29,8 @@ impl RebalanceListener for CommitOnRevoke {
     }
 }
 
-/// Runs until `process` or the consumer fails. Records can be redelivered, so `process` must be idempotent.
+/// Runs until `process` or the consumer fails. Records can be redelivered, so `process` must be
+/// idempotent.
 async fn consume(
     consumer: &mut Consumer,
     mut process: impl AsyncFnMut(&Record<'_>) -> Result<()>,

@@ -1,11 +1,13 @@
-//! A consumer whose metrics reach Prometheus through the application's own `metrics` recorder. The inspector needs none.
+//! A consumer whose metrics reach Prometheus through the application's own `metrics` recorder. The
+//! inspector needs none.
 //!
 //! ```text
 //! cargo run -p consumer-app --example prometheus -- localhost:9092 orders 127.0.0.1:9184
 //! curl http://127.0.0.1:9184/metrics
 //! ```
 //!
-//! It needs `metrics-exporter-prometheus` 0.18: later versions use another version of `metrics`, and would export nothing.
+//! It needs `metrics-exporter-prometheus` 0.18: later versions use another version of `metrics`,
+//! and would export nothing.
 
 use std::error::Error;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Reads a topic to its end without a group, as a reconciliation job does. An error fails the job, so it never reports a partial sum.
+//! Reads a topic to its end without a group, as a reconciliation job does. An error fails the job,
+//! so it never reports a partial sum.
 
 mod demo;
 

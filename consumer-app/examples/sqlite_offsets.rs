@@ -1,6 +1,8 @@
-//! Exactly-once effects: payments and offsets are written in one SQLite transaction, and a restart resumes from the database.
+//! Exactly-once effects: payments and offsets are written in one SQLite transaction, and a restart
+//! resumes from the database.
 //!
-//! The job assigns all partitions to itself. If a second instance runs, the primary key of `payments` rejects its duplicates.
+//! The job assigns all partitions to itself. If a second instance runs, the primary key of
+//! `payments` rejects its duplicates.
 
 mod demo;
 

@@ -43,11 +43,13 @@ use crate::{Error, Result, TopicInfo, TopicPartition};
 /// A call, which runs where the client's connections are.
 type AdminCall = Box<dyn FnOnce(Rc<ClusterClient>) -> LocalBoxFuture<'static, ()> + Send>;
 
-/// The admin client, from [`build_admin`](crate::ConsumerBuilder::build_admin). Clones share the connections, and work on any thread
-/// and executor. The client ends when its last clone and the last future of a call are dropped.
+/// The admin client, from [`build_admin`](crate::ConsumerBuilder::build_admin). Clones share the
+/// connections, and work on any thread and executor. The client ends when its last clone and the
+/// last future of a call are dropped.
 ///
-/// A call begins at once, and retries for `default.api.timeout.ms`. Calls run concurrently, so await one before another that
-/// depends on it. A change may take effect although its call has timed out, or its future was dropped.
+/// A call begins at once, and retries for `default.api.timeout.ms`. Calls run concurrently, so
+/// await one before another that depends on it. A change may take effect although its call has
+/// timed out, or its future was dropped.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Admin {
@@ -55,8 +57,8 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Creates a topic; Java's `createTopics`. Returns `false` if it exists already, with whatever settings. A retry after a lost
-    /// response also finds that.
+    /// Creates a topic; Java's `createTopics`. Returns `false` if it exists already, with whatever
+    /// settings. A retry after a lost response also finds that.
     ///
     /// ```
     /// # use consumer_app::admin::{Admin, NewTopic};
@@ -66,7 +68,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// An invalid name; [`Error::TopicNotCreated`], as from [`Producer::create_topic`](crate::Producer::create_topic).
+    /// An invalid name; [`Error::TopicNotCreated`], as from
+    /// [`Producer::create_topic`](crate::Producer::create_topic).
     pub fn create_topic(
         &self,
         topic: NewTopic,
@@ -82,8 +85,8 @@ impl Admin {
         }
     }
 
-    /// Deletes a topic with all its records; Java's `deleteTopics`. Returns `false` if it does not exist. A retry after a lost
-    /// response also finds that.
+    /// Deletes a topic with all its records; Java's `deleteTopics`. Returns `false` if it does not
+    /// exist. A retry after a lost response also finds that.
     ///
     /// ```
     /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<bool> {
@@ -100,7 +103,8 @@ impl Admin {
         self.run_for_topic(topic, Operation::DeleteTopic, ClusterClient::delete_topic)
     }
 
-    /// Returns all topics that the client may describe, including the internal ones; Java's `listTopics` and `describeTopics`.
+    /// Returns all topics that the client may describe, including the internal ones; Java's
+    /// `listTopics` and `describeTopics`.
     ///
     /// ```
     /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
@@ -118,8 +122,9 @@ impl Admin {
         self.run(Operation::ListTopics, ClusterClient::list_topics)
     }
 
-    /// Grows a topic to `total` partitions; Java's `createPartitions`. Returns `false` if it has exactly that many. A retry after a
-    /// lost response also finds that. Producers then send most keys to other partitions than before.
+    /// Grows a topic to `total` partitions; Java's `createPartitions`. Returns `false` if it has
+    /// exactly that many. A retry after a lost response also finds that. Producers then send most
+    /// keys to other partitions than before.
     ///
     /// ```
     /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<bool> {
@@ -128,7 +133,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// As [`topic_config`](Self::topic_config). The [code](RequestError::code) is `INVALID_PARTITIONS` if the topic has more.
+    /// As [`topic_config`](Self::topic_config). The [code](RequestError::code) is
+    /// `INVALID_PARTITIONS` if the topic has more.
     pub fn create_partitions(
         &self,
         topic: &str,
@@ -141,8 +147,8 @@ impl Admin {
         )
     }
 
-    /// Deletes the records before an offset in each listed partition; Java's `deleteRecords`. Returns the first offset that each
-    /// of those partitions now has.
+    /// Deletes the records before an offset in each listed partition; Java's `deleteRecords`.
+    /// Returns the first offset that each of those partitions now has.
     ///
     /// A leader serves one deletion at a time, and each can take half a second. For many topics,
     /// use [`delete_records_of_topics`](Self::delete_records_of_topics).
@@ -156,9 +162,10 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// As [`topic_config`](Self::topic_config). A negative offset, or a partition that is missing or listed twice, fails before
-    /// anything is deleted, and so does an [end](DeleteBefore::End) that is not known within 10 s. After another error,
-    /// records of any listed partition may have been deleted.
+    /// As [`topic_config`](Self::topic_config). A negative offset, or a partition that is missing
+    /// or listed twice, fails before anything is deleted, and so does an [end](DeleteBefore::End)
+    /// that is not known within 10 s. After another error, records of any listed partition may have
+    /// been deleted.
     pub fn delete_records<I, O>(
         &self,
         topic: &str,
@@ -247,8 +254,9 @@ impl Admin {
         }
     }
 
-    /// Returns all settings of a topic, including the defaults; Java's `describeConfigs`. A broker may learn of a change a moment
-    /// after [`set_topic_config`](Self::set_topic_config) has returned.
+    /// Returns all settings of a topic, including the defaults; Java's `describeConfigs`. A broker
+    /// may learn of a change a moment after [`set_topic_config`](Self::set_topic_config) has
+    /// returned.
     ///
     /// ```
     /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
@@ -258,7 +266,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// An invalid name; [`Error::Admin`]. A missing topic is retried for a few seconds, because it may be new.
+    /// An invalid name; [`Error::Admin`]. A missing topic is retried for a few seconds, because it
+    /// may be new.
     pub fn topic_config(
         &self,
         topic: &str,
@@ -266,7 +275,8 @@ impl Admin {
         self.run_for_topic(topic, Operation::TopicConfig, configs::describe)
     }
 
-    /// Changes the listed settings of a topic, all or none, and keeps the others; Java's `incrementalAlterConfigs`. Needs Kafka 2.3.
+    /// Changes the listed settings of a topic, all or none, and keeps the others; Java's
+    /// `incrementalAlterConfigs`. Needs Kafka 2.3.
     ///
     /// ```
     /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
@@ -275,7 +285,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// As [`topic_config`](Self::topic_config). For an invalid setting, the error has the broker's explanation.
+    /// As [`topic_config`](Self::topic_config). For an invalid setting, the error has the broker's
+    /// explanation.
     pub fn set_topic_config<I, K, V>(
         &self,
         topic: &str,
@@ -321,8 +332,8 @@ impl Admin {
         self.run(Operation::ListGroups, groups::list)
     }
 
-    /// Describes a classic group, a consumer group (KIP-848) or a share group; Java's `describeConsumerGroups` and
-    /// `describeShareGroups`.
+    /// Describes a classic group, a consumer group (KIP-848) or a share group; Java's
+    /// `describeConsumerGroups` and `describeShareGroups`.
     ///
     /// ```
     /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
@@ -333,7 +344,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Admin`]. Its [code](RequestError::code) is `GROUP_ID_NOT_FOUND` if there is no such group.
+    /// [`Error::Admin`]. Its [code](RequestError::code) is `GROUP_ID_NOT_FOUND` if there is no such
+    /// group.
     pub fn describe_group(
         &self,
         group: &str,
@@ -345,7 +357,8 @@ impl Admin {
         })
     }
 
-    /// Deletes a group that has no members, with its offsets; Java's `deleteConsumerGroups` and `deleteShareGroups`.
+    /// Deletes a group that has no members, with its offsets; Java's `deleteConsumerGroups` and
+    /// `deleteShareGroups`.
     ///
     /// ```
     /// # async fn example(admin: consumer_app::admin::Admin) -> consumer_app::Result<()> {
@@ -354,9 +367,11 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Admin`]. Its [code](RequestError::code) is `GROUP_ID_NOT_FOUND` if there is no such group, and `NON_EMPTY_GROUP`
-    /// if it has members. Its source is [`RequestError::DeletionUnconfirmed`] if a request may have been applied, and the
-    /// group is not known to be gone. Such a request is never repeated, because that might delete a new group of the same id.
+    /// [`Error::Admin`]. Its [code](RequestError::code) is `GROUP_ID_NOT_FOUND` if there is no such
+    /// group, and `NON_EMPTY_GROUP` if it has members. Its source is
+    /// [`RequestError::DeletionUnconfirmed`] if a request may have been applied, and the group is
+    /// not known to be gone. Such a request is never repeated, because that might delete a new
+    /// group of the same id.
     pub fn delete_group(
         &self,
         group: &str,

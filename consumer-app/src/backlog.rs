@@ -1,8 +1,10 @@
-//! The records that the subscribed topics held at the start, for `until_end` and `ready.when.caught.up`. No clock, no I/O.
+//! The records that the subscribed topics held at the start, for `until_end` and
+//! `ready.when.caught.up`. No clock, no I/O.
 //!
-//! An assignment proves nothing about the partitions outside it: they may be between two owners, belong to a member that has crashed,
-//! or be in a topic without metadata. Such a partition is therefore finished only when the group's commit has reached its end, or
-//! when its records no longer exist. A [survey](crate::handle::survey) makes the requests.
+//! An assignment proves nothing about the partitions outside it: they may be between two owners,
+//! belong to a member that has crashed, or be in a topic without metadata. Such a partition is
+//! therefore finished only when the group's commit has reached its end, or when its records no
+//! longer exist. A [survey](crate::handle::survey) makes the requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,7 +18,8 @@ use uuid::Uuid;
 use crate::error::abridged;
 use crate::status::Inputs;
 
-/// The end of a partition is its high watermark. The last stable offset would omit the committed records after an open transaction.
+/// The end of a partition is its high watermark. The last stable offset would omit the committed
+/// records after an open transaction.
 pub(crate) const END: ReadLimit = ReadLimit::HighWatermark;
 
 /// The lookup of [`END`].
@@ -24,7 +27,8 @@ pub(crate) const END_SPEC: OffsetSpec = OffsetSpec::HighWatermark;
 
 const NAMES_SHOWN: usize = 3;
 
-/// Describes the open transaction that keeps a consumer with this limit from the partition's end, if there is one.
+/// Describes the open transaction that keeps a consumer with this limit from the partition's end,
+/// if there is one.
 pub(crate) fn open_transaction(state: &PartitionState, limit: ReadLimit) -> Option<String> {
     let stable = state.known_end(limit)?;
     let name = state.name();
@@ -83,7 +87,8 @@ impl Partition {
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     inputs: Option<Arc<Inputs>>,
-    /// The topics of the start; `None` until they are known. A pattern's later topics have no records from before the start.
+    /// The topics of the start; `None` until they are known. A pattern's later topics have no
+    /// records from before the start.
     topics: Option<BTreeMap<Arc<str>, Topic>>,
     /// The partitions that are not known to be finished.
     remaining: BTreeMap<TopicPartition, Partition>,
@@ -116,7 +121,8 @@ impl Backlog {
         self.inputs.as_ref() == Some(inputs)
     }
 
-    /// Whether no end remains to be looked up. An end that any member looks up from now on is then at least as high as this one's.
+    /// Whether no end remains to be looked up. An end that any member looks up from now on is then
+    /// at least as high as this one's.
     pub(crate) fn has_all_ends(&self) -> bool {
         self.has_all_partitions() && self.remaining.values().all(|state| state.end.is_some())
     }
@@ -167,7 +173,8 @@ impl Backlog {
         })
     }
 
-    /// The named topics that do not exist although the backlog needs them, each with the time since which it is missing.
+    /// The named topics that do not exist although the backlog needs them, each with the time since
+    /// which it is missing.
     pub(crate) fn missing(&self) -> impl Iterator<Item = (&Arc<str>, Instant)> {
         self.topics.iter().flatten().filter_map(|(name, topic)| {
             let (code, since) = topic.error?;
@@ -200,7 +207,8 @@ impl Backlog {
         })
     }
 
-    /// Applies the metadata of subscribed topics. The first call must include every topic that matches the pattern.
+    /// Applies the metadata of subscribed topics. The first call must include every topic that
+    /// matches the pattern.
     pub(crate) fn described(&mut self, outlines: &Outlines, now: Instant) {
         let topics = self.topics.get_or_insert_with(|| {
             let named = self.inputs.iter().flat_map(|inputs| &inputs.named);
@@ -240,8 +248,9 @@ impl Backlog {
         }
     }
 
-    /// Forgets the pattern's topics that a listing omits. A listing also omits a denied topic, so one with known partitions must be
-    /// among those for which ListOffsets has returned `UNKNOWN_TOPIC_OR_PARTITION`.
+    /// Forgets the pattern's topics that a listing omits. A listing also omits a denied topic, so
+    /// one with known partitions must be among those for which ListOffsets has returned
+    /// `UNKNOWN_TOPIC_OR_PARTITION`.
     pub(crate) fn forget_deleted(&mut self, listed: &Outlines, unknown: &[TopicPartition]) {
         let (Some(topics), Some(inputs)) = (&mut self.topics, &self.inputs) else {
             return;

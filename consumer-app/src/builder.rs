@@ -27,7 +27,8 @@ use crate::error::{Error, Result};
 use crate::facade::{Membership, Plan};
 use crate::group::{Callbacks, RebalanceListener};
 
-/// Configures and starts a [`Consumer`]. The method that starts it reports all configuration errors together.
+/// Configures and starts a [`Consumer`]. The method that starts it reports all configuration errors
+/// together.
 ///
 /// Begin with the [general settings](#general-settings), and secure the connections with
 /// [TLS](#tls) and [SASL](#sasl).
@@ -102,8 +103,8 @@ impl ConsumerBuilder {
         self.set("group.id", group)
     }
 
-    /// Removes `group.id` and the other group settings made so far. A tool can then read with a service's configuration without
-    /// using or overwriting that service's committed offsets.
+    /// Removes `group.id` and the other group settings made so far. A tool can then read with a
+    /// service's configuration without using or overwriting that service's committed offsets.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -151,8 +152,9 @@ impl ConsumerBuilder {
         self.set("auto.offset.reset", &reset.to_string())
     }
 
-    /// `enable.auto.offset.store`: whether delivered records count as processed without a call of `store_offset`. Unlike the key,
-    /// which suggests settings written for librdkafka, this method causes no warning about the default `isolation.level`.
+    /// `enable.auto.offset.store`: whether delivered records count as processed without a call of
+    /// `store_offset`. Unlike the key, which suggests settings written for librdkafka, this method
+    /// causes no warning about the default `isolation.level`.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -168,8 +170,8 @@ impl ConsumerBuilder {
         self.set_flag("enable.auto.offset.store", is_enabled)
     }
 
-    /// `enable.partition.eof`: whether polls report the partitions that have reached their end. Like
-    /// [`enable_auto_offset_store`](Self::enable_auto_offset_store), it causes no warning.
+    /// `enable.partition.eof`: whether polls report the partitions that have reached their end.
+    /// Like [`enable_auto_offset_store`](Self::enable_auto_offset_store), it causes no warning.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -183,8 +185,9 @@ impl ConsumerBuilder {
         self.set_flag("enable.partition.eof", is_enabled)
     }
 
-    /// `ready.when.caught.up`: whether [readiness](crate::ConsumerHandle::health) waits until the records that the subscribed
-    /// topics or assigned partitions held at the start are processed. It waits only once, so a later backlog does not fail the probe.
+    /// `ready.when.caught.up`: whether [readiness](crate::ConsumerHandle::health) waits until the
+    /// records that the subscribed topics or assigned partitions held at the start are processed.
+    /// It waits only once, so a later backlog does not fail the probe.
     ///
     /// ```
     /// # use consumer_app::{Consumer, OffsetReset};
@@ -231,7 +234,8 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Applies the keys set in `config`, from a file or the environment. Other keys keep their values.
+    /// Applies the keys set in `config`, from a file or the environment. Other keys keep their
+    /// values.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -253,14 +257,16 @@ impl ConsumerBuilder {
 
 /// # Custom transports, tokens, listeners and assignors
 impl ConsumerBuilder {
-    /// Replaces TCP with another transport, such as an in-memory pipe or a simulated network. `security.protocol` still applies.
+    /// Replaces TCP with another transport, such as an in-memory pipe or a simulated network.
+    /// `security.protocol` still applies.
     #[must_use]
     pub fn connector(mut self, connector: Arc<dyn Connect>) -> Self {
         self.connector = Some(connector);
         self
     }
 
-    /// Supplies tokens for `sasl.mechanism=OAUTHBEARER`, like Java's `sasl.login.callback.handler.class`.
+    /// Supplies tokens for `sasl.mechanism=OAUTHBEARER`, like Java's
+    /// `sasl.login.callback.handler.class`.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -313,8 +319,8 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Replaces `partition.assignment.strategy` with custom assignors, in order of preference. All members must have one in
-    /// common.
+    /// Replaces `partition.assignment.strategy` with custom assignors, in order of preference. All
+    /// members must have one in common.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -343,8 +349,8 @@ impl ConsumerBuilder {
 
 /// # Start a consumer
 impl ConsumerBuilder {
-    /// Validates the configuration and starts the actors on a dedicated thread. Does not connect: `poll` reports unreachable
-    /// brokers.
+    /// Validates the configuration and starts the actors on a dedicated thread. Does not connect:
+    /// `poll` reports unreachable brokers.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -364,8 +370,9 @@ impl ConsumerBuilder {
         Ok(self.build_with_thread().await?.0)
     }
 
-    /// Like [`build`](Self::build), but runs the actors in an actix service's arbiter. Await [`Consumer::close`] before
-    /// the arbiter or its system stops, because the actors make the last commit and leave the group.
+    /// Like [`build`](Self::build), but runs the actors in an actix service's arbiter. Await
+    /// [`Consumer::close`] before the arbiter or its system stops, because the actors make the last
+    /// commit and leave the group.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -395,9 +402,10 @@ impl ConsumerBuilder {
         started.await.map_err(|_| Error::Failed)?
     }
 
-    /// Like [`build`](Self::build), but runs the actors in the current tokio `LocalSet`. Use it for paused-clock tests, or
-    /// to save a thread wake-up per response. Code that blocks the thread then delays fetches and heartbeats. Polling in a
-    /// task of the `LocalSet`, rather than in the future of `run_until`, saves another system call per response.
+    /// Like [`build`](Self::build), but runs the actors in the current tokio `LocalSet`. Use it for
+    /// paused-clock tests, or to save a thread wake-up per response. Code that blocks the thread
+    /// then delays fetches and heartbeats. Polling in a task of the `LocalSet`, rather than in the
+    /// future of `run_until`, saves another system call per response.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -425,7 +433,8 @@ impl ConsumerBuilder {
             let _ = all_ended.await;
             drop(end);
         };
-        // Tokio reveals a missing `LocalSet` only by panicking, which would abort the process while actors are being started.
+        // Tokio reveals a missing `LocalSet` only by panicking, which would abort the process while
+        // actors are being started.
         catch_unwind(AssertUnwindSafe(|| drop(actix_rt::spawn(waiting)))).map_err(|_| {
             Error::Start(
                 "spawn_local requires a tokio LocalSet; enter one, or call build".to_owned(),
@@ -438,8 +447,9 @@ impl ConsumerBuilder {
         self.listener.is_some()
     }
 
-    /// Leaves the commits and half of `buffer.memory` to a processor, whose listener wraps the application's. A processor has no
-    /// counterpart in Java to imitate, so it uses the safe reset unless the application has chosen a reset.
+    /// Leaves the commits and half of `buffer.memory` to a processor, whose listener wraps the
+    /// application's. A processor has no counterpart in Java to imitate, so it uses the safe reset
+    /// unless the application has chosen a reset.
     pub(crate) fn for_processor(
         mut self,
         listener: impl FnOnce(Option<Arc<dyn Callbacks>>) -> Arc<dyn Callbacks>,
@@ -463,7 +473,8 @@ impl ConsumerBuilder {
         )
     }
 
-    /// `transport` receives the custom connector, if any, and returns the connector below TLS and SASL.
+    /// `transport` receives the custom connector, if any, and returns the connector below TLS and
+    /// SASL.
     pub(crate) fn plan(
         mut self,
         on_warning: impl FnMut(ConfigWarning),

@@ -1,6 +1,8 @@
-//! A step-by-step diagnosis of a consumer's connections and ACLs, as `consumer-app check` prints it.
+//! A step-by-step diagnosis of a consumer's connections and ACLs, as `consumer-app check` prints
+//! it.
 //!
-//! A check changes nothing on the cluster: it creates no topic, joins no group, reads or writes no record and commits no offset.
+//! A check changes nothing on the cluster: it creates no topic, joins no group, reads or writes no
+//! record and commits no offset.
 //!
 //! ```no_run
 //! use consumer_app::{Consumer, check::Check};
@@ -44,8 +46,8 @@ use self::{
 use crate::config::ConfigWarning;
 use crate::{ConsumerBuilder, Error, Result};
 
-/// Checks every bootstrap server and advertised broker, the given topics, the group if `group.id` is set, and the registry if
-/// `schema.registry.url` is set.
+/// Checks every bootstrap server and advertised broker, the given topics, the group if `group.id`
+/// is set, and the registry if `schema.registry.url` is set.
 pub struct Check {
     builder: ConsumerBuilder,
     topics: BTreeSet<(String, Access)>,
@@ -72,9 +74,10 @@ impl Check {
         self.with_topics(topics, Access::Read)
     }
 
-    /// Adds topics that must exist, have leaders and be writable: those of a processor's outputs and dead letters. The check reads
-    /// their ACLs from the metadata, and writes nothing. Without [`exactly_once`](Self::exactly_once), it also validates the keys
-    /// of a [`Producer`](crate::Producer).
+    /// Adds topics that must exist, have leaders and be writable: those of a processor's outputs
+    /// and dead letters. The check reads their ACLs from the metadata, and writes nothing. Without
+    /// [`exactly_once`](Self::exactly_once), it also validates the keys of a
+    /// [`Producer`](crate::Producer).
     #[must_use]
     pub fn output_topics(self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.with_topics(topics, Access::Write)
@@ -91,22 +94,24 @@ impl Check {
     }
 
     /// Also checks the keys, the broker version and the transactional id's ACL that
-    /// [`exactly_once`](crate::processor::Processor::exactly_once) needs. Name its topics in [`output_topics`](Self::output_topics).
+    /// [`exactly_once`](crate::processor::Processor::exactly_once) needs. Name its topics in
+    /// [`output_topics`](Self::output_topics).
     #[must_use]
     pub const fn exactly_once(mut self) -> Self {
         self.has_transactions = true;
         self
     }
 
-    /// The timeout for connecting to a broker, and for each later request; 4 s by default. Brokers are checked concurrently.
+    /// The timeout for connecting to a broker, and for each later request; 4 s by default. Brokers
+    /// are checked concurrently.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// Replaces the system resolver. A custom [`connector`](ConsumerBuilder::connector) resolves names itself, so its report has no
-    /// DNS step.
+    /// Replaces the system resolver. A custom [`connector`](ConsumerBuilder::connector) resolves
+    /// names itself, so its report has no DNS step.
     #[must_use]
     pub fn resolver(mut self, resolver: impl Resolve + 'static) -> Self {
         self.resolver = Some(Box::new(resolver));
@@ -116,7 +121,8 @@ impl Check {
     /// Runs the check on a dedicated thread. Works on any async runtime.
     ///
     /// # Errors
-    /// [`Error::Start`] if the thread cannot start. A failed step is part of the report, even for an invalid configuration.
+    /// [`Error::Start`] if the thread cannot start. A failed step is part of the report, even for
+    /// an invalid configuration.
     pub async fn run(self) -> Result<Report> {
         let (sender, receiver) = oneshot::channel();
         let run = move || {
@@ -150,7 +156,8 @@ impl Check {
             .topics
             .iter()
             .any(|(_, access)| *access == Access::Write);
-        // An exactly-once processor skips most of a producer's keys, and the check of its transactions validates the others.
+        // An exactly-once processor skips most of a producer's keys, and the check of its
+        // transactions validates the others.
         let has_producer = has_outputs && !self.has_transactions;
         let builder = match has_producer {
             true => self.builder.for_producer(),
@@ -177,7 +184,8 @@ impl Check {
                     Error::Config(errors) => Report::invalid_config(errors),
                     error => Report::invalid_config(error),
                 };
-                // A warning may be the cause, such as a backslash dropped from a key store's password.
+                // A warning may be the cause, such as a backslash dropped from a key store's
+                // password.
                 report.findings.extend(warnings);
                 return report;
             }

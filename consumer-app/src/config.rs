@@ -20,7 +20,8 @@ pub use consumer_config::{
 #[doc(hidden)]
 pub use consumer_config::{MAX_FILE_BYTES, read_text};
 
-/// Ends a match on an enum of `consumer-config`, which has our exact version. A test starts a consumer with every value.
+/// Ends a match on an enum of `consumer-config`, which has our exact version. A test starts a
+/// consumer with every value.
 pub(crate) fn unmapped(value: impl std::fmt::Debug) -> ! {
     unreachable!("{value:?} is not mapped to the actors' settings")
 }

@@ -27,8 +27,8 @@ const STREAM_WAIT: Duration = Duration::from_secs(60);
 
 /// A Kafka consumer.
 ///
-/// It prefetches in the background, within `buffer.memory`, and [`poll`](Self::poll) returns the buffered records. It
-/// dereferences to [`ConsumerHandle`] for all other operations.
+/// It prefetches in the background, within `buffer.memory`, and [`poll`](Self::poll) returns the
+/// buffered records. It dereferences to [`ConsumerHandle`] for all other operations.
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -101,15 +101,17 @@ impl Consumer {
         self.handle.clone()
     }
 
-    /// Returns up to `max.poll.records` records, waiting up to `timeout` for the first. Returns early and empty if a position
-    /// advanced without a record (transaction markers, compacted batches), or to report [`Records::partition_eofs`].
+    /// Returns up to `max.poll.records` records, waiting up to `timeout` for the first. Returns
+    /// early and empty if a position advanced without a record (transaction markers, compacted
+    /// batches), or to report [`Records::partition_eofs`].
     ///
-    /// This method is cancel-safe: dropping it in `select!` loses no record. It works on any runtime.
+    /// This method is cancel-safe: dropping it in `select!` loses no record. It works on any
+    /// runtime.
     ///
-    /// Starting a poll marks the previous poll's records as processed for `enable.auto.commit`, unless
-    /// `enable.auto.offset.store=false`. Polls also apply rebalances and call the
-    /// [`RebalanceListener`](crate::RebalanceListener). A member that does not poll for `max.poll.interval.ms` loses its
-    /// partitions and rejoins at the next poll.
+    /// Starting a poll marks the previous poll's records as processed for `enable.auto.commit`,
+    /// unless `enable.auto.offset.store=false`. Polls also apply rebalances and call the
+    /// [`RebalanceListener`](crate::RebalanceListener). A member that does not poll for
+    /// `max.poll.interval.ms` loses its partitions and rejoins at the next poll.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -129,16 +131,17 @@ impl Consumer {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Closed`] after a close. [`Error::NothingAssigned`], [`Error::Failed`] and a fatal [`Error::Group`] (a fenced
-    /// static member, an invalid pattern, a broken assignor, an old broker) repeat, with a backoff of up to 1 s, until the
-    /// application acts.
+    /// [`Error::Closed`] after a close. [`Error::NothingAssigned`], [`Error::Failed`] and a fatal
+    /// [`Error::Group`] (a fenced static member, an invalid pattern, a broken assignor, an old
+    /// broker) repeat, with a backoff of up to 1 s, until the application acts.
     ///
-    /// The consumer remains usable after other errors. It reports a retriable failure that lasts for `default.api.timeout.ms`,
-    /// and keeps retrying.
+    /// The consumer remains usable after other errors. It reports a retriable failure that lasts
+    /// for `default.api.timeout.ms`, and keeps retrying.
     /// - [`Error::Group`]: the coordinator rejects the member, or requests to it fail.
-    /// - [`Error::Unreachable`], [`Error::BrokerUnusable`]: requests to all brokers, or to one, fail.
-    /// - [`Error::Partition`], [`Error::CorruptBatch`], [`Error::UnknownTopic`]: one partition or topic fails; the others
-    ///   continue.
+    /// - [`Error::Unreachable`], [`Error::BrokerUnusable`]: requests to all brokers, or to one,
+    ///   fail.
+    /// - [`Error::Partition`], [`Error::CorruptBatch`], [`Error::UnknownTopic`]: one partition or
+    ///   topic fails; the others continue.
     /// - [`Error::MemoryHeld`]: records that the application holds use all of `buffer.memory`.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Records> {
         self.check_pollable(timeout).await?;
@@ -159,21 +162,25 @@ impl Consumer {
     /// # }
     /// ```
     ///
-    /// It acts as a [`poll`](Self::poll) of one record, and the two can be mixed in any order. The position, commits and
-    /// [`close`](Self::close) cover only the records that were returned. Each call applies rebalances, and counts for
-    /// `max.poll.interval.ms`. Partitions take turns of up to `max.poll.records` records.
+    /// It acts as a [`poll`](Self::poll) of one record, and the two can be mixed in any order. The
+    /// position, commits and [`close`](Self::close) cover only the records that were returned. Each
+    /// call applies rebalances, and counts for `max.poll.interval.ms`. Partitions take turns of up
+    /// to `max.poll.records` records.
     ///
-    /// Starting a call marks the previous message as processed for `enable.auto.commit`. If other tasks process the messages, set
-    /// `enable.auto.offset.store=false`, and call [`store_offset`](ConsumerHandle::store_offset) in each partition's order.
+    /// Starting a call marks the previous message as processed for `enable.auto.commit`. If other
+    /// tasks process the messages, set `enable.auto.offset.store=false`, and call
+    /// [`store_offset`](ConsumerHandle::store_offset) in each partition's order.
     ///
-    /// This method is cancel-safe: dropping it in `select!` or at a timeout loses no record. It works on any runtime, and
-    /// yields regularly even while it has records, so that timers and other tasks run. To take only the buffered
-    /// records, use `now_or_never`, for which it never yields. A `select!` continues with any branch that is ready,
-    /// so call `tokio::task::yield_now()` in a loop that selects between two busy consumers.
+    /// This method is cancel-safe: dropping it in `select!` or at a timeout loses no record. It
+    /// works on any runtime, and yields regularly even while it has records, so that timers and
+    /// other tasks run. To take only the buffered records, use `now_or_never`, for which it never
+    /// yields. A `select!` continues with any branch that is ready, so call
+    /// `tokio::task::yield_now()` in a loop that selects between two busy consumers.
     ///
     /// # Errors
-    /// As [`poll`](Self::poll). With `enable.partition.eof=true`, [`Error::PartitionEof`] follows a partition's last record.
-    /// With [`ConsumerConfig::librdkafka`], an empty [`assign`](ConsumerHandle::assign) is no error, and the call waits.
+    /// As [`poll`](Self::poll). With `enable.partition.eof=true`, [`Error::PartitionEof`] follows a
+    /// partition's last record. With [`ConsumerConfig::librdkafka`], an empty
+    /// [`assign`](ConsumerHandle::assign) is no error, and the call waits.
     pub async fn recv(&mut self) -> Result<Message> {
         if self.reader.busy.is_yield_due() {
             self.reader.busy.yield_if_due().await;
@@ -202,9 +209,10 @@ impl Consumer {
             && !status.has_failed()
     }
 
-    /// Like [`poll`](Self::poll), but returns whole batches, still compressed, for decoding on other threads. `max.poll.records`
-    /// does not apply. The position advances past them; if [`PartitionBatches::decode`](crate::PartitionBatches::decode) fails,
-    /// it returns to that batch and the next poll reports the error.
+    /// Like [`poll`](Self::poll), but returns whole batches, still compressed, for decoding on
+    /// other threads. `max.poll.records` does not apply. The position advances past them; if
+    /// [`PartitionBatches::decode`](crate::PartitionBatches::decode) fails, it returns to that
+    /// batch and the next poll reports the error.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -229,13 +237,15 @@ impl Consumer {
         self.reader.poll_batches(timeout).await
     }
 
-    /// Converts the consumer into a stream of non-empty [`poll`](Self::poll) results. The stream continues after errors, and ends
-    /// after [`Error::Failed`] or a close through a [`handle`](Self::handle). Dropping it drops the consumer. With
-    /// `enable.partition.eof`, an item may hold only [`partition_eofs`](Records::partition_eofs).
+    /// Converts the consumer into a stream of non-empty [`poll`](Self::poll) results. The stream
+    /// continues after errors, and ends after [`Error::Failed`] or a close through a
+    /// [`handle`](Self::handle). Dropping it drops the consumer. With `enable.partition.eof`, an
+    /// item may hold only [`partition_eofs`](Records::partition_eofs).
     ///
-    /// Requesting an item marks the previous one as processed, so **automatic commits can lose records that are processed
-    /// concurrently** (`buffer_unordered`, spawned tasks). In that case use the [`processor`](crate::processor), or set
-    /// `enable.auto.commit=false` and commit each item's [`Records::next_offsets`] in stream order.
+    /// Requesting an item marks the previous one as processed, so **automatic commits can lose
+    /// records that are processed concurrently** (`buffer_unordered`, spawned tasks). In that case
+    /// use the [`processor`](crate::processor), or set `enable.auto.commit=false` and commit each
+    /// item's [`Records::next_offsets`] in stream order.
     ///
     /// ```no_run
     /// use consumer_app::Consumer;
@@ -266,7 +276,8 @@ impl Consumer {
         .fuse()
     }
 
-    /// Like [`poll`](Self::poll), but passes each partition's records to `sink`, as far as it has room for them.
+    /// Like [`poll`](Self::poll), but passes each partition's records to `sink`, as far as it has
+    /// room for them.
     pub(crate) async fn poll_into(
         &mut self,
         sink: &mut impl Sink,
@@ -276,7 +287,8 @@ impl Consumer {
         self.reader.poll_into(sink, timeout).await
     }
 
-    /// Like [`poll`](Self::poll), but passes each partition's records to its outlet. Returns the end-of-partition signals.
+    /// Like [`poll`](Self::poll), but passes each partition's records to its outlet. Returns the
+    /// end-of-partition signals.
     pub(crate) async fn poll_split(
         &mut self,
         outlets: &(impl Outlets + Sync),
@@ -315,11 +327,12 @@ impl Consumer {
         Err(Error::NothingAssigned)
     }
 
-    /// Calls the [`RebalanceListener`](crate::RebalanceListener), leaves the group (unless the member is static), closes fetch
-    /// sessions and connections, and stops the actors, within `timeout`. A second call does nothing. Delivered records remain
-    /// valid.
+    /// Calls the [`RebalanceListener`](crate::RebalanceListener), leaves the group (unless the
+    /// member is static), closes fetch sessions and connections, and stops the actors, within
+    /// `timeout`. A second call does nothing. Delivered records remain valid.
     ///
-    /// `enable.auto.commit` commits **all delivered records, processed or not**, unless `enable.auto.offset.store=false`.
+    /// `enable.auto.commit` commits **all delivered records, processed or not**, unless
+    /// `enable.auto.offset.store=false`.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -330,7 +343,8 @@ impl Consumer {
     /// ```
     ///
     /// # Errors
-    /// None: failures are logged. To check the final commit, call [`commit`](ConsumerHandle::commit) first.
+    /// None: failures are logged. To check the final commit, call
+    /// [`commit`](ConsumerHandle::commit) first.
     pub async fn close(&mut self, timeout: Duration) -> Result<()> {
         self.close_with(timeout, LeaveOption::Default).await
     }
@@ -367,8 +381,9 @@ impl Deref for Consumer {
 }
 
 impl Drop for Consumer {
-    /// Starts to [`close`](Self::close) without waiting, and without counting the last poll's records as processed. If the process exits
-    /// first, the member stays in its group until its session expires: call `close` before `main` returns.
+    /// Starts to [`close`](Self::close) without waiting, and without counting the last poll's
+    /// records as processed. If the process exits first, the member stays in its group until its
+    /// session expires: call `close` before `main` returns.
     fn drop(&mut self) {
         self.handle.begin_close(DROP_LIMIT, LeaveOption::Default);
     }

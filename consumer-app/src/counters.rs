@@ -1,4 +1,5 @@
-//! What the polls and the connections record while they run. The health, the metrics and the telemetry read it.
+//! What the polls and the connections record while they run. The health, the metrics and the
+//! telemetry read it.
 
 pub(crate) mod application;
 pub(crate) mod network;

@@ -1,4 +1,5 @@
-//! Decodes keys and values on demand, so that a record that cannot be decoded does not block its partition.
+//! Decodes keys and values on demand, so that a record that cannot be decoded does not block its
+//! partition.
 
 use std::cell::Cell;
 use std::error::Error as StdError;
@@ -26,11 +27,13 @@ impl fmt::Display for Field {
     }
 }
 
-/// A key or value could not be decoded. The position is already past the record, and [`Record::key`] and [`Record::value`] still
-/// return its bytes, for example for a dead-letter topic. (Java's `poll` instead throws `RecordDeserializationException` until
-/// the application seeks.)
+/// A key or value could not be decoded. The position is already past the record, and
+/// [`Record::key`] and [`Record::value`] still return its bytes, for example for a dead-letter
+/// topic. (Java's `poll` instead throws `RecordDeserializationException` until the application
+/// seeks.)
 ///
-/// A processor treats this error as [`Permanent`](crate::processor::Permanent), unless the handler or the decoder marks it otherwise.
+/// A processor treats this error as [`Permanent`](crate::processor::Permanent), unless the handler
+/// or the decoder marks it otherwise.
 ///
 /// [Decoding errors](crate::error#decoding-errors) compares it with the others.
 #[derive(Debug)]
@@ -71,9 +74,10 @@ thread_local! {
 impl NotDecodable {
     /// Whether `error` or one of its sources is a `NotDecodable`.
     ///
-    /// A downcast cannot tell. A boxed `anyhow::Error`, an `Arc` and `#[error(transparent)]` hide the type of the error that they
-    /// wrap, and its source is the decoder's error, of any type. But each of them forwards `source`, so this walks the chain and
-    /// observes that call. `Error::provide` can replace this once it is stable.
+    /// A downcast cannot tell. A boxed `anyhow::Error`, an `Arc` and `#[error(transparent)]` hide
+    /// the type of the error that they wrap, and its source is the decoder's error, of any type.
+    /// But each of them forwards `source`, so this walks the chain and observes that call.
+    /// `Error::provide` can replace this once it is stable.
     pub(crate) fn is_in_chain_of(error: &(dyn StdError + 'static)) -> bool {
         WAS_VISITED.set(false);
         let mut next = Some(error);
@@ -181,17 +185,20 @@ pub(crate) fn decode_field<'a, T, E: Into<Box<dyn StdError + Send + Sync>>>(
 /// The text and JSON accessors of an owned record, in terms of its `decode`.
 macro_rules! decoders {
     () => {
-        /// The key as text; `None` is null. It fails like [`Record::key_str`](crate::Record::key_str).
+        /// The key as text; `None` is null. It fails like
+        /// [`Record::key_str`](crate::Record::key_str).
         pub fn key_str(&self) -> Result<Option<&str>, NotDecodable> {
             self.decode(Field::Key, std::str::from_utf8)
         }
 
-        /// The value as text; `None` is null. It fails like [`Record::value_str`](crate::Record::value_str).
+        /// The value as text; `None` is null. It fails like
+        /// [`Record::value_str`](crate::Record::value_str).
         pub fn value_str(&self) -> Result<Option<&str>, NotDecodable> {
             self.decode(Field::Value, std::str::from_utf8)
         }
 
-        /// The key as JSON; `None` is null. It fails like [`Record::key_json`](crate::Record::key_json).
+        /// The key as JSON; `None` is null. It fails like
+        /// [`Record::key_json`](crate::Record::key_json).
         ///
         /// Requires the feature `json`.
         #[cfg(feature = "json")]
@@ -201,7 +208,8 @@ macro_rules! decoders {
             self.decode(Field::Key, serde_json::from_slice)
         }
 
-        /// The value as JSON; `None` is null. It fails like [`Record::value_json`](crate::Record::value_json).
+        /// The value as JSON; `None` is null. It fails like
+        /// [`Record::value_json`](crate::Record::value_json).
         ///
         /// Requires the feature `json`.
         #[cfg(feature = "json")]

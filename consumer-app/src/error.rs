@@ -49,32 +49,35 @@ pub enum Error {
     /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigErrors),
-    /// No broker was reachable for `default.api.timeout.ms`, or the failure needs an operator, such as an address that is not a
-    /// Kafka broker. The consumer keeps retrying.
+    /// No broker was reachable for `default.api.timeout.ms`, or the failure needs an operator, such
+    /// as an address that is not a Kafka broker. The consumer keeps retrying.
     #[error("no broker is available: {source}{}", advice(source))]
     Unreachable {
         /// The last failure.
         source: WireError,
     },
-    /// One broker cannot be used: it has no API version in common with this client, its responses are malformed, or requests to it
-    /// have failed for most of `default.api.timeout.ms`. Only the partitions that it leads are affected. The consumer keeps
-    /// retrying, and repeats the error while the failure lasts.
+    /// One broker cannot be used: it has no API version in common with this client, its responses
+    /// are malformed, or requests to it have failed for most of `default.api.timeout.ms`. Only the
+    /// partitions that it leads are affected. The consumer keeps retrying, and repeats the error
+    /// while the failure lasts.
     #[error("a broker is unavailable, so the partitions it leads cannot be read: {source}")]
     #[doc(alias("BrokerNotAvailable", "UnsupportedVersionException"))]
     BrokerUnusable {
         /// The last failure.
         source: WireError,
     },
-    /// One partition cannot be read; the others are unaffected. See [`PartitionError`] for when the error repeats.
+    /// One partition cannot be read; the others are unaffected. See [`PartitionError`] for when the
+    /// error repeats.
     #[error("{0}")]
     Partition(PartitionError),
-    /// No failure: with `enable.partition.eof=true`, [`recv`](crate::Consumer::recv) has returned all records of a partition. A poll
-    /// reports this in [`Records::partition_eofs`](crate::Records::partition_eofs) instead.
+    /// No failure: with `enable.partition.eof=true`, [`recv`](crate::Consumer::recv) has returned
+    /// all records of a partition. A poll reports this in
+    /// [`Records::partition_eofs`](crate::Records::partition_eofs) instead.
     #[error("{}: reached the end of the partition at offset {} (enable.partition.eof)", .0.partition, .0.offset)]
     #[doc(alias = "PartitionEOF")]
     PartitionEof(PartitionEof),
-    /// A record batch cannot be decoded. The position stays before it, and the error repeats until the application seeks. Other
-    /// partitions are unaffected.
+    /// A record batch cannot be decoded. The position stays before it, and the error repeats until
+    /// the application seeks. Other partitions are unaffected.
     #[error("{partition}: cannot read the batch at offset {position}: {source}")]
     CorruptBatch {
         /// The partition.
@@ -84,16 +87,18 @@ pub enum Error {
         /// Which offsets cannot be read, why, and where to seek to.
         source: BatchError,
     },
-    /// No records arrived for 5 s while records held by the application fill `buffer.memory`. Fetching continues, one small
-    /// request at a time, and the error repeats every 5 s until records arrive or enough are dropped. A record holds its batch
-    /// or, if uncompressed, the whole response: copy long-lived records with [`to_owned`](crate::Record::to_owned).
+    /// No records arrived for 5 s while records held by the application fill `buffer.memory`.
+    /// Fetching continues, one small request at a time, and the error repeats every 5 s until
+    /// records arrive or enough are dropped. A record holds its batch or, if uncompressed, the
+    /// whole response: copy long-lived records with [`to_owned`](crate::Record::to_owned).
     #[error(
         "the application holds {kept} bytes of delivered records, mostly from {}, and buffer.memory is {limit}; drop the \
          records, copy them with to_owned, or raise buffer.memory",
         of(partition)
     )]
     MemoryHeld {
-        /// The assigned partition with the most bytes held; `None` if they belong to partitions that are no longer assigned.
+        /// The assigned partition with the most bytes held; `None` if they belong to partitions
+        /// that are no longer assigned.
         partition: Option<TopicPartition>,
         /// Bytes held.
         kept: u64,
@@ -111,11 +116,12 @@ pub enum Error {
         /// The requested offset.
         offset: i64,
     },
-    /// An offset was stored while `enable.auto.offset.store` is on, so that commits would ignore it.
+    /// An offset was stored while `enable.auto.offset.store` is on, so that commits would ignore
+    /// it.
     #[error("store_offset requires enable.auto.offset.store=false")]
     AutoOffsetStore,
-    /// The offset to store or commit is beyond the position, for example because a seek has moved the position back. A record that a
-    /// truncation has removed from the log stays beyond it.
+    /// The offset to store or commit is beyond the position, for example because a seek has moved
+    /// the position back. A record that a truncation has removed from the log stays beyond it.
     #[error(
         "{partition}: cannot store or commit offset {offset}, which is beyond the position; after a seek, discard the records of earlier polls"
     )]
@@ -136,7 +142,8 @@ pub enum Error {
         /// The requested timestamp, in milliseconds.
         timestamp: i64,
     },
-    /// A broker did not return its groups or their offsets, despite retries. The consumer's state is unchanged.
+    /// A broker did not return its groups or their offsets, despite retries. The consumer's state
+    /// is unchanged.
     #[error("cannot list the consumer groups: {reason}")]
     #[non_exhaustive]
     GroupsUnknown {
@@ -153,10 +160,12 @@ pub enum Error {
     OffsetsUnknown {
         /// The partitions that are missing.
         partitions: Vec<TopicPartition>,
-        /// The last error code; `REQUEST_TIMED_OUT` if no broker responded within `default.api.timeout.ms`.
+        /// The last error code; `REQUEST_TIMED_OUT` if no broker responded within
+        /// `default.api.timeout.ms`.
         error: ErrorCode,
     },
-    /// The topic is missing from the cluster metadata. If a poll returns this error, the consumer keeps retrying.
+    /// The topic is missing from the cluster metadata. If a poll returns this error, the consumer
+    /// keeps retrying.
     #[error("topic {topic}: {error}; create it, or check its name and ACLs")]
     UnknownTopic {
         /// The topic.
@@ -167,7 +176,8 @@ pub enum Error {
     /// A topic name is blank.
     #[error("the topic name is blank")]
     BlankTopic,
-    /// A call has a name that no topic can have, such as a regular expression. The call has had no effect.
+    /// A call has a name that no topic can have, such as a regular expression. The call has had no
+    /// effect.
     #[error(
         "{topic:?} is an invalid topic name (INVALID_TOPIC_EXCEPTION); use 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_' \
          and '-', or, to subscribe with a regular expression, call Consumer::subscribe_pattern"
@@ -185,8 +195,9 @@ pub enum Error {
     Group(#[from] Box<GroupError>),
     /// An operation of a [share consumer](crate::share) failed.
     ///
-    /// The consumer remains usable, and keeps retrying. `Unsupported` and a missing ACL need an operator. `Rejected`
-    /// can also mean that the group is full, or that `group.id` belongs to a consumer group.
+    /// The consumer remains usable, and keeps retrying. `Unsupported` and a missing ACL need an
+    /// operator. `Rejected` can also mean that the group is full, or that `group.id` belongs to a
+    /// consumer group.
     #[error(transparent)]
     Share(#[from] ShareError),
     /// A share consumer's acknowledgement failed. The consumer remains usable.
@@ -196,17 +207,19 @@ pub enum Error {
     #[error("subscribe and manual assignment are mutually exclusive; call unsubscribe first")]
     #[doc(alias("IllegalStateException", "SubscriptionConflict"))]
     MixedUse,
-    /// `poll` was called without a subscription or an assignment. Call `subscribe` or `assign`. Each poll returns this
-    /// error after a backoff of up to 1 s, so that a loop that only logs errors does not spin.
+    /// `poll` was called without a subscription or an assignment. Call `subscribe` or `assign`.
+    /// Each poll returns this error after a backoff of up to 1 s, so that a loop that only logs
+    /// errors does not spin.
     #[error("nothing is assigned; call subscribe or assign first")]
     NothingAssigned,
     /// The consumer was closed.
     #[error("the consumer is closed")]
     Closed,
-    /// An actor of the consumer panicked; the log has its name and state. The consumer leaves its group as if it were closed.
+    /// An actor of the consumer panicked; the log has its name and state. The consumer leaves its
+    /// group as if it were closed.
     ///
-    /// It also reports that the actors' arbiter or `LocalSet` has stopped. The consumer can then neither commit nor
-    /// leave. In both cases, build a new consumer.
+    /// It also reports that the actors' arbiter or `LocalSet` has stopped. The consumer can then
+    /// neither commit nor leave. In both cases, build a new consumer.
     #[error(
         "the consumer's arbiter stopped before close, or a consumer actor panicked (see the log); close the consumer and create a new one"
     )]
@@ -296,12 +309,14 @@ const fn offsets_advice(error: ErrorCode) -> &'static str {
 }
 
 impl Error {
-    /// Whether the error persists until someone intervenes, for example by correcting a password, granting an ACL, seeking past a
-    /// corrupt batch or fixing the calling code. A service should stop or alert on these errors, and log and retry the others.
+    /// Whether the error persists until someone intervenes, for example by correcting a password,
+    /// granting an ACL, seeking past a corrupt batch or fixing the calling code. A service should
+    /// stop or alert on these errors, and log and retry the others.
     ///
-    /// This is the rule that the [processor](crate::processor) applies to a poll. It is stricter than
-    /// [`is_retriable`](Self::is_retriable) about credentials and ACLs. It is false for [`GroupError::CommitFailed`]: that commit cannot
-    /// be retried, but the consumer rejoins its group by itself.
+    /// This is the rule that the [processor](crate::processor) applies to a poll. It is stricter
+    /// than [`is_retriable`](Self::is_retriable) about credentials and ACLs. It is false for
+    /// [`GroupError::CommitFailed`]: that commit cannot be retried, but the consumer rejoins its
+    /// group by itself.
     ///
     /// ```
     /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -334,13 +349,16 @@ impl Error {
         }
     }
 
-    /// Whether the same call may succeed later. That includes failures that end only when an operator corrects a password or an ACL;
-    /// [`needs_operator`](Self::needs_operator) identifies those.
+    /// Whether the same call may succeed later. That includes failures that end only when an
+    /// operator corrects a password or an ACL; [`needs_operator`](Self::needs_operator) identifies
+    /// those.
     ///
-    /// It is true for every [`Unreachable`](Self::Unreachable), for a partition whose topic or ACL is missing, and for the partition
-    /// errors `RecordTooLarge`, `CorruptMessage`, `NoProgress` and `TopicIdChanged`. Among the [`GroupError`]s it is true for
-    /// `TimedOut`, `RebalanceInProgress`, `PartitionsRevoked`, `Refused` for a full group, and `OffsetRefused` and
-    /// `OffsetsUnreadable` with a retriable error code, because the group's state may change by the next call.
+    /// It is true for every [`Unreachable`](Self::Unreachable), for a partition whose topic or ACL
+    /// is missing, and for the partition errors `RecordTooLarge`, `CorruptMessage`, `NoProgress`
+    /// and `TopicIdChanged`. Among the [`GroupError`]s it is true for `TimedOut`,
+    /// `RebalanceInProgress`, `PartitionsRevoked`, `Refused` for a full group, and `OffsetRefused`
+    /// and `OffsetsUnreadable` with a retriable error code, because the group's state may change by
+    /// the next call.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. }

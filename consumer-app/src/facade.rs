@@ -85,7 +85,8 @@ pub(crate) struct Ports {
     pub(crate) metadata: Addr<MetadataActor>,
     /// The coordinator actor; `None` outside a consumer group.
     pub(crate) coordinator: Option<Addr<CoordinatorActor>>,
-    /// The share actor; `None` outside a share group. In one, the buffer and the planner have no partitions.
+    /// The share actor; `None` outside a share group. In one, the buffer and the planner have no
+    /// partitions.
     pub(crate) share: Option<Addr<ShareActor>>,
     pub(crate) shared: SharedState,
     pub(crate) status: Status,
@@ -94,7 +95,8 @@ pub(crate) struct Ports {
     pub(crate) network: Arc<NetworkStats>,
     pub(crate) telemetry: Telemetry,
     pub(crate) streams: Arc<Signals>,
-    /// The application's offset lookups. Thousands of them in the mailbox would be handled without yielding.
+    /// The application's offset lookups. Thousands of them in the mailbox would be handled without
+    /// yielding.
     pub(crate) lookups: actor_kit::Commands,
     pub(crate) application: ApplicationStats,
     pub(crate) registry: Arc<Registry>,
@@ -159,8 +161,8 @@ pub(crate) fn prepare<R>(mut plan: Plan, route: R) -> (Wiring<R>, Contexts) {
     (Wiring { plan, ports, route }, contexts)
 }
 
-/// Starts the actors in the current `LocalSet` or arbiter. `ended` is dropped when the last one has stopped.
-/// `start_telemetry` is called only with `enable.metrics.push`.
+/// Starts the actors in the current `LocalSet` or arbiter. `ended` is dropped when the last one has
+/// stopped. `start_telemetry` is called only with `enable.metrics.push`.
 pub(crate) fn start(
     plan: Plan,
     start_telemetry: fn(&Ports, &Plan) -> TelemetryTask,
@@ -170,7 +172,8 @@ pub(crate) fn start(
     let (wiring, contexts) = prepare(plan, Direct);
     let ports = wiring.ports.clone();
     let wiring = Rc::new(wiring);
-    // Only the coordinator can fail to start. It goes first, so that a failure leaves nothing running.
+    // Only the coordinator can fail to start. It goes first, so that a failure leaves nothing
+    // running.
     let group = group.map(|group| wiring.start_coordinator(contexts.coordinator, group));
     let group = group.transpose()?;
     if let Some(events) = &wiring.plan.membership.share {

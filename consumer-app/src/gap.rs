@@ -1,8 +1,9 @@
-//! Recognizes a log whose last batches are gone, so that no position ever reaches its end offset. The log cleaner of older brokers
-//! leaves such logs.
+//! Recognizes a log whose last batches are gone, so that no position ever reaches its end offset.
+//! The log cleaner of older brokers leaves such logs.
 //!
-//! Silence proves nothing, so a gap needs two kinds of evidence: the leader's indexes show no record at or after the position, and
-//! repeated Fetch requests at the position succeed, unthrottled, without a record for any partition (KIP-74).
+//! Silence proves nothing, so a gap needs two kinds of evidence: the leader's indexes show no
+//! record at or after the position, and repeated Fetch requests at the position succeed,
+//! unthrottled, without a record for any partition (KIP-74).
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -31,7 +32,8 @@ pub struct GapCheck {
 }
 
 impl GapCheck {
-    /// Call it while no record of the `open` partitions is buffered. Returns the partitions that have no records left, with their positions.
+    /// Call it while no record of the `open` partitions is buffered. Returns the partitions that
+    /// have no records left, with their positions.
     pub async fn check(
         &mut self,
         consumer: &ConsumerHandle,
@@ -79,7 +81,8 @@ impl GapCheck {
         }
         // After a seek, `is_at_end` is unknown until a new Fetch request has been served.
         for (partition, &position) in &self.positions {
-            // Another task may have polled during the lookups, and a seek would then repeat records.
+            // Another task may have polled during the lookups, and a seek would then repeat
+            // records.
             if consumer.position(partition) != Some(position) {
                 return Ok(());
             }
@@ -92,7 +95,8 @@ impl GapCheck {
         Ok(())
     }
 
-    /// Whether the offset for `spec` and the position show that a partition has records left, or the lookup fails.
+    /// Whether the offset for `spec` and the position show that a partition has records left, or
+    /// the lookup fails.
     async fn may_find(
         &self,
         consumer: &ConsumerHandle,

@@ -1,5 +1,5 @@
-//! The handle, through which any task controls the consumer. Each submodule adds the methods of one subject, or does
-//! the background work that they start.
+//! The handle, through which any task controls the consumer. Each submodule adds the methods of one
+//! subject, or does the background work that they start.
 
 mod assignment;
 mod cluster;
@@ -35,8 +35,8 @@ use crate::health::History;
 
 /// A cheaply cloned handle for everything except polling, from any task or thread.
 ///
-/// Operations start when called and take effect in call order, even if their futures are dropped. The futures do not borrow the
-/// handle. A poll waits for earlier calls to be applied.
+/// Operations start when called and take effect in call order, even if their futures are dropped.
+/// The futures do not borrow the handle. A poll waits for earlier calls to be applied.
 #[derive(Clone)]
 pub struct ConsumerHandle {
     pub(crate) ports: Ports,
@@ -63,7 +63,8 @@ impl ConsumerHandle {
         &self.config
     }
 
-    /// Sends a command that the actor handles after all earlier ones, even if the returned future is dropped.
+    /// Sends a command that the actor handles after all earlier ones, even if the returned future
+    /// is dropped.
     pub(crate) fn command<A, M>(
         &self,
         actor: &Addr<A>,
@@ -77,12 +78,14 @@ impl ConsumerHandle {
     {
         let response = self.ports.shared.commands().send(actor, message);
         let status = self.ports.status.clone();
-        // Within tokio's budget, a task that joins many calls would poll all of them again for every 128 responses.
+        // Within tokio's budget, a task that joins many calls would poll all of them again for
+        // every 128 responses.
         async move { unconstrained(response).await.map_err(|_| status.gone()) }
     }
 
-    /// Like [`Consumer::close`](crate::Consumer::close), from any task, but does not mark the last poll's records as processed: they
-    /// may still be in use. A poll in progress calls the rebalance listener.
+    /// Like [`Consumer::close`](crate::Consumer::close), from any task, but does not mark the last
+    /// poll's records as processed: they may still be in use. A poll in progress calls the
+    /// rebalance listener.
     ///
     /// ```
     /// # use std::time::Duration;

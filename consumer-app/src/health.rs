@@ -1,7 +1,8 @@
 //! Liveness, readiness, and why each partition is or is not advancing.
 //!
-//! [`ConsumerHandle::health`] is for probes and [`ConsumerHandle::snapshot`] for diagnosis. Both read the consumer's own state
-//! and send no request to a broker. All types here implement [`serde::Serialize`]. See [`crate::guide::operations`].
+//! [`ConsumerHandle::health`] is for probes and [`ConsumerHandle::snapshot`] for diagnosis. Both
+//! read the consumer's own state and send no request to a broker. All types here implement
+//! [`serde::Serialize`]. See [`crate::guide::operations`].
 //!
 //! [`ConsumerHandle::health`]: crate::ConsumerHandle::health
 //! [`ConsumerHandle::snapshot`]: crate::ConsumerHandle::snapshot

@@ -1,4 +1,5 @@
-//! A read-only web page, health routes and Prometheus metrics for one consumer or processor. Requires the feature `inspector`.
+//! A read-only web page, health routes and Prometheus metrics for one consumer or processor.
+//! Requires the feature `inspector`.
 //!
 //! | route | response |
 //! |---|---|
@@ -7,8 +8,9 @@
 //! | `/health/live`, `/health/ready` | 200 or 503, with the [`Health`](crate::health::Health) as JSON |
 //! | `/metrics` | all metrics in the Prometheus text format |
 //!
-//! The inspector does no work between requests. It has no authentication, and shows topic names, offsets and broker addresses,
-//! but no credentials or record contents, unless you [show the handlers' errors](Inspector::show_handler_errors).
+//! The inspector does no work between requests. It has no authentication, and shows topic names,
+//! offsets and broker addresses, but no credentials or record contents, unless you [show the
+//! handlers' errors](Inspector::show_handler_errors).
 
 mod page;
 mod prometheus;
@@ -59,8 +61,8 @@ impl Inspector {
         }
     }
 
-    /// An inspector of a processor and its consumer. It is live but not ready until the processor starts, and down after a failed
-    /// start or the stop.
+    /// An inspector of a processor and its consumer. It is live but not ready until the processor
+    /// starts, and down after a failed start or the stop.
     ///
     /// ```no_run
     /// use consumer_app::inspector::Inspector;
@@ -81,8 +83,9 @@ impl Inspector {
         }
     }
 
-    /// Adds the last error of each record that holds back a commit to the page and to `/snapshot`. **A handler's error may quote
-    /// the record**, so restrict access to those routes as you would to the topic. Probes and metrics never include it.
+    /// Adds the last error of each record that holds back a commit to the page and to `/snapshot`.
+    /// **A handler's error may quote the record**, so restrict access to those routes as you would
+    /// to the topic. Probes and metrics never include it.
     ///
     /// ```
     /// # use consumer_app::inspector::Inspector;
@@ -96,8 +99,8 @@ impl Inspector {
         self
     }
 
-    /// Adds the metrics of `producer` and the number of its [problems](Producer::health) to `/metrics`. The probes and the page
-    /// do not cover it. A second call replaces the first.
+    /// Adds the metrics of `producer` and the number of its [problems](Producer::health) to
+    /// `/metrics`. The probes and the page do not cover it. A second call replaces the first.
     ///
     /// ```
     /// # use consumer_app::inspector::Inspector;
@@ -111,9 +114,11 @@ impl Inspector {
         self
     }
 
-    /// The routes, to nest under any path of an axum 0.8 service. Access control is up to that service.
+    /// The routes, to nest under any path of an axum 0.8 service. Access control is up to that
+    /// service.
     ///
-    /// With `nest_service`, the page is at both `/kafka` and `/kafka/`. axum's `nest` matches only the path as it was written.
+    /// With `nest_service`, the page is at both `/kafka` and `/kafka/`. axum's `nest` matches only
+    /// the path as it was written.
     ///
     /// ```
     /// # use consumer_app::inspector::Inspector;
@@ -133,9 +138,11 @@ impl Inspector {
         self.start_on(Self::DEFAULT_ADDRESS)
     }
 
-    /// Serves the routes on a dedicated thread, so that they respond even while the application's runtime is blocked.
+    /// Serves the routes on a dedicated thread, so that they respond even while the application's
+    /// runtime is blocked.
     ///
-    /// On a loopback address, the `Host` header must be `localhost` or an IP address, which prevents DNS rebinding.
+    /// On a loopback address, the `Host` header must be `localhost` or an IP address, which
+    /// prevents DNS rebinding.
     ///
     /// # Errors
     /// The address cannot be bound, or the thread cannot be started.

@@ -1,6 +1,8 @@
-//! An async Kafka consumer and producer, with bounded prefetching, both group protocols, transactions, TLS and SASL.
+//! An async Kafka consumer and producer, with bounded prefetching, both group protocols,
+//! transactions, TLS and SASL.
 //!
-//! The [`processor`] calls a handler for each record, in order for each key. It retries and commits for you:
+//! The [`processor`] calls a handler for each record, in order for each key. It retries and commits
+//! for you:
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -62,31 +64,33 @@
 //! }
 //! ```
 //!
-//! A [`Producer`] publishes records. An [`Admin`](admin::Admin) manages topics and describes groups.
+//! A [`Producer`] publishes records. An [`Admin`](admin::Admin) manages topics and describes
+//! groups.
 //!
 //! The module [`guide`] has the manual; begin with [getting started](guide::getting_started).
 //!
 //! # Configure and connect
 //!
-//! - [`ConsumerBuilder`] takes the [configuration keys](config) of the Java client and librdkafka. [`ConsumerConfig`] reads
-//!   them from a file, the environment or serde.
+//! - [`ConsumerBuilder`] takes the [configuration keys](config) of the Java client and librdkafka.
+//!   [`ConsumerConfig`] reads them from a file, the environment or serde.
 //! - A client's actors run on a dedicated thread, in an actix arbiter or in a `LocalSet`. The
 //!   builder has [a method for each](ConsumerBuilder#which-method-starts-which-client).
-//! - The builder's `tls_*` and `sasl_*` methods secure the connections. [`sasl`] and [`auth`] supply custom tokens, and
-//!   [`connect`] replaces the transport.
+//! - The builder's `tls_*` and `sasl_*` methods secure the connections. [`sasl`] and [`auth`]
+//!   supply custom tokens, and [`connect`] replaces the transport.
 //! - [`check`] diagnoses DNS, TLS, SASL and ACLs step by step.
 //!
 //! # Read records
 //!
-//! - [`Consumer`] polls on any async runtime. It dereferences to [`ConsumerHandle`], which does everything else from any
-//!   task.
-//! - [`Consumer::poll`] returns [`Records`], which [`PartitionRecords`] splits by partition. A [`Record`] and its
-//!   [`Headers`] borrow from them.
+//! - [`Consumer`] polls on any async runtime. It dereferences to [`ConsumerHandle`], which does
+//!   everything else from any task.
+//! - [`Consumer::poll`] returns [`Records`], which [`PartitionRecords`] splits by partition. A
+//!   [`Record`] and its [`Headers`] borrow from them.
 //! - [`Consumer::recv`] returns one owned [`Message`] at a time. Tests construct one with a
 //!   `testing::MessageBuilder`.
-//! - [`Record::decode`] decodes a [`Field`], the key or the value, or fails with [`NotDecodable`]. The module `schema`
-//!   decodes through a schema registry.
-//! - [`Consumer::poll_batches`] returns [`Batches`], whose [`PartitionBatches`] are decompressed on other threads.
+//! - [`Record::decode`] decodes a [`Field`], the key or the value, or fails with [`NotDecodable`].
+//!   The module `schema` decodes through a schema registry.
+//! - [`Consumer::poll_batches`] returns [`Batches`], whose [`PartitionBatches`] are decompressed on
+//!   other threads.
 //!
 //! ## Record types
 //!
@@ -105,18 +109,22 @@
 //!
 //! # Process records concurrently
 //!
-//! - The [`processor`] runs handlers with per-key order, retries and dead letters, and commits for you.
-//! - [`Consumer::into_partition_streams`] yields a [`PartitionStream`] for each partition, for a task of your own.
+//! - The [`processor`] runs handlers with per-key order, retries and dead letters, and commits for
+//!   you.
+//! - [`Consumer::into_partition_streams`] yields a [`PartitionStream`] for each partition, for a
+//!   task of your own.
 //! - [`ShareConsumer`] reads topics as a queue, in a [`share`] group.
 //!
 //! # Join a group and commit
 //!
-//! - [`subscribe`](ConsumerHandle::subscribe) joins a group, and [`assign`](ConsumerHandle::assign) reads chosen
-//!   [`TopicPartition`]s without joining.
-//! - [`commit`](ConsumerHandle::commit) and [`store_offset`](ConsumerHandle::store_offset) record progress.
-//!   [`OffsetAndMetadata`] is a committed offset, and [`GroupMetadata`] identifies the member to a transactional producer.
-//! - [`RebalanceListener`] reacts to assignment changes through a [`RebalanceContext`], and an actor receives them as
-//!   [`Rebalanced`]. The module [`assign`] has the assignors, and [`LeaveOption`] decides whether closing leaves the group.
+//! - [`subscribe`](ConsumerHandle::subscribe) joins a group, and [`assign`](ConsumerHandle::assign)
+//!   reads chosen [`TopicPartition`]s without joining.
+//! - [`commit`](ConsumerHandle::commit) and [`store_offset`](ConsumerHandle::store_offset) record
+//!   progress. [`OffsetAndMetadata`] is a committed offset, and [`GroupMetadata`] identifies the
+//!   member to a transactional producer.
+//! - [`RebalanceListener`] reacts to assignment changes through a [`RebalanceContext`], and an
+//!   actor receives them as [`Rebalanced`]. The module [`assign`] has the assignors, and
+//!   [`LeaveOption`] decides whether closing leaves the group.
 //!
 //! ## Topic patterns
 //!
@@ -131,24 +139,25 @@
 //!
 //! # Seek and look up offsets
 //!
-//! - [`seek`](ConsumerHandle::seek), [`pause`](ConsumerHandle::pause) and [`position`](ConsumerHandle::position) control
-//!   an assigned partition. [`OffsetReset`] chooses where one without a position starts, and [`PartitionEof`] signals its
-//!   end.
+//! - [`seek`](ConsumerHandle::seek), [`pause`](ConsumerHandle::pause) and
+//!   [`position`](ConsumerHandle::position) control an assigned partition. [`OffsetReset`] chooses
+//!   where one without a position starts, and [`PartitionEof`] signals its end.
 //! - [`list_offsets`](ConsumerHandle::list_offsets) finds a [`ListedOffset`] for an [`OffsetSpec`].
 //!   [`list_topics`](ConsumerHandle::list_topics) returns [`TopicInfo`] and [`PartitionInfo`].
 //!
 //! # Handle errors
 //!
-//! - [`Error::is_retriable`] identifies failures that a retry may resolve, and [`Error::needs_operator`] those that last
-//!   until a credential, an ACL or a setting is corrected.
+//! - [`Error::is_retriable`] identifies failures that a retry may resolve, and
+//!   [`Error::needs_operator`] those that last until a credential, an ACL or a setting is
+//!   corrected.
 //! - [`GroupError`] and the types of the module [`error`] are the causes within an [`Error`].
 //!   [`ErrorCode`] is a broker's error code.
 //! - A [decoding error](error#decoding-errors) concerns either one key or value, or a whole batch.
 //!
 //! # Monitor and test
 //!
-//! - [`health`] reports liveness, readiness and why a partition is not advancing. The module `inspector` serves that over
-//!   HTTP.
+//! - [`health`] reports liveness, readiness and why a partition is not advancing. The module
+//!   `inspector` serves that over HTTP.
 //! - [`ConsumerHandle::metrics`] returns [`Metrics`]. The module [`metrics`] has its parts, and the
 //!   definition of each metric.
 //! - [`ShutdownSignal`] completes on SIGTERM or Ctrl-C.
@@ -156,12 +165,14 @@
 //!
 //! # Features
 //!
-//! The guide lists the [Cargo features](guide::getting_started#cargo-features). The documentation of an optional item names
-//! the feature that it requires. A service should set `default-features = false` and omit `cli`.
+//! The guide lists the [Cargo features](guide::getting_started#cargo-features). The documentation
+//! of an optional item names the feature that it requires. A service should set
+//! `default-features = false` and omit `cli`.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// The modules form layers, and none imports from a layer above its own. ARCHITECTURE.md describes them.
+// The modules form layers, and none imports from a layer above its own. ARCHITECTURE.md describes
+// them.
 
 // Tools.
 pub mod check;

@@ -17,12 +17,12 @@ pub use self::builder::MessageBuilder;
 use crate::decode::{Field, NotDecodable, decode_field, decoders};
 use crate::records::{HeldToken, Record};
 
-/// One record with its topic and partition, from [`Consumer::recv`](crate::Consumer::recv). It is `Send + Sync + 'static`, and
-/// has the accessors of [`Record`].
+/// One record with its topic and partition, from [`Consumer::recv`](crate::Consumer::recv). It is
+/// `Send + Sync + 'static`, and has the accessors of [`Record`].
 ///
-/// A message owns a copy of its key, value and headers, in one allocation. It retains neither its batch nor its Fetch
-/// response, so you can keep it for as long as you like. It does not count against `buffer.memory`: limit any queue of
-/// messages yourself. Cloning it copies the data.
+/// A message owns a copy of its key, value and headers, in one allocation. It retains neither its
+/// batch nor its Fetch response, so you can keep it for as long as you like. It does not count
+/// against `buffer.memory`: limit any queue of messages yourself. Cloning it copies the data.
 ///
 /// With the feature `test-util`, `Message::builder` constructs one for a test.
 ///
@@ -139,7 +139,8 @@ impl fmt::Debug for Message {
     }
 }
 
-/// A [`Record`] or a [`Message`], or a pointer to one: what [`store_offset`](crate::ConsumerHandle::store_offset) and
+/// A [`Record`] or a [`Message`], or a pointer to one: what
+/// [`store_offset`](crate::ConsumerHandle::store_offset) and
 /// [`commit_record`](crate::ConsumerHandle::commit_record) take. Other crates cannot implement it.
 pub trait Committable {
     #[doc(hidden)]

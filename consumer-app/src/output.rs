@@ -8,9 +8,9 @@ use producer_actor::{Message, Partitioner, Placement, View};
 
 use crate::topic_name::is_topic_name;
 
-/// A record that a [`Producer`](crate::Producer) or [`run_transform`](crate::processor::Processor::run_transform) writes.
-/// Its key and value are null until they are set. `Debug`
-/// omits the contents.
+/// A record that a [`Producer`](crate::Producer) or
+/// [`run_transform`](crate::processor::Processor::run_transform) writes. Its key and value are null
+/// until they are set. `Debug` omits the contents.
 ///
 /// ```
 /// use consumer_app::processor::Output;
@@ -43,7 +43,8 @@ pub(crate) enum InvalidOutput {
     Timestamp,
 }
 
-/// A topic's name for [`Output::to`]: a `&String`, or anything that converts into `Arc<str>`, such as `&str` and `String`.
+/// A topic's name for [`Output::to`]: a `&String`, or anything that converts into `Arc<str>`, such
+/// as `&str` and `String`.
 ///
 /// The compiler infers `Via`, which keeps the two implementations apart.
 pub trait IntoTopic<Via> {
@@ -82,16 +83,17 @@ impl Output {
         }
     }
 
-    /// The key, whose hash selects the partition as in Java's producer, unless `partitioner` is set.
-    /// Outputs without a key that are written together go to one partition, and the next batch to another.
-    /// For a borrowed key, use [`key_copied`](Self::key_copied).
+    /// The key, whose hash selects the partition as in Java's producer, unless `partitioner` is
+    /// set. Outputs without a key that are written together go to one partition, and the next batch
+    /// to another. For a borrowed key, use [`key_copied`](Self::key_copied).
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// The value. [`Delivery::value_bytes`](crate::processor::Delivery::value_bytes) passes an input's value on without a copy.
-    /// For a borrowed value, use [`value_copied`](Self::value_copied).
+    /// The value. [`Delivery::value_bytes`](crate::processor::Delivery::value_bytes) passes an
+    /// input's value on without a copy. For a borrowed value, use
+    /// [`value_copied`](Self::value_copied).
     pub fn value(mut self, value: impl Into<Bytes>) -> Self {
         self.value = Some(value.into());
         self

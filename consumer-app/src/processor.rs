@@ -21,8 +21,8 @@
 //! # }
 //! ```
 //!
-//! A commit never passes an unfinished record. Records can be delivered again after a crash, so handlers must be idempotent. The
-//! guide is [`crate::guide::processor`].
+//! A commit never passes an unfinished record. Records can be delivered again after a crash, so
+//! handlers must be idempotent. The guide is [`crate::guide::processor`].
 //!
 //! # Run a processor
 //!
@@ -118,9 +118,9 @@ pub use crate::reports::{
 
 /// # Continue with a processor
 impl ConsumerBuilder {
-    /// Continues with a [`Processor`] for these topics, which requires `group.id`. The processor makes all commits, whatever
-    /// `enable.auto.commit` and `enable.auto.offset.store` say. Unless `auto.offset.reset` is set, `auto.offset.reset.safe` defaults
-    /// to `true`.
+    /// Continues with a [`Processor`] for these topics, which requires `group.id`. The processor
+    /// makes all commits, whatever `enable.auto.commit` and `enable.auto.offset.store` say. Unless
+    /// `auto.offset.reset` is set, `auto.offset.reset.safe` defaults to `true`.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -154,9 +154,10 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Joins `group.id` as a [share group](crate::share), which implies [`Order::Unordered`]. The processor acquires records only
-    /// for free slots, renews their locks until they are finished, and then accepts them; skipped records are rejected. A record
-    /// in backoff keeps its lock but not its slot. After a run of such records, their partition waits until one of them finishes,
+    /// Joins `group.id` as a [share group](crate::share), which implies [`Order::Unordered`]. The
+    /// processor acquires records only for free slots, renews their locks until they are finished,
+    /// and then accepts them; skipped records are rejected. A record in backoff keeps its lock but
+    /// not its slot. After a run of such records, their partition waits until one of them finishes,
     /// and the other partitions continue. `enable.auto.commit` must not be set.
     ///
     /// ```
@@ -169,7 +170,8 @@ impl<S> Processor<S> {
         self
     }
 
-    /// The maximum number of simultaneous handler calls, from 1 to 100,000. The default is 16, and 1 for a [sink](Self::run_sink).
+    /// The maximum number of simultaneous handler calls, from 1 to 100,000. The default is 16, and
+    /// 1 for a [sink](Self::run_sink).
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -182,9 +184,10 @@ impl<S> Processor<S> {
         self
     }
 
-    /// The attempts per record, including the first. The default is 5, or no limit with [`retry_for`](Self::retry_for). When the
-    /// last one fails, the processor stops with
-    /// [`ProcessorError::RecordFailed`], unless it is set to skip the record or to write a dead letter.
+    /// The attempts per record, including the first. The default is 5, or no limit with
+    /// [`retry_for`](Self::retry_for). When the last one fails, the processor stops with
+    /// [`ProcessorError::RecordFailed`], unless it is set to skip the record or to write a dead
+    /// letter.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -199,8 +202,9 @@ impl<S> Processor<S> {
         self
     }
 
-    /// The delay before the first retry, which doubles up to `max`. Each delay has 20 % jitter, but never exceeds `max`. The defaults
-    /// are 200 ms and 30 s. A record in backoff occupies no handler, and delays only the records that are ordered after it.
+    /// The delay before the first retry, which doubles up to `max`. Each delay has 20 % jitter, but
+    /// never exceeds `max`. The defaults are 200 ms and 30 s. A record in backoff occupies no
+    /// handler, and delays only the records that are ordered after it.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -217,8 +221,9 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Cancels a handler call after `timeout`, as a failed attempt. There is no timeout by default. Keep it below the
-    /// [`drain_timeout`](Self::drain_timeout), so that a call that hangs does not use up a drain.
+    /// Cancels a handler call after `timeout`, as a failed attempt. There is no timeout by default.
+    /// Keep it below the [`drain_timeout`](Self::drain_timeout), so that a call that hangs does not
+    /// use up a drain.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -231,7 +236,8 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Logs and commits a record that fails its last attempt. **The record is not delivered again.** Replaces a dead-letter setting.
+    /// Logs and commits a record that fails its last attempt. **The record is not delivered
+    /// again.** Replaces a dead-letter setting.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -243,12 +249,14 @@ impl<S> Processor<S> {
         self.last_resort(LastResort::Skip)
     }
 
-    /// Writes a record that fails its last attempt to `topic` on the same cluster, with its original bytes and
-    /// [headers](DeadLetter::headers). It is finished once the write is acknowledged with `acks=all`; a rejected write stops the
-    /// processor. Replaces [`skip_failed`](Self::skip_failed) or a sink.
+    /// Writes a record that fails its last attempt to `topic` on the same cluster, with its
+    /// original bytes and [headers](DeadLetter::headers). It is finished once the write is
+    /// acknowledged with `acks=all`; a rejected write stops the processor. Replaces
+    /// [`skip_failed`](Self::skip_failed) or a sink.
     ///
-    /// A missing topic causes a warning at the start. With `allow.auto.create.topics`, the broker may create it at the first letter.
-    /// With [`on_unwritable_topic`](Self::on_unwritable_topic), a letter waits for a missing or denied topic instead of stopping the processor.
+    /// A missing topic causes a warning at the start. With `allow.auto.create.topics`, the broker
+    /// may create it at the first letter. With [`on_unwritable_topic`](Self::on_unwritable_topic),
+    /// a letter waits for a missing or denied topic instead of stopping the processor.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -284,8 +292,9 @@ impl<S> Processor<S> {
         self.last_resort(LastResort::sink(sink))
     }
 
-    /// What happens when the topic of an output or of a dead letter is missing, or an ACL denies it. The default is
-    /// [`UnwritableTopic::Stop`]. It applies to all routes. A dead letter is never dropped: it waits, or stops the processor.
+    /// What happens when the topic of an output or of a dead letter is missing, or an ACL denies
+    /// it. The default is [`UnwritableTopic::Stop`]. It applies to all routes. A dead letter is
+    /// never dropped: it waits, or stops the processor.
     ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery, Output, UnwritableTopic};
@@ -313,8 +322,9 @@ impl<S> Processor<S> {
         self
     }
 
-    /// The time between commits. The default is 1 s, or 100 ms with [`exactly_once`](Self::exactly_once). The processor
-    /// also commits on revocation and at shutdown.
+    /// The time between commits. The default is 1 s, or 100 ms with
+    /// [`exactly_once`](Self::exactly_once). The processor also commits on revocation and at
+    /// shutdown.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -328,8 +338,9 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Chooses between repeating and waiting when a partition has too many unfinished records for a commit's metadata, as in a long
-    /// partial outage. The default is [`FullMetadata::Continue`]. Under [`exactly_once`](Self::exactly_once), outputs always wait.
+    /// Chooses between repeating and waiting when a partition has too many unfinished records for a
+    /// commit's metadata, as in a long partial outage. The default is [`FullMetadata::Continue`].
+    /// Under [`exactly_once`](Self::exactly_once), outputs always wait.
     ///
     /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
     /// full partition.
@@ -345,8 +356,9 @@ impl<S> Processor<S> {
         self
     }
 
-    /// The brokers' `offset.metadata.max.bytes`, up to 32,767. The default is 4,096, and release 0.1.3 cannot read longer metadata.
-    /// If a broker rejects this length, the processor warns and shortens the metadata.
+    /// The brokers' `offset.metadata.max.bytes`, up to 32,767. The default is 4,096, and release
+    /// 0.1.3 cannot read longer metadata. If a broker rejects this length, the processor warns and
+    /// shortens the metadata.
     ///
     /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
     /// full partition.
@@ -361,8 +373,8 @@ impl<S> Processor<S> {
         self
     }
 
-    /// How long a revocation or shutdown waits for running handlers before it cancels them. The default is 15 s. A revocation waits
-    /// at most half of `max.poll.interval.ms`.
+    /// How long a revocation or shutdown waits for running handlers before it cancels them. The
+    /// default is 15 s. A revocation waits at most half of `max.poll.interval.ms`.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -410,14 +422,15 @@ impl<S> Processor<S> {
         }
     }
 
-    /// Starts no threads, and runs the consumer in the current tokio `LocalSet`, like [`ConsumerBuilder::spawn_local`]. For
-    /// paused-clock tests and simulations.
+    /// Starts no threads, and runs the consumer in the current tokio `LocalSet`, like
+    /// [`ConsumerBuilder::spawn_local`]. For paused-clock tests and simulations.
     pub fn local(mut self) -> Self {
         self.settings.is_local = true;
         self
     }
 
-    /// Replaces the clock of retry deadlines and delays, for simulations in which each host's tokio clock has its own origin.
+    /// Replaces the clock of retry deadlines and delays, for simulations in which each host's tokio
+    /// clock has its own origin.
     #[doc(hidden)]
     pub fn wall_clock(mut self, now: fn() -> SystemTime) -> Self {
         self.settings.wall_clock = Some(now);

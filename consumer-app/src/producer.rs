@@ -11,8 +11,8 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Writes are idempotent, and wait for all in-sync replicas. A failed send has an [`Outcome`], which says whether the record can be in
-//! the log. The guide is [`crate::guide::producing`].
+//! Writes are idempotent, and wait for all in-sync replicas. A failed send has an [`Outcome`],
+//! which says whether the record can be in the log. The guide is [`crate::guide::producing`].
 
 mod builder;
 mod error;
@@ -47,9 +47,11 @@ use crate::counters::network::NetworkStats;
 pub use crate::output::Output;
 use crate::topic_name::check_subscribed_name;
 
-/// Writes records to Kafka. Clones share the connections and `buffer.memory`, and work on any thread and executor.
+/// Writes records to Kafka. Clones share the connections and `buffer.memory`, and work on any
+/// thread and executor.
 ///
-/// Dropping the last clone sends the remaining records in the background. Call [`close`](Self::close) before the process exits.
+/// Dropping the last clone sends the remaining records in the background. Call
+/// [`close`](Self::close) before the process exits.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Producer {
@@ -58,19 +60,22 @@ pub struct Producer {
     network: Arc<NetworkStats>,
 }
 
-/// The future of an admitted record's result. Dropping it withdraws nothing; a [flush](Producer::flush) then reports a failure.
-/// A share consumer acknowledges with a [`share::Receipt`](crate::share::Receipt) instead.
+/// The future of an admitted record's result. Dropping it withdraws nothing; a
+/// [flush](Producer::flush) then reports a failure. A share consumer acknowledges with a
+/// [`share::Receipt`](crate::share::Receipt) instead.
 #[non_exhaustive]
 pub struct Receipt(intake::Receipt);
 
 impl Producer {
-    /// Begins a configuration. [`ConsumerBuilder::build_producer`](crate::ConsumerBuilder::build_producer) has typed methods for TLS
-    /// and SASL.
+    /// Begins a configuration.
+    /// [`ConsumerBuilder::build_producer`](crate::ConsumerBuilder::build_producer) has typed
+    /// methods for TLS and SASL.
     pub fn builder() -> ProducerBuilder {
         ProducerBuilder::default()
     }
 
-    /// Writes a record, and waits until all in-sync replicas have it. It is [`enqueue`](Self::enqueue), followed by the receipt.
+    /// Writes a record, and waits until all in-sync replicas have it. It is
+    /// [`enqueue`](Self::enqueue), followed by the receipt.
     ///
     /// ```
     /// # use consumer_app::producer::{Outcome, Output, Producer};
@@ -84,13 +89,15 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// Those of `enqueue`; a permanent rejection; or [`TimedOut`](SendErrorKind::TimedOut) after `delivery.timeout.ms`.
+    /// Those of `enqueue`; a permanent rejection; or [`TimedOut`](SendErrorKind::TimedOut) after
+    /// `delivery.timeout.ms`.
     pub async fn send(&self, output: Output) -> Result<Written, SendError> {
         self.admit(output, Mode::Plain).await?.await
     }
 
-    /// Copies a record into the producer's memory, and waits only for room there. A partition's records are written in the order of
-    /// their admission. If the future is dropped before it completes, the record is not sent.
+    /// Copies a record into the producer's memory, and waits only for room there. A partition's
+    /// records are written in the order of their admission. If the future is dropped before it
+    /// completes, the record is not sent.
     ///
     /// ```
     /// # use consumer_app::producer::{Output, Producer};
@@ -104,7 +111,8 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// [`Full`](SendErrorKind::Full) after `max.block.ms`; at once for an invalid or oversized record, or a closed producer.
+    /// [`Full`](SendErrorKind::Full) after `max.block.ms`; at once for an invalid or oversized
+    /// record, or a closed producer.
     pub async fn enqueue(&self, output: Output) -> Result<Receipt, SendError> {
         self.admit(output, Mode::Plain).await
     }
@@ -143,15 +151,17 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// The failures that neither a receipt has returned, nor a flush of this clone that ended before this call. Tasks that share
-    /// one handle can thus take each other's failures, so let each task enqueue and flush on its own clone.
+    /// The failures that neither a receipt has returned, nor a flush of this clone that ended
+    /// before this call. Tasks that share one handle can thus take each other's failures, so let
+    /// each task enqueue and flush on its own clone.
     pub fn flush(&self) -> impl Future<Output = Result<(), FlushError>> + Send + 'static + use<> {
         let tally = self.sender.flush();
         async { FlushError::check(tally.await) }
     }
 
-    /// Ends the admission for all clones, flushes, and aborts an open transaction unless its commit has begun. Records that have no
-    /// result after `timeout` fail as [`Closed`](SendErrorKind::Closed).
+    /// Ends the admission for all clones, flushes, and aborts an open transaction unless its commit
+    /// has begun. Records that have no result after `timeout` fail as
+    /// [`Closed`](SendErrorKind::Closed).
     ///
     /// ```
     /// # async fn example(producer: consumer_app::Producer) -> Result<(), consumer_app::producer::FlushError> {
@@ -169,7 +179,8 @@ impl Producer {
         async { FlushError::check(tally.await) }
     }
 
-    /// Creates a topic. Returns `false` if it exists already, with whatever settings; a retry can also find that.
+    /// Creates a topic. Returns `false` if it exists already, with whatever settings; a retry can
+    /// also find that.
     ///
     /// ```
     /// # use consumer_app::producer::{NewTopic, Producer};
@@ -179,7 +190,8 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// An invalid name; [`Error::TopicNotCreated`] for a rejection, or after `default.api.timeout.ms`.
+    /// An invalid name; [`Error::TopicNotCreated`] for a rejection, or after
+    /// `default.api.timeout.ms`.
     pub fn create_topic(
         &self,
         topic: NewTopic,
@@ -198,7 +210,8 @@ impl Producer {
         }
     }
 
-    /// The wait for memory is boxed, so that thousands of tasks which await their records stay small enough for the CPU's cache.
+    /// The wait for memory is boxed, so that thousands of tasks which await their records stay
+    /// small enough for the CPU's cache.
     async fn admit(&self, output: Output, mode: Mode) -> Result<Receipt, SendError> {
         let waiting = {
             let output = traced(output);

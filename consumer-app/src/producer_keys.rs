@@ -1,4 +1,5 @@
-//! Maps the keys that a producer shares with a processor's outputs to a [`ProducerConfig`], and forms the transactional id.
+//! Maps the keys that a producer shares with a processor's outputs to a [`ProducerConfig`], and
+//! forms the transactional id.
 
 use std::time::Duration;
 
@@ -90,7 +91,8 @@ pub(crate) fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, &'stat
     })
 }
 
-/// Warns if Java's default partitioner applies, although the settings were written for a producer with another one.
+/// Warns if Java's default partitioner applies, although the settings were written for a producer
+/// with another one.
 pub(crate) fn warn_of_java_partitioners(config: &ConsumerConfig) {
     // `ConsumerConfig::librdkafka()` implies a partitioner, so only a guessed dialect has none.
     if keys::is_librdkafka(config) && config.partitioner().is_none() {
@@ -107,15 +109,16 @@ pub(crate) fn warn_of_java_partitioners(config: &ConsumerConfig) {
     }
 }
 
-/// Each instance needs its own id. A static member keeps it, so that a restart aborts the predecessor's transaction at once.
+/// Each instance needs its own id. A static member keeps it, so that a restart aborts the
+/// predecessor's transaction at once.
 pub(crate) fn transactional_id(config: &ConsumerConfig) -> String {
     let group = config.group_id().unwrap_or_default();
     let prefix = config.transactional_id().filter(|id| !id.is_empty());
     let prefix = prefix.unwrap_or(group);
     match config.group_instance_id() {
         Some(instance) if prefix == group => format!("{prefix}-{instance}"),
-        // An instance id is unique only within its group, and cannot contain `@`. The group comes last, so that a prefixed ACL can
-        // name the instance.
+        // An instance id is unique only within its group, and cannot contain `@`. The group comes
+        // last, so that a prefixed ACL can name the instance.
         Some(instance) => format!("{prefix}-{instance}@{group}"),
         None => format!("{prefix}-{:032x}", fastrand::u128(..)),
     }

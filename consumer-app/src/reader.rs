@@ -1,9 +1,9 @@
-//! The application's end of the data path. The reader takes leases from the buffer, decodes them on the caller's
-//! thread, and delivers up to `max.poll.records` records per poll.
+//! The application's end of the data path. The reader takes leases from the buffer, decodes them on
+//! the caller's thread, and delivers up to `max.poll.records` records per poll.
 //!
-//! A *take* is the reader's request to the buffer. The response is a *lease*: completed fetches, at most one per
-//! partition, and partition errors. The reader sends a take only when it has nothing to deliver, or when the shared
-//! change counter signals a seek, a pause, a rebalance or an error.
+//! A *take* is the reader's request to the buffer. The response is a *lease*: completed fetches, at
+//! most one per partition, and partition errors. The reader sends a take only when it has nothing
+//! to deliver, or when the shared change counter signals a seek, a pause, a rebalance or an error.
 
 mod batches;
 mod busy;
@@ -73,11 +73,13 @@ pub(crate) struct Reader {
     memory: Memory,
     application: ApplicationStats,
     decoder: Decoder,
-    /// The takes without a response, oldest first. They outlive a dropped poll, so that no lease is lost.
+    /// The takes without a response, oldest first. They outlive a dropped poll, so that no lease is
+    /// lost.
     pending: VecDeque<PendingTake>,
     /// The number of responses to takes so far.
     received: u64,
-    /// The leased records and errors that are not delivered yet. The least recently served partition is first.
+    /// The leased records and errors that are not delivered yet. The least recently served
+    /// partition is first.
     parts: VecDeque<Leased>,
     deferred: DeferredLeases,
     has_unshared_parts: bool,
@@ -109,7 +111,8 @@ struct PendingTake {
     until: Option<Instant>,
 }
 
-/// The timing guards of a poll in progress. A poll that is dropped during a wait ends at the time of the drop.
+/// The timing guards of a poll in progress. A poll that is dropped during a wait ends at the time
+/// of the drop.
 struct ActivePoll {
     in_poll: InPoll,
     /// The guard through which the coordinator enforces `max.poll.interval.ms`.
@@ -212,8 +215,8 @@ impl Reader {
         Ok(batches)
     }
 
-    /// Polls until `timeout`, or until `gather` ends the poll by returning a result. It delivers into `polled`, which is
-    /// too large to be moved through each layer.
+    /// Polls until `timeout`, or until `gather` ends the poll by returning a result. It delivers
+    /// into `polled`, which is too large to be moved through each layer.
     async fn poll_with<T: Polled>(
         &mut self,
         timeout: Duration,
@@ -238,8 +241,8 @@ impl Reader {
         let mut has_sent_take = false;
         // The session can end during any wait, so each is followed by a read of the clock.
         loop {
-            // The listener or another task may have sent more commands. A commit among them must not cover this poll's
-            // records.
+            // The listener or another task may have sent more commands. A commit among them must
+            // not cover this poll's records.
             if !self.shared.commands().is_idle() {
                 self.shared.commands().done().await;
                 now = actor_kit::now();
@@ -249,7 +252,8 @@ impl Reader {
                 return Err(Error::Closed);
             }
             if self.status.has_failed() {
-                // The member is leaving its group, and the coordinator waits for the listener to be called.
+                // The member is leaving its group, and the coordinator waits for the listener to be
+                // called.
                 self.drop_lease().await;
                 return Err(Error::Failed);
             }
@@ -263,11 +267,11 @@ impl Reader {
             }
             if has_events {
                 active.begin_wait();
-                // A cancelled poll may have begun the event's round trip. If each poll began another, a caller that
-                // never waits would never reach the listener.
+                // A cancelled poll may have begun the event's round trip. If each poll began
+                // another, a caller that never waits would never reach the listener.
                 self.receive_all().await?;
-                // The listener runs before any record is delivered, so the poll returns only records of the new
-                // assignment.
+                // The listener runs before any record is delivered, so the poll returns only
+                // records of the new assignment.
                 if let Some(group) = &mut self.rebalances {
                     group.handle_events().await;
                 }
@@ -349,8 +353,8 @@ impl Reader {
         }
     }
 
-    /// Drops the lease and frees its memory, because nothing is assigned. Pending takes are kept: the buffer may still
-    /// respond to one with records of a later assignment.
+    /// Drops the lease and frees its memory, because nothing is assigned. Pending takes are kept:
+    /// the buffer may still respond to one with records of a later assignment.
     pub(crate) async fn drop_lease(&mut self) {
         self.parts.clear();
         self.turns_left = 0;
@@ -367,12 +371,14 @@ impl Reader {
         }
     }
 
-    /// Drops stale leases, returns those of paused partitions to the buffer, and takes any new records and errors.
+    /// Drops stale leases, returns those of paused partitions to the buffer, and takes any new
+    /// records and errors.
     async fn apply_changes(&mut self) -> Result<()> {
         let changes = self.shared.changes();
         // A response in flight is part of the lease, and may be stale too.
         self.receive_all().await?;
-        // Decoding failures come first, so that no records after a corrupt batch are returned to the buffer.
+        // Decoding failures come first, so that no records after a corrupt batch are returned to
+        // the buffer.
         self.take_failures();
         let mut returned = Vec::new();
         self.parts = std::mem::take(&mut self.parts)
@@ -380,7 +386,8 @@ impl Reader {
             .filter_map(|item| match item {
                 Leased::Part(part) if !part.is_valid() => None,
                 Leased::Error(error) if !error.is_valid() => None,
-                // A corrupt batch stays leased, because only the reader can report its error after the resume.
+                // A corrupt batch stays leased, because only the reader can report its error after
+                // the resume.
                 Leased::Part(part) if part.is_paused() && !part.is_unreadable() => {
                     returned.push(part.into_remainder());
                     None
@@ -406,8 +413,8 @@ impl Reader {
     /// Waits for a lease.
     async fn wait(&mut self, until: Instant) -> Result<()> {
         let too_late = |pending: &PendingTake| pending.until.is_some_and(|at| at > until);
-        // An earlier poll's take may wait beyond `until`. A new take replaces it, and the buffer responds to the old
-        // one at once.
+        // An earlier poll's take may wait beyond `until`. A new take replaces it, and the buffer
+        // responds to the old one at once.
         if self.pending.back().is_none_or(too_late) {
             self.send_take(Vec::new(), Some(until));
         }
@@ -478,8 +485,9 @@ impl Reader {
         }
     }
 
-    /// Adds a lease to the front of the queue, because its partitions were served least recently. An error that the
-    /// last poll has postponed stays first, or new records would hide it, and the partitions after it, indefinitely.
+    /// Adds a lease to the front of the queue, because its partitions were served least recently.
+    /// An error that the last poll has postponed stays first, or new records would hide it, and the
+    /// partitions after it, indefinitely.
     fn hold(&mut self, mut items: Vec<LeasedItem>) {
         let postponed = self
             .parts
@@ -517,7 +525,8 @@ impl Reader {
         }
     }
 
-    /// Waits for the responses to all takes. A take that may wait long is first replaced by an immediate one.
+    /// Waits for the responses to all takes. A take that may wait long is first replaced by an
+    /// immediate one.
     async fn receive_all(&mut self) -> Result<()> {
         if self
             .pending

@@ -82,8 +82,8 @@ impl<'a> Record<'a> {
         self.inner.to_owned()
     }
 
-    /// The value as shared bytes, without a copy. They retain the batch's buffer, which counts against `buffer.memory`; prefer
-    /// [`to_owned`](Self::to_owned) for long-lived records.
+    /// The value as shared bytes, without a copy. They retain the batch's buffer, which counts
+    /// against `buffer.memory`; prefer [`to_owned`](Self::to_owned) for long-lived records.
     pub fn value_bytes(&self) -> Option<Bytes> {
         Some(self.buffer.slice_ref(self.inner.value()?))
     }
@@ -156,8 +156,8 @@ pub(crate) struct Mark {
 
 /// The records of one poll, grouped by partition and in offset order.
 ///
-/// They can outlive the consumer, move to other threads and be iterated repeatedly. They count against `buffer.memory` until
-/// dropped.
+/// They can outlive the consumer, move to other threads and be iterated repeatedly. They count
+/// against `buffer.memory` until dropped.
 #[derive(Debug, Clone, Default)]
 pub struct Records {
     /// At the log end, a poll returns one chunk.
@@ -211,8 +211,8 @@ impl Records {
         (self.len - mark.len, self.bytes - mark.bytes)
     }
 
-    /// Records that this poll moved a partition's position to `next`, after a batch of `leader_epoch`. A poll calls it
-    /// at most once per partition.
+    /// Records that this poll moved a partition's position to `next`, after a batch of
+    /// `leader_epoch`. A poll calls it at most once per partition.
     pub(crate) fn moved(
         &mut self,
         state: &Arc<PartitionState>,
@@ -228,8 +228,8 @@ impl Records {
         self.next_offsets.push(Advance { state, epoch, next });
     }
 
-    /// Whether this poll moved a position, even without a record: past control batches, or batches emptied by
-    /// compaction.
+    /// Whether this poll moved a position, even without a record: past control batches, or batches
+    /// emptied by compaction.
     pub(crate) fn has_moved(&self) -> bool {
         !self.next_offsets.is_empty()
     }
@@ -239,7 +239,8 @@ impl Records {
         self.len
     }
 
-    /// Whether there are no records, as after a poll that timed out or only skipped transaction markers or compacted batches.
+    /// Whether there are no records, as after a poll that timed out or only skipped transaction
+    /// markers or compacted batches.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -249,8 +250,9 @@ impl Records {
         RecordsIter::over(&self.chunks)
     }
 
-    /// The offsets to commit once these records are processed (KIP-1094). Includes each partition that this poll advanced, even
-    /// if only past transaction markers or compacted offsets. Omits the others, whose earlier records may still be in progress.
+    /// The offsets to commit once these records are processed (KIP-1094). Includes each partition
+    /// that this poll advanced, even if only past transaction markers or compacted offsets. Omits
+    /// the others, whose earlier records may still be in progress.
     pub fn next_offsets(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let moved = self.next_offsets.iter();
         moved
@@ -264,7 +266,8 @@ impl Records {
             .collect()
     }
 
-    /// Each partition that this poll has advanced, with the offset of its first record if it has one.
+    /// Each partition that this poll has advanced, with the offset of its first record if it has
+    /// one.
     pub(crate) fn advances(&self) -> impl Iterator<Item = (&Advance, Option<i64>)> {
         let firsts = self
             .chunks
@@ -278,12 +281,14 @@ impl Records {
             .map(move |advance| (advance, first_offsets.get(advance.state.name()).copied()))
     }
 
-    /// With `enable.partition.eof=true`, the partitions whose position has reached the high watermark (the last stable offset under
-    /// `read_committed`). Handle them after the records of this poll, which may have none.
+    /// With `enable.partition.eof=true`, the partitions whose position has reached the high
+    /// watermark (the last stable offset under `read_committed`). Handle them after the records of
+    /// this poll, which may have none.
     ///
-    /// A partition is reported once each time it reaches the end: after its assignment, even if it is empty, after a seek, and after
-    /// further records. A paused partition is reported when it is resumed. This is rdkafka's `KafkaError::PartitionEOF`, but not
-    /// an error. An empty poll does not imply the end: the broker may be slow or throttle the client.
+    /// A partition is reported once each time it reaches the end: after its assignment, even if it
+    /// is empty, after a seek, and after further records. A paused partition is reported when it is
+    /// resumed. This is rdkafka's `KafkaError::PartitionEOF`, but not an error. An empty poll does
+    /// not imply the end: the broker may be slow or throttle the client.
     ///
     /// ```no_run
     /// # async fn example(mut consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -367,7 +372,8 @@ impl<'a> RecordsIter<'a> {
         }
     }
 
-    /// Moves to the next batch. It is not inlined, so that the rest of `next` is small enough for the caller's loop.
+    /// Moves to the next batch. It is not inlined, so that the rest of `next` is small enough for
+    /// the caller's loop.
     #[inline(never)]
     fn advance(&mut self) -> Option<()> {
         if let Some(current) = &mut self.current
@@ -396,7 +402,8 @@ impl<'a> RecordsIter<'a> {
 impl<'a> Iterator for RecordsIter<'a> {
     type Item = Record<'a>;
 
-    // A function call would pass each record through memory, which costs more than all other work per record.
+    // A function call would pass each record through memory, which costs more than all other work
+    // per record.
     #[inline(always)]
     fn next(&mut self) -> Option<Record<'a>> {
         loop {

@@ -1,5 +1,5 @@
-//! What a processor and the partition streams report about themselves. The health and the metrics read these types, and so need
-//! to import neither.
+//! What a processor and the partition streams report about themselves. The health and the metrics
+//! read these types, and so need to import neither.
 
 mod handlers;
 mod processor_metrics;

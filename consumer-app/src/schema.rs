@@ -1,7 +1,8 @@
-//! Decodes Avro, Protobuf and JSON Schema records through a schema registry. Requires the feature `schema-registry`.
+//! Decodes Avro, Protobuf and JSON Schema records through a schema registry. Requires the feature
+//! `schema-registry`.
 //!
-//! Each of the features `avro`, `protobuf` and `json-schema` enables this module and adds that format's decoder.
-//! [`crate::guide::schemas`] has the settings and the type mappings.
+//! Each of the features `avro`, `protobuf` and `json-schema` enables this module and adds that
+//! format's decoder. [`crate::guide::schemas`] has the settings and the type mappings.
 //!
 //! ```
 //! # use consumer_app::{Records, schema::{DecodeError, SchemaRegistry}};
@@ -22,8 +23,8 @@
 //!
 //! # Memory
 //!
-//! The decoders never allocate memory just because a length field in the data asks for it. For a record of *n* bytes
-//! these limits apply, and a record that exceeds one is `Malformed`:
+//! The decoders never allocate memory just because a length field in the data asks for it. For a
+//! record of *n* bytes these limits apply, and a record that exceeds one is `Malformed`:
 //!
 //! | | Avro | Protobuf | JSON Schema |
 //! |---|---|---|---|
@@ -32,13 +33,14 @@
 //! | the lists and maps of your type, estimated from the sizes of their items | 128 MiB, including the first row | 128 MiB | no limit, as with `serde_json` |
 //! | to raise the limits | `avro::max_allocation_bytes` replaces all three | the 128 MiB become 16 times `max_payload_bytes` if that is larger | `json.fail.invalid.schema=false` turns validation off |
 //!
-//! A struct takes its `size_of`, and a `Vec` up to twice that per item. A `serde_json::Value` takes 32 bytes for a
-//! number or for one byte of Avro `bytes`, and up to 700 for an object of one member. The estimate omits what your type
-//! puts in a `Box`, and does not apply to prost types.
+//! A struct takes its `size_of`, and a `Vec` up to twice that per item. A `serde_json::Value` takes
+//! 32 bytes for a number or for one byte of Avro `bytes`, and up to 700 for an object of one
+//! member. The estimate omits what your type puts in a `Box`, and does not apply to prost types.
 //!
-//! A JSON Schema's validation error names the offending field only if the record has at most 131,072 tokens (scalars,
-//! keys and brackets), or 16,384 if the schema has `anyOf` or `oneOf`. Explaining those two takes memory for each
-//! branch, so a schema with many branches can exceed the limit of validation.
+//! A JSON Schema's validation error names the offending field only if the record has at most
+//! 131,072 tokens (scalars, keys and brackets), or 16,384 if the schema has `anyOf` or `oneOf`.
+//! Explaining those two takes memory for each branch, so a schema with many branches can exceed the
+//! limit of validation.
 
 mod error;
 
@@ -70,7 +72,8 @@ use crate::config::{ConfigError, ConsumerConfig};
 use crate::processor::Delivery;
 use crate::{Field, Headers, Message, Record, TopicPartition};
 
-/// Decodes the keys and values of a [`Record`] or a [`Delivery`]; `None` is a null. Clones share the schema cache.
+/// Decodes the keys and values of a [`Record`] or a [`Delivery`]; `None` is a null. Clones share
+/// the schema cache.
 #[derive(Debug, Clone)]
 pub struct SchemaRegistry(Client);
 
@@ -89,7 +92,8 @@ impl SchemaRegistry {
         internal::build_registry(Self::builder(config)?).map(Self)
     }
 
-    /// Like [`from_config`](Self::from_config), for changing the limits. Convert the built [`Client`] with `into`.
+    /// Like [`from_config`](Self::from_config), for changing the limits. Convert the built
+    /// [`Client`] with `into`.
     ///
     /// # Errors
     /// As [`from_config`](Self::from_config).
@@ -152,7 +156,8 @@ impl SchemaRegistry {
             .await
     }
 
-    /// Looks up a field's schema and applies `decoder`, which can choose a type by [`Payload::type_name`]. Cancel-safe.
+    /// Looks up a field's schema and applies `decoder`, which can choose a type by
+    /// [`Payload::type_name`]. Cancel-safe.
     ///
     /// # Errors
     /// See [`DecodeError`].

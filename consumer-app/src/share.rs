@@ -1,4 +1,5 @@
-//! Share groups (KIP-932): members take records from the same partitions and acknowledge them individually.
+//! Share groups (KIP-932): members take records from the same partitions and acknowledge them
+//! individually.
 //!
 //! ```no_run
 //! use std::time::Duration;
@@ -22,8 +23,8 @@
 //! # }
 //! ```
 //!
-//! There is no order, and the broker drops a record after `share.delivery.count.limit` deliveries. The guide is
-//! [`crate::guide::share_groups`].
+//! There is no order, and the broker drops a record after `share.delivery.count.limit` deliveries.
+//! The guide is [`crate::guide::share_groups`].
 
 mod consumer;
 mod reader;

@@ -8,8 +8,9 @@ use std::{io, thread};
 use tokio::sync::oneshot;
 use tracing::info;
 
-/// A future that completes when the process is asked to stop: on SIGTERM or SIGINT (Ctrl-C) under Unix, and on Ctrl-C, Ctrl-Break,
-/// a closed console or a shutdown under Windows. It works on any async runtime, and stays complete.
+/// A future that completes when the process is asked to stop: on SIGTERM or SIGINT (Ctrl-C) under
+/// Unix, and on Ctrl-C, Ctrl-Break, a closed console or a shutdown under Windows. It works on any
+/// async runtime, and stays complete.
 ///
 /// ```no_run
 /// # use std::time::Duration;
@@ -29,8 +30,8 @@ use tracing::info;
 pub struct ShutdownSignal(oneshot::Receiver<()>);
 
 impl ShutdownSignal {
-    /// Starts to listen at once, so a signal that precedes the first poll is not lost. Under Unix, these signals never
-    /// end the process again, even after the future is dropped.
+    /// Starts to listen at once, so a signal that precedes the first poll is not lost. Under Unix,
+    /// these signals never end the process again, even after the future is dropped.
     ///
     /// ```no_run
     /// # async fn example() -> std::io::Result<()> {
@@ -43,7 +44,8 @@ impl ShutdownSignal {
     pub fn listen() -> io::Result<Self> {
         let (mut notify, notified) = oneshot::channel();
         let (report, registered) = mpsc::channel();
-        // The thread has its own runtime, because the application's may lack an I/O driver or be blocked.
+        // The thread has its own runtime, because the application's may lack an I/O driver or be
+        // blocked.
         let thread = thread::Builder::new().name("kafka-signals".to_owned());
         thread.spawn(move || {
             let listen = async {

@@ -51,7 +51,8 @@ struct Usage {
     has_chosen: bool,
 }
 
-/// A subscription, and the topics in it that the application has named. A router merges its names into its pattern.
+/// A subscription, and the topics in it that the application has named. A router merges its names
+/// into its pattern.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Inputs {
     pub(crate) subscription: Subscription,
@@ -104,8 +105,9 @@ impl Status {
         self.0.failed.load(Ordering::Acquire)
     }
 
-    /// Switches to manual assignment, or to idle if `any` is false. `notify` sends the change to the actors. It runs
-    /// under the lock, so they receive concurrent changes of the mode in the order in which they were made.
+    /// Switches to manual assignment, or to idle if `any` is false. `notify` sends the change to
+    /// the actors. It runs under the lock, so they receive concurrent changes of the mode in the
+    /// order in which they were made.
     ///
     /// # Errors
     /// There is a subscription.
@@ -142,7 +144,8 @@ impl Status {
         Ok(notify())
     }
 
-    /// Switches to idle. `notify` runs as in [`assign`](Self::assign), and receives the previous mode.
+    /// Switches to idle. `notify` runs as in [`assign`](Self::assign), and receives the previous
+    /// mode.
     pub(crate) fn leave<T>(&self, notify: impl FnOnce(Mode) -> T) -> T {
         let mut usage = self.usage();
         let before = std::mem::take(&mut *usage).mode;

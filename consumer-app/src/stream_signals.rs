@@ -1,5 +1,5 @@
-//! The state through which the handles and the partition streams reach the driver of the streams, and that driver the
-//! health. It is unused without partition streams.
+//! The state through which the handles and the partition streams reach the driver of the streams,
+//! and that driver the health. It is unused without partition streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -52,8 +52,9 @@ impl Signals {
         self.stuck.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The partitions that the driver has paused because their streams have stalled. The application's own `pause` and
-    /// `resume` remove a partition, so that the driver does not undo them. Hold the lock while sending either command.
+    /// The partitions that the driver has paused because their streams have stalled. The
+    /// application's own `pause` and `resume` remove a partition, so that the driver does not undo
+    /// them. Hold the lock while sending either command.
     pub(crate) fn stalled(&self) -> MutexGuard<'_, BTreeSet<TopicPartition>> {
         self.stalled.lock().unwrap_or_else(PoisonError::into_inner)
     }

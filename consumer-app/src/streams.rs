@@ -1,9 +1,10 @@
 //! Delivers each partition through a stream of its own.
 //!
-//! The [`driver`] polls the consumer whenever the application polls the outer stream. It delivers a partition's records
-//! only while that partition's stream is waiting, into the stream's [`slot`]; until then they stay leased. Commits carry
-//! only stored offsets, and a stream stores its position when it requests the next item, so that no commit covers an item
-//! that another task is still processing. [`handover`] makes a revocation wait for the streams, and [`stuck`] finds those that
+//! The [`driver`] polls the consumer whenever the application polls the outer stream. It delivers a
+//! partition's records only while that partition's stream is waiting, into the stream's [`slot`];
+//! until then they stay leased. Commits carry only stored offsets, and a stream stores its position
+//! when it requests the next item, so that no commit covers an item that another task is still
+//! processing. [`handover`] makes a revocation wait for the streams, and [`stuck`] finds those that
 //! make no progress.
 
 mod driver;
@@ -24,16 +25,19 @@ use self::slot::Slot;
 use crate::{Consumer, ConsumerHandle, Records, Result};
 
 impl Consumer {
-    /// Converts the consumer into a stream that yields a [`PartitionStream`] for each partition that is assigned to it,
-    /// like rdkafka's `split_partition_queue`. A slow partition then does not delay the others.
+    /// Converts the consumer into a stream that yields a [`PartitionStream`] for each partition
+    /// that is assigned to it, like rdkafka's `split_partition_queue`. A slow partition then does
+    /// not delay the others.
     ///
-    /// **Keep polling this stream.** It does the work of [`poll`](Self::poll): it fills the partitions' streams, runs
-    /// rebalances and counts for `max.poll.interval.ms`. It yields the errors of `poll` and continues, and it ends after
-    /// [`Error::Failed`](crate::Error::Failed) or a close through a [`handle`](Self::handle). Dropping it drops the consumer.
+    /// **Keep polling this stream.** It does the work of [`poll`](Self::poll): it fills the
+    /// partitions' streams, runs rebalances and counts for `max.poll.interval.ms`. It yields the
+    /// errors of `poll` and continues, and it ends after [`Error::Failed`](crate::Error::Failed) or
+    /// a close through a [`handle`](Self::handle). Dropping it drops the consumer.
     ///
-    /// A revocation or a close ends a partition's stream, and waits up to `drain_timeout` for you to drop it. That wait is
-    /// limited to half of `max.poll.interval.ms`, and the streams that stay continue during it. The
-    /// [`RebalanceListener`](crate::RebalanceListener) and the last automatic commit follow.
+    /// A revocation or a close ends a partition's stream, and waits up to `drain_timeout` for you
+    /// to drop it. That wait is limited to half of `max.poll.interval.ms`, and the streams that
+    /// stay continue during it. The [`RebalanceListener`](crate::RebalanceListener) and the last
+    /// automatic commit follow.
     ///
     /// ```no_run
     /// use std::time::Duration;
@@ -73,16 +77,17 @@ impl Consumer {
 /// The records of one partition during one assignment; see [`Consumer::into_partition_streams`].
 ///
 /// An item has up to `max.poll.records` records. With `enable.partition.eof`, it may hold only
-/// [`partition_eofs`](Records::partition_eofs). The stream ends when the partition is revoked, lost or unassigned, or when
-/// the consumer closes. Dropping the future of `next` loses no record.
+/// [`partition_eofs`](Records::partition_eofs). The stream ends when the partition is revoked, lost
+/// or unassigned, or when the consumer closes. Dropping the future of `next` loses no record.
 ///
-/// Requesting an item marks the previous one as processed, unless `enable.auto.offset.store=false`. Automatic commits and
-/// [`commit`](crate::ConsumerHandle::commit) cover only such items.
+/// Requesting an item marks the previous one as processed, unless `enable.auto.offset.store=false`.
+/// Automatic commits and [`commit`](crate::ConsumerHandle::commit) cover only such items.
 ///
-/// If the stream is dropped before its end, as when its task panics, the consumer yields a new one after a second, which
-/// repeats the unprocessed records. It does not while you have [paused](crate::ConsumerHandle::pause) the partition. The
-/// new stream honours a seek, also one from another thread. If the first unprocessed record has been deleted,
-/// `auto.offset.reset` applies, as it would after a restart.
+/// If the stream is dropped before its end, as when its task panics, the consumer yields a new one
+/// after a second, which repeats the unprocessed records. It does not while you have
+/// [paused](crate::ConsumerHandle::pause) the partition. The new stream honours a seek, also one
+/// from another thread. If the first unprocessed record has been deleted, `auto.offset.reset`
+/// applies, as it would after a restart.
 #[must_use = "a partition's records are delivered only while its stream is polled"]
 pub struct PartitionStream {
     slot: Arc<Slot>,
@@ -96,8 +101,9 @@ impl PartitionStream {
         self.slot.partition().name()
     }
 
-    /// Like [`ConsumerHandle::store_next_offset`], for this assignment of the partition only. A late call therefore cannot move
-    /// the offset of a later assignment back. It works after the end of the stream, until the partition is released.
+    /// Like [`ConsumerHandle::store_next_offset`], for this assignment of the partition only. A
+    /// late call therefore cannot move the offset of a later assignment back. It works after the
+    /// end of the stream, until the partition is released.
     ///
     /// # Errors
     /// As that method.

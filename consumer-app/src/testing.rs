@@ -1,7 +1,9 @@
-//! Test support: an in-memory broker, a paused clock and a [`Harness`] for each actor. Requires the feature `test-util`.
+//! Test support: an in-memory broker, a paused clock and a [`Harness`] for each actor. Requires the
+//! feature `test-util`.
 //!
-//! [`Delivery::builder`](crate::processor::Delivery::builder) makes a record for a handler, and [`TestBroker::records`] reads a
-//! topic. Invalid set-up panics, which fails the test. See [`crate::guide::testing`] for examples.
+//! [`Delivery::builder`](crate::processor::Delivery::builder) makes a record for a handler, and
+//! [`TestBroker::records`] reads a topic. Invalid set-up panics, which fails the test. See
+//! [`crate::guide::testing`] for examples.
 
 mod harness;
 
@@ -40,15 +42,16 @@ pub fn broker(topic: &str, partitions: i32) -> TestBroker {
     builder.start_in_memory().expect("invalid test topic")
 }
 
-/// A builder that connects to `broker` in memory and reads from the earliest offset. Under [`run`], finish it with
-/// [`spawn_local`](ConsumerBuilder::spawn_local), so that the actors share the paused clock.
+/// A builder that connects to `broker` in memory and reads from the earliest offset. Under [`run`],
+/// finish it with [`spawn_local`](ConsumerBuilder::spawn_local), so that the actors share the
+/// paused clock.
 pub fn builder(broker: &TestBroker) -> ConsumerBuilder {
     connected(broker).auto_offset_reset(OffsetReset::Earliest)
 }
 
-/// Like [`builder`], for a member of the share group `group`. It makes the group read from the earliest offset, replacing its
-/// settings: call [`TestBroker::configure_share_group`] afterwards. Finish it with
-/// [`spawn_share_local`](ConsumerBuilder::spawn_share_local).
+/// Like [`builder`], for a member of the share group `group`. It makes the group read from the
+/// earliest offset, replacing its settings: call [`TestBroker::configure_share_group`] afterwards.
+/// Finish it with [`spawn_share_local`](ConsumerBuilder::spawn_share_local).
 pub fn share_builder(broker: &TestBroker, group: &str) -> ConsumerBuilder {
     broker.configure_share_group(
         group,
@@ -65,7 +68,8 @@ fn connected(broker: &TestBroker) -> ConsumerBuilder {
         .connector(Arc::new(Pipe::new(broker)))
 }
 
-/// Connects to a [`TestBroker`] in memory. Connections to unknown addresses and stopped nodes are refused.
+/// Connects to a [`TestBroker`] in memory. Connections to unknown addresses and stopped nodes are
+/// refused.
 #[derive(Debug, Clone)]
 pub struct Pipe(TestBroker);
 

@@ -21,7 +21,8 @@ pub(crate) fn is_topic_name(name: &str) -> bool {
     name.len() <= MAX_NAME_BYTES && !matches!(name, "" | "." | "..") && name.bytes().all(is_legal)
 }
 
-/// Checks a name in a subscription. A broker would reject it only later, and with ACLs only as unauthorized.
+/// Checks a name in a subscription. A broker would reject it only later, and with ACLs only as
+/// unauthorized.
 pub(crate) fn check_subscribed_name(name: &str) -> Result<()> {
     if name.trim().is_empty() {
         Err(Error::BlankTopic)

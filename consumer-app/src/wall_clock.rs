@@ -7,8 +7,8 @@ use processor_machine::WallTime;
 
 const SECOND: i128 = 1_000_000_000;
 
-/// Advances with tokio's clock, so that deadlines work in tests that pause it. It also follows the system clock when that has
-/// been set by a second or more, or has run during a suspension.
+/// Advances with tokio's clock, so that deadlines work in tests that pause it. It also follows the
+/// system clock when that has been set by a second or more, or has run during a suspension.
 #[expect(
     clippy::disallowed_methods,
     reason = "separates a paused clock from a changed system time"

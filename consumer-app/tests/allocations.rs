@@ -1,6 +1,6 @@
-//! Counts allocations. Polling and reading records allocates equally often for any number of records, and the memory
-//! left allocated does not grow with the number of seeks. This is a separate test target because it replaces the
-//! allocator.
+//! Counts allocations. Polling and reading records allocates equally often for any number of
+//! records, and the memory left allocated does not grow with the number of seeks. This is a
+//! separate test target because it replaces the allocator.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -53,8 +53,9 @@ struct NoopListener;
 
 impl RebalanceListener for NoopListener {}
 
-/// Counts the allocations of polling and reading `max_poll_records` prefetched records. With a `protocol`, the consumer
-/// is a group member with auto-commit and a listener. Without one, it uses manual assignment.
+/// Counts the allocations of polling and reading `max_poll_records` prefetched records. With a
+/// `protocol`, the consumer is a group member with auto-commit and a listener. Without one, it uses
+/// manual assignment.
 async fn allocations(codec: Compression, max_poll_records: usize, protocol: Option<&str>) -> u64 {
     let broker = testing::broker("t", 1);
     let records = (0..21_000).map(|n| {
@@ -122,8 +123,8 @@ fn allocations_of_a_poll_do_not_grow_with_its_records() {
     }
 }
 
-/// This also rules out a lock or a message per batch: only a pooled buffer causes those during decoding, and sealing
-/// such a buffer allocates.
+/// This also rules out a lock or a message per batch: only a pooled buffer causes those during
+/// decoding, and sealing such a buffer allocates.
 #[test]
 fn single_record_batches_cause_no_allocation_per_batch() {
     for codec in (0..5).filter_map(Compression::from_id) {

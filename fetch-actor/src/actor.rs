@@ -1,4 +1,5 @@
-//! The shell around [`PlannerMachine`]. It passes each message to the machine and sends the effects as one-way messages.
+//! The shell around [`PlannerMachine`]. It passes each message to the machine and sends the effects
+//! as one-way messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,8 +23,8 @@ use tracing::debug;
 use crate::machine::{Effect, PlannerMachine};
 use crate::messages::CloseAll;
 
-/// The actix addresses of one open lane's session actor. The planner uses them to start requests on the lane and to
-/// close it.
+/// The actix addresses of one open lane's session actor. The planner uses them to start requests on
+/// the lane and to close it.
 #[derive(Debug, Clone)]
 pub struct LaneHandle {
     /// The address to which the planner sends each request that the lane is to make.
@@ -32,18 +33,22 @@ pub struct LaneHandle {
     pub close: Recipient<CloseLane>,
 }
 
-/// The function that the planner calls to open a lane. It starts a session actor, or a stand-in actor in tests.
+/// The function that the planner calls to open a lane. It starts a session actor, or a stand-in
+/// actor in tests.
 pub type OpenLane = Box<dyn FnMut(NodeId, Lane, Address, LaneReports) -> LaneHandle>;
 
-/// The planner's own actix addresses. The planner passes them to each lane that it opens, and the lane uses them to
-/// report that it is idle, has failed or has stopped.
+/// The planner's own actix addresses. The planner passes them to each lane that it opens, and the
+/// lane uses them to report that it is idle, has failed or has stopped.
 #[derive(Debug, Clone)]
 pub struct LaneReports {
-    /// The address at which the lane reports to the planner that it is ready to send another request.
+    /// The address at which the lane reports to the planner that it is ready to send another
+    /// request.
     pub idle: Recipient<LaneIdle>,
-    /// The address at which the lane reports to the planner that a request failed and that the lane is backing off.
+    /// The address at which the lane reports to the planner that a request failed and that the lane
+    /// is backing off.
     pub unavailable: Recipient<LaneUnavailable>,
-    /// The address at which the planner is notified when the lane's session actor stops unexpectedly.
+    /// The address at which the planner is notified when the lane's session actor stops
+    /// unexpectedly.
     pub lost: Recipient<LaneLost>,
 }
 
@@ -53,11 +58,13 @@ pub struct LaneReports {
 pub struct Neighbours {
     /// The buffer's address, at which the planner offers each idle lane for a Fetch request.
     pub reserve: Recipient<Reserve>,
-    /// The buffer's address, at which the planner withdraws its offer of a lane that can no longer be used.
+    /// The buffer's address, at which the planner withdraws its offer of a lane that can no longer
+    /// be used.
     pub withdraw: Recipient<Withdraw>,
     /// The buffer's address, to which the planner reports the partitions whose leader changed.
     pub leaders_changed: Recipient<LeadersChanged>,
-    /// The metadata actor's address, which the planner notifies when an assigned partition has no known leader.
+    /// The metadata actor's address, which the planner notifies when an assigned partition has no
+    /// known leader.
     pub leader_unknown: Recipient<LeaderUnknown>,
 }
 
@@ -75,12 +82,14 @@ pub struct FetchActor {
     open: OpenLane,
     opening: Opening,
     lanes: BTreeMap<(NodeId, Lane), LaneHandle>,
-    /// One receiver for each lane that the planner has ordered to close; it completes when the lane has closed its
-    /// fetch session. [`CloseAll`] waits for these as well as for the open lanes. That matters when a group member
-    /// shuts down: its partitions are revoked first, so its lanes are already closing when `CloseAll` arrives.
+    /// One receiver for each lane that the planner has ordered to close; it completes when the lane
+    /// has closed its fetch session. [`CloseAll`] waits for these as well as for the open lanes.
+    /// That matters when a group member shuts down: its partitions are revoked first, so its lanes
+    /// are already closing when `CloseAll` arrives.
     closing: Vec<oneshot::Receiver<()>>,
-    /// The tickets that the planner has received from the buffer and not yet passed to a lane. A ticket normally stays
-    /// only while its grant is handled. It stays longer if the lane must first finish a keep-alive touch.
+    /// The tickets that the planner has received from the buffer and not yet passed to a lane. A
+    /// ticket normally stays only while its grant is handled. It stays longer if the lane must
+    /// first finish a keep-alive touch.
     tickets: Vec<Ticket>,
     effects: Vec<Effect>,
     alarm: Alarm,
@@ -89,8 +98,8 @@ pub struct FetchActor {
 }
 
 impl FetchActor {
-    /// Creates a planner with no assignment and no metadata. `uses_quick_lane` enables each broker's second,
-    /// sessionless fetch connection; see [`Policy`](buffer_actor::Policy).
+    /// Creates a planner with no assignment and no metadata. `uses_quick_lane` enables each
+    /// broker's second, sessionless fetch connection; see [`Policy`](buffer_actor::Policy).
     pub fn new(uses_quick_lane: bool, neighbours: Neighbours, open: OpenLane) -> Self {
         Self {
             machine: PlannerMachine::new(uses_quick_lane),
@@ -114,7 +123,8 @@ impl FetchActor {
         self
     }
 
-    /// Opens each session lane as soon as its broker has a partition, so that the lane can connect while the positions are looked up.
+    /// Opens each session lane as soon as its broker has a partition, so that the lane can connect
+    /// while the positions are looked up.
     #[doc(hidden)]
     #[must_use]
     pub const fn opening_early(mut self) -> Self {
@@ -182,8 +192,8 @@ impl FetchActor {
                     .leaders_changed
                     .do_send(LeadersChanged(moved));
             }
-            // The planner cannot use this grant. Dropping its ticket notifies the buffer, which can then grant the
-            // partitions to another request (I4).
+            // The planner cannot use this grant. Dropping its ticket notifies the buffer, which can
+            // then grant the partitions to another request (I4).
             Effect::Abandon(id) => self.tickets.retain(|ticket| ticket.id() != id),
             Effect::Open(node, lane, address) => {
                 debug!(%node, %lane, %address, "starting a session actor");
@@ -329,8 +339,8 @@ impl Handler<CloseAll> for FetchActor {
             .collect();
         let all = async move {
             for lane in closed {
-                // A lane signals that it has closed by dropping its oneshot sender, so the receiver's error is expected
-                // and ignored.
+                // A lane signals that it has closed by dropping its oneshot sender, so the
+                // receiver's error is expected and ignored.
                 let _ = lane.await;
             }
             drop(message.done);

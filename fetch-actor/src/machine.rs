@@ -1,9 +1,10 @@
-//! The planner's state machine. It decides which node each partition is fetched from, and tracks which lanes are idle. It has no
-//! clock and does no I/O.
+//! The planner's state machine. It decides which node each partition is fetched from, and tracks
+//! which lanes are idle. It has no clock and does no I/O.
 //!
-//! The planner never decides what goes into a request. It *offers* an idle lane to the buffer together with the node's
-//! partitions, and sends exactly what the buffer *grants*. Each list of partitions has a *plan* number, which the grant
-//! repeats, so that the planner can recognize a grant for an outdated list.
+//! The planner never decides what goes into a request. It *offers* an idle lane to the buffer
+//! together with the node's partitions, and sends exactly what the buffer *grants*. Each list of
+//! partitions has a *plan* number, which the grant repeats, so that the planner can recognize a
+//! grant for an outdated list.
 //!
 //! # Inputs
 //!
@@ -16,16 +17,20 @@
 //!
 //! # Effects
 //!
-//! An [`Effect`] opens, closes or starts a lane, or is a message for the buffer or the metadata actor. Every grant ends in either
-//! [`Effect::Start`] or [`Effect::Abandon`]. A grant that arrives during a touch is held until the touch ends.
+//! An [`Effect`] opens, closes or starts a lane, or is a message for the buffer or the metadata
+//! actor. Every grant ends in either [`Effect::Start`] or [`Effect::Abandon`]. A grant that arrives
+//! during a touch is held until the touch ends.
 //!
 //! # The caller must
 //!
-//! - Perform the effects in order. For example, the buffer must learn of a leader change before the new leader is offered (I3).
-//! - Hold each grant's ticket until its `Start` or `Abandon`, then pass it to the lane or drop it (I4).
-//! - Report the end of every `Start` with `idle`, with `unavailable` and later `idle`, or with `lost`, unless the lane was
-//!   closed.
-//! - Read [`PlannerMachine::poll_timeout`] after each input, and call [`PlannerMachine::timeout`] at that time.
+//! - Perform the effects in order. For example, the buffer must learn of a leader change before the
+//!   new leader is offered (I3).
+//! - Hold each grant's ticket until its `Start` or `Abandon`, then pass it to the lane or drop it
+//!   (I4).
+//! - Report the end of every `Start` with `idle`, with `unavailable` and later `idle`, or with
+//!   `lost`, unless the lane was closed.
+//! - Read [`PlannerMachine::poll_timeout`] after each input, and call [`PlannerMachine::timeout`]
+//!   at that time.
 
 #[cfg(test)]
 mod tests;
@@ -41,42 +46,48 @@ use session_actor::fetch_session::SessionState;
 use session_actor::machine::Job;
 use session_actor::{Located, PartitionTable};
 
-/// How long a fetch session may go unused before the planner sends a touch (a keep-alive request). It is half of the
-/// 120 s after which a broker may evict an unused session (KIP-227).
+/// How long a fetch session may go unused before the planner sends a touch (a keep-alive request).
+/// It is half of the 120 s after which a broker may evict an unused session (KIP-227).
 const TOUCH_AFTER: Duration = Duration::from_secs(60);
 
 /// An action that the shell must perform for the machine, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Effect {
-    /// Offer this idle lane to the buffer, which may then grant a Fetch request for some of these partitions.
+    /// Offer this idle lane to the buffer, which may then grant a Fetch request for some of these
+    /// partitions.
     Reserve {
         /// The broker that the offered lane connects to.
         node: NodeId,
         /// Which of the broker's two lanes is offered.
         lane: Lane,
-        /// The version number of `candidates`. The buffer repeats it in its grant, so that the planner can recognize a
-        /// grant for an outdated list of partitions.
+        /// The version number of `candidates`. The buffer repeats it in its grant, so that the
+        /// planner can recognize a grant for an outdated list of partitions.
         plan: u64,
         /// The partitions that are fetched from this broker, as leader or as preferred replica.
         candidates: Candidates,
-        /// Whether the broker declined the last attempt to create a fetch session, as it does when its session cache is
-        /// full.
+        /// Whether the broker declined the last attempt to create a fetch session, as it does when
+        /// its session cache is full.
         refused: bool,
     },
-    /// Notify the buffer that this lane, which the planner had offered for a Fetch request, is no longer available.
+    /// Notify the buffer that this lane, which the planner had offered for a Fetch request, is no
+    /// longer available.
     Withdraw(NodeId, Lane),
-    /// Notify the buffer that these partitions have a new leader, so that requests in flight to the old one are stale.
+    /// Notify the buffer that these partitions have a new leader, so that requests in flight to the
+    /// old one are stale.
     LeadersChanged(Vec<PartitionId>),
-    /// Drop the ticket of a grant that cannot be used, which returns custody of its partitions to the buffer.
+    /// Drop the ticket of a grant that cannot be used, which returns custody of its partitions to
+    /// the buffer.
     Abandon(TicketId),
-    /// Start a session actor for this lane, which will connect to the broker at this address. The new lane is idle.
+    /// Start a session actor for this lane, which will connect to the broker at this address. The
+    /// new lane is idle.
     Open(NodeId, Lane, Address),
     /// Close a lane and its fetch session.
     Close(NodeId, Lane),
-    /// Make the lane send a granted Fetch request or a keep-alive touch. The grant names partitions by internal id, so
-    /// the `PartitionTable` maps each id to its topic and partition number.
+    /// Make the lane send a granted Fetch request or a keep-alive touch. The grant names partitions
+    /// by internal id, so the `PartitionTable` maps each id to its topic and partition number.
     Start(NodeId, Lane, Job, Arc<PartitionTable>),
-    /// Request a metadata refresh, because an assigned partition has no leader or the address of its broker is unknown.
+    /// Request a metadata refresh, because an assigned partition has no leader or the address of
+    /// its broker is unknown.
     RefreshMetadata,
 }
 
@@ -84,11 +95,13 @@ pub enum Effect {
 struct PlannedPartition {
     name: TopicPartition,
     leader: Option<(NodeId, i32)>,
-    /// The preferred read replica (KIP-392). It is used only while the cluster snapshot has that broker's address.
+    /// The preferred read replica (KIP-392). It is used only while the cluster snapshot has that
+    /// broker's address.
     replica: Option<NodeId>,
-    /// Set when the partition is redirected to a preferred read replica or back to its leader (KIP-392). The buffer
-    /// then stops fetching the partition until the planner offers it a lane that lists the partition. This flag forces
-    /// that offer, even if the broker's list of partitions is unchanged.
+    /// Set when the partition is redirected to a preferred read replica or back to its leader
+    /// (KIP-392). The buffer then stops fetching the partition until the planner offers it a lane
+    /// that lists the partition. This flag forces that offer, even if the broker's list of
+    /// partitions is unchanged.
     needs_offer: bool,
 }
 
@@ -98,7 +111,8 @@ struct Node {
     plan: u64,
     candidates: Candidates,
     lanes: [LaneState; 2],
-    /// When the last Fetch request or touch was started on lane 1. The next keep-alive touch is timed from this moment.
+    /// When the last Fetch request or touch was started on lane 1. The next keep-alive touch is
+    /// timed from this moment.
     used: Instant,
     /// The state of lane 1's fetch session.
     session: SessionState,
@@ -108,8 +122,8 @@ struct Node {
 struct LaneState {
     opened: bool,
     phase: LanePhase,
-    /// `Some` while the planner has offered this lane to the buffer and awaits a grant. The value is the version number
-    /// of the broker's partition list that was sent with the offer.
+    /// `Some` while the planner has offered this lane to the buffer and awaits a grant. The value
+    /// is the version number of the broker's partition list that was sent with the offer.
     offered: Option<u64>,
 }
 
@@ -118,8 +132,8 @@ enum LanePhase {
     Idle,
     /// The lane has a Fetch request in flight.
     Busy,
-    /// The lane has a keep-alive touch in flight. If the buffer grants a Fetch request meanwhile, the variant holds
-    /// that grant until the touch ends.
+    /// The lane has a keep-alive touch in flight. If the buffer grants a Fetch request meanwhile,
+    /// the variant holds that grant until the touch ends.
     Touching(Option<Grant>),
     /// The lane is in its reconnect backoff.
     Unavailable,
@@ -138,8 +152,8 @@ pub struct PlannerMachine {
 }
 
 impl PlannerMachine {
-    /// Creates a planner with no assignment and no metadata. `uses_quick_lane` enables each broker's second,
-    /// sessionless fetch connection; see [`Policy`](buffer_actor::Policy).
+    /// Creates a planner with no assignment and no metadata. `uses_quick_lane` enables each
+    /// broker's second, sessionless fetch connection; see [`Policy`](buffer_actor::Policy).
     pub fn new(uses_quick_lane: bool) -> Self {
         Self {
             uses_quick_lane,
@@ -151,7 +165,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Adds and removes assigned partitions, and recomputes which partitions are fetched from each broker.
+    /// Adds and removes assigned partitions, and recomputes which partitions are fetched from each
+    /// broker.
     pub fn assignment(
         &mut self,
         now: Instant,
@@ -174,11 +189,12 @@ impl PlannerMachine {
         self.replan(now, effects);
     }
 
-    /// Redirects each of these partitions to a preferred read replica (KIP-392), or back to its leader for `None`. The
-    /// buffer has stopped fetching them, and resumes when the planner offers it a lane that lists them.
+    /// Redirects each of these partitions to a preferred read replica (KIP-392), or back to its
+    /// leader for `None`. The buffer has stopped fetching them, and resumes when the planner offers
+    /// it a lane that lists them.
     ///
-    /// One Fetch response may redirect thousands of partitions. They are passed in one call, because every call scans
-    /// the whole assignment.
+    /// One Fetch response may redirect thousands of partitions. They are passed in one call,
+    /// because every call scans the whole assignment.
     pub fn read_from(
         &mut self,
         now: Instant,
@@ -198,8 +214,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Stores new cluster metadata (brokers, topics and leaders), and recomputes which broker each assigned partition
-    /// is fetched from.
+    /// Stores new cluster metadata (brokers, topics and leaders), and recomputes which broker each
+    /// assigned partition is fetched from.
     pub fn snapshot(
         &mut self,
         now: Instant,
@@ -210,8 +226,8 @@ impl PlannerMachine {
         self.replan(now, effects);
     }
 
-    /// Recomputes which broker each assigned partition is fetched from. It then closes the lanes of brokers that have
-    /// no partitions left, and updates the offers of idle lanes to the buffer.
+    /// Recomputes which broker each assigned partition is fetched from. It then closes the lanes of
+    /// brokers that have no partitions left, and updates the offers of idle lanes to the buffer.
     fn replan(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let mut moved = Vec::new();
         let mut leaderless = false;
@@ -223,7 +239,8 @@ impl PlannerMachine {
             let name = &assigned.name;
             let topic = topics.get(name.topic());
             let known = topic.and_then(|topic| topic.leader(name.partition()));
-            // During an election, a partition is fetched from its last leader until the new one is known.
+            // During an election, a partition is fetched from its last leader until the new one is
+            // known.
             if let Some((node, epoch)) = known {
                 if assigned.leader.is_some_and(|(former, _)| former != node) {
                     moved.push(id);
@@ -233,7 +250,8 @@ impl PlannerMachine {
             } else {
                 leaderless = true;
             }
-            // A request needs the topic's id, so a topic that is missing from the snapshot cannot be fetched.
+            // A request needs the topic's id, so a topic that is missing from the snapshot cannot
+            // be fetched.
             let Some(topic) = topic else {
                 continue;
             };
@@ -245,8 +263,8 @@ impl PlannerMachine {
             if let Some((leader, leader_epoch)) = assigned.leader {
                 let brokers = &self.snapshot.brokers;
                 let replica = assigned.replica.filter(|node| brokers.contains_key(node));
-                // The preferred replica may have joined the cluster after this snapshot was taken, so a replica without
-                // a known address triggers a metadata refresh.
+                // The preferred replica may have joined the cluster after this snapshot was taken,
+                // so a replica without a known address triggers a metadata refresh.
                 leaderless |= replica != assigned.replica;
                 let node = replica.unwrap_or(leader);
                 if std::mem::take(&mut assigned.needs_offer) {
@@ -282,8 +300,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Updates the list of partitions that are fetched from a broker, and offers the broker's idle lanes to the buffer.
-    /// Returns whether the broker's address is known.
+    /// Updates the list of partitions that are fetched from a broker, and offers the broker's idle
+    /// lanes to the buffer. Returns whether the broker's address is known.
     fn plan_node(
         &mut self,
         now: Instant,
@@ -338,8 +356,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Offers each idle, usable lane of a broker to the buffer, with the broker's current list of partitions. Withdraws
-    /// the offer of any lane that is busy or unusable.
+    /// Offers each idle, usable lane of a broker to the buffer, with the broker's current list of
+    /// partitions. Withdraws the offer of any lane that is busy or unusable.
     fn offer(&mut self, id: NodeId, effects: &mut Vec<Effect>) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -347,8 +365,8 @@ impl PlannerMachine {
         let lane_1_usable = node.lanes[0].phase != LanePhase::Unavailable && node.address.is_some();
         for lane in Lane::ALL {
             let state = &mut node.lanes[lane as usize];
-            // While lane 1 is backing off after a failure, the broker is probably unreachable, so lane 2 is not offered
-            // to the buffer either.
+            // While lane 1 is backing off after a failure, the broker is probably unreachable, so
+            // lane 2 is not offered to the buffer either.
             let usable = match lane {
                 Lane::Session => lane_1_usable,
                 Lane::Quick => lane_1_usable && self.uses_quick_lane,
@@ -374,8 +392,9 @@ impl PlannerMachine {
         }
     }
 
-    /// Starts the Fetch request that the buffer granted. The grant is returned to the buffer unused if the planner has
-    /// meanwhile withdrawn its offer of the lane, or if the broker's list of partitions has changed.
+    /// Starts the Fetch request that the buffer granted. The grant is returned to the buffer unused
+    /// if the planner has meanwhile withdrawn its offer of the lane, or if the broker's list of
+    /// partitions has changed.
     pub fn granted(&mut self, now: Instant, grant: Grant, effects: &mut Vec<Effect>) {
         let id = grant.node;
         let lane = grant.lane;
@@ -386,9 +405,9 @@ impl PlannerMachine {
         let state = &mut node.lanes[lane as usize];
         let current = state.offered.is_some() && grant.plan == node.plan;
         if !current {
-            // The grant responds to an offer of the lane that the planner has since withdrawn or replaced, so it is
-            // returned unused. A replacement offer need not be sent again: the buffer keeps it, and can grant it once
-            // this grant's ticket is returned.
+            // The grant responds to an offer of the lane that the planner has since withdrawn or
+            // replaced, so it is returned unused. A replacement offer need not be sent again: the
+            // buffer keeps it, and can grant it once this grant's ticket is returned.
             effects.push(Effect::Abandon(grant.ticket));
             return;
         }
@@ -429,8 +448,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Handles a lane's report that it is ready for another request. The planner starts a grant that was waiting for a
-    /// touch to end, or offers the lane to the buffer.
+    /// Handles a lane's report that it is ready for another request. The planner starts a grant
+    /// that was waiting for a touch to end, or offers the lane to the buffer.
     pub fn idle(
         &mut self,
         now: Instant,
@@ -442,8 +461,8 @@ impl PlannerMachine {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
-        // The planner has no session actor running for this lane, so this idle report is a late message from an actor
-        // that was closed or has stopped. It is ignored.
+        // The planner has no session actor running for this lane, so this idle report is a late
+        // message from an actor that was closed or has stopped. It is ignored.
         if !node.lanes[lane as usize].opened {
             return;
         }
@@ -464,12 +483,12 @@ impl PlannerMachine {
         self.offer(id, effects);
     }
 
-    /// Handles a lane's report that its request failed and that it is backing off. The planner does not use the lane
-    /// until the lane reports that it is idle.
+    /// Handles a lane's report that its request failed and that it is backing off. The planner does
+    /// not use the lane until the lane reports that it is idle.
     pub fn unavailable(&mut self, id: NodeId, lane: Lane, effects: &mut Vec<Effect>) {
-        // Only a lane with a request in flight can fail. If the lane is idle, the report comes from an earlier session
-        // actor of the lane, which has been closed. Applying the report would block the lane permanently, because the
-        // current actor would never report that it is idle.
+        // Only a lane with a request in flight can fail. If the lane is idle, the report comes from
+        // an earlier session actor of the lane, which has been closed. Applying the report would
+        // block the lane permanently, because the current actor would never report that it is idle.
         let is_idle = |node: &Node| node.lanes[lane as usize].phase == LanePhase::Idle;
         if self.nodes.get(&id).is_none_or(is_idle) {
             return;
@@ -477,7 +496,8 @@ impl PlannerMachine {
         self.end_job(id, lane, LanePhase::Unavailable, effects);
     }
 
-    /// Handles a lane whose session actor stopped unexpectedly. The next grant for that lane starts a new actor.
+    /// Handles a lane whose session actor stopped unexpectedly. The next grant for that lane starts
+    /// a new actor.
     pub fn lost(&mut self, id: NodeId, lane: Lane, effects: &mut Vec<Effect>) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.lanes[lane as usize].opened = false;
@@ -485,9 +505,9 @@ impl PlannerMachine {
         self.end_job(id, lane, LanePhase::Idle, effects);
     }
 
-    /// Records that a lane failed or that its actor stopped, and sets the lane's state to `phase`. For lane 1, the
-    /// planner then assumes that no fetch session exists. A grant that was waiting for the lane is returned to the
-    /// buffer.
+    /// Records that a lane failed or that its actor stopped, and sets the lane's state to `phase`.
+    /// For lane 1, the planner then assumes that no fetch session exists. A grant that was waiting
+    /// for the lane is returned to the buffer.
     fn end_job(&mut self, id: NodeId, lane: Lane, phase: LanePhase, effects: &mut Vec<Effect>) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -502,8 +522,8 @@ impl PlannerMachine {
         self.offer(id, effects);
     }
 
-    /// Returns when the next keep-alive touch is due, if any. The caller must call [`timeout`](Self::timeout) at that
-    /// time.
+    /// Returns when the next keep-alive touch is due, if any. The caller must call
+    /// [`timeout`](Self::timeout) at that time.
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.nodes
             .values()
@@ -515,8 +535,9 @@ impl PlannerMachine {
             .map(|used| used + TOUCH_AFTER)
     }
 
-    /// Sends a keep-alive touch for each fetch session that has been unused for 60 s. The buffer may still grant a
-    /// Fetch request for the lane during the touch; that request starts when the touch ends.
+    /// Sends a keep-alive touch for each fetch session that has been unused for 60 s. The buffer
+    /// may still grant a Fetch request for the lane during the touch; that request starts when the
+    /// touch ends.
     pub fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         for (&id, node) in &mut self.nodes {
             let state = &mut node.lanes[Lane::Session as usize];

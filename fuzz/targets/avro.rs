@@ -1,5 +1,5 @@
-//! Treats arbitrary bytes as three lines: a writer's schema, a reader's, and the data. The parser and the decoders must
-//! neither panic nor contradict each other.
+//! Treats arbitrary bytes as three lines: a writer's schema, a reader's, and the data. The parser
+//! and the decoders must neither panic nor contradict each other.
 
 #![no_main]
 

@@ -1,5 +1,6 @@
-//! Treats arbitrary bytes as commit metadata, and as the body of each version with a valid checksum. Whatever a member accepts, it
-//! must be able to restore and to commit again, without marking another offset as finished.
+//! Treats arbitrary bytes as commit metadata, and as the body of each version with a valid
+//! checksum. Whatever a member accepts, it must be able to restore and to commit again, without
+//! marking another offset as finished.
 
 #![no_main]
 

@@ -1,5 +1,6 @@
-//! Treats arbitrary bytes as a configuration file in any encoding: as properties of both dialects, as JSON and as TOML. No input may
-//! cause a panic, and no message may contain the password or a terminal's control characters.
+//! Treats arbitrary bytes as a configuration file in any encoding: as properties of both dialects,
+//! as JSON and as TOML. No input may cause a panic, and no message may contain the password or a
+//! terminal's control characters.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! Treats arbitrary bytes as a JSON Schema on one line, followed by the data. The validator and the decoders must neither panic nor
-//! contradict each other.
+//! Treats arbitrary bytes as a JSON Schema on one line, followed by the data. The validator and the
+//! decoders must neither panic nor contradict each other.
 
 #![no_main]
 

@@ -1,5 +1,5 @@
-//! Treats arbitrary bytes as a schema on one line, followed by the data. The parser and the decoders must neither panic
-//! nor contradict each other.
+//! Treats arbitrary bytes as a schema on one line, followed by the data. The parser and the
+//! decoders must neither panic nor contradict each other.
 
 #![no_main]
 

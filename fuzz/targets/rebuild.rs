@@ -1,5 +1,5 @@
-//! Treats arbitrary bytes as the choices of a producer: its records, their codec, and those that leave a batch. Each rebuilt batch
-//! must have exactly the remaining records.
+//! Treats arbitrary bytes as the choices of a producer: its records, their codec, and those that
+//! leave a batch. Each rebuilt batch must have exactly the remaining records.
 
 #![no_main]
 

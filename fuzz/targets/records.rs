@@ -1,5 +1,6 @@
-//! Treats arbitrary bytes as the `records` field of a Fetch response. The header scan, the decoder with every codec,
-//! the record iterator and the transaction filter must neither panic nor contradict each other.
+//! Treats arbitrary bytes as the `records` field of a Fetch response. The header scan, the decoder
+//! with every codec, the record iterator and the transaction filter must neither panic nor
+//! contradict each other.
 
 #![no_main]
 

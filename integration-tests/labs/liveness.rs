@@ -1,8 +1,8 @@
 //! Measures the delivery latency of single records and the cost of an idle consumer.
 //!
-//! Our consumer and the Java client, with both group protocols, read the same records from three nodes, each in its own
-//! process. One producer sends the records one at a time. The lab prints a Markdown table and the
-//! targets, and fails if a target is missed.
+//! Our consumer and the Java client, with both group protocols, read the same records from three
+//! nodes, each in its own process. One producer sends the records one at a time. The lab prints a
+//! Markdown table and the targets, and fails if a target is missed.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ const PARTITIONS: i32 = 3;
 /// The time between two records, which go to the partitions in turn.
 const PERIOD: Duration = Duration::from_millis(10);
 
-/// Measures the latency of single records and the cost of idling, against Apache Kafka or the embedded broker.
+/// Measures the latency of single records and the cost of idling, against Apache Kafka or the
+/// embedded broker.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// Uses the embedded broker instead of Apache Kafka.

@@ -1,4 +1,5 @@
-//! The benchmarks and the soak test. Each lab is a subcommand that prints Markdown, and fails if it misses a target.
+//! The benchmarks and the soak test. Each lab is a subcommand that prints Markdown, and fails if it
+//! misses a target.
 
 #![expect(
     clippy::disallowed_methods,
@@ -28,7 +29,8 @@ use anyhow::Result;
 use clap::Parser;
 use serde::{Deserialize, Serialize};
 
-/// Measures this client, mostly beside other clients. The features `real-kafka`, `peers-lab` and `scale-lab` select the labs.
+/// Measures this client, mostly beside other clients. The features `real-kafka`, `peers-lab` and
+/// `scale-lab` select the labs.
 #[derive(Debug, Parser)]
 enum Lab {
     #[cfg(feature = "scale-lab")]
@@ -50,7 +52,8 @@ enum Lab {
     Child { task: String },
 }
 
-/// Our client in a process of its own, so that the CPU time and memory of that process are the client's alone.
+/// Our client in a process of its own, so that the CPU time and memory of that process are the
+/// client's alone.
 #[derive(Serialize, Deserialize)]
 enum Child {
     /// A task, and the bootstrap servers.

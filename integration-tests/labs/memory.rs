@@ -1,6 +1,6 @@
-//! Measures a consumer's resident memory (KIP-81) in its own process, with an application that does not keep up. The
-//! cases vary the budget, the record size and the compression. It prints a Markdown table, and fails if memory exceeds
-//! its bound.
+//! Measures a consumer's resident memory (KIP-81) in its own process, with an application that does
+//! not keep up. The cases vary the budget, the record size and the compression. It prints a
+//! Markdown table, and fails if memory exceeds its bound.
 
 use anyhow::Result;
 use clap::Args;
@@ -13,7 +13,8 @@ mod source;
 
 use case::Extent;
 
-/// Measures the memory of consumers with `buffer.memory` of 1, 8 and 64 MiB, beside the Java client.
+/// Measures the memory of consumers with `buffer.memory` of 1, 8 and 64 MiB, beside the Java
+/// client.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// Fewer cases, and shorter stops: under two minutes.

@@ -4,7 +4,8 @@
 use anyhow::{Result, ensure};
 use serde::{Deserialize, Serialize};
 
-/// The fields are documented in `peers/contract/src/lib.rs`. A client may omit those that its lab does not read.
+/// The fields are documented in `peers/contract/src/lib.rs`. A client may omit those that its lab
+/// does not read.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 pub(crate) struct Pass {
     #[serde(default)]

@@ -1,8 +1,8 @@
-//! Compares our consumer with other clients. They take turns reading the same topics from the same Apache Kafka broker,
-//! and are measured in the same way.
+//! Compares our consumer with other clients. They take turns reading the same topics from the same
+//! Apache Kafka broker, and are measured in the same way.
 //!
-//! It prints tables and the targets, and fails if a target is missed or a client did not read exactly the produced
-//! records.
+//! It prints tables and the targets, and fails if a target is missed or a client did not read
+//! exactly the produced records.
 
 use std::path::PathBuf;
 
@@ -34,14 +34,16 @@ use programs::Programs;
 use setup::Setup;
 use topic::{TOPICS, Topic};
 
-/// Compares consumers on Apache Kafka. It takes about 20 minutes and needs an otherwise idle machine.
+/// Compares consumers on Apache Kafka. It takes about 20 minutes and needs an otherwise idle
+/// machine.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// Runs a smoke test of a few minutes, with small topics, one round and fewer passes. Its numbers are not
-    /// meaningful.
+    /// Runs a smoke test of a few minutes, with small topics, one round and fewer passes. Its
+    /// numbers are not meaningful.
     #[arg(long)]
     short: bool,
-    /// The production suite instead of large batches: one-record batches, TLS, many partitions, commits and the log end.
+    /// The production suite instead of large batches: one-record batches, TLS, many partitions,
+    /// commits and the log end.
     #[arg(long)]
     production: bool,
     /// Compares the producers instead, in these workloads or in all that need one broker.
@@ -67,8 +69,8 @@ pub(crate) struct Arguments {
     /// Only these clients.
     #[arg(long, value_delimiter = ',', value_parser = peer)]
     peers: Vec<&'static Peer>,
-    /// The folder for the results. Without this option, a complete run updates the published results and the
-    /// documentation.
+    /// The folder for the results. Without this option, a complete run updates the published
+    /// results and the documentation.
     #[arg(long)]
     out: Option<PathBuf>,
     /// Regenerates the tables and the chart from the recorded runs, without measuring.
@@ -180,7 +182,8 @@ fn measure(arguments: &Arguments, folder: &std::path::Path) -> Result<Measured> 
             topic.records,
             topic.log / 1e6
         );
-        // The first client would otherwise read from a broker whose code for this workload is not compiled yet.
+        // The first client would otherwise read from a broker whose code for this workload is not
+        // compiled yet.
         let floor = peers.iter().find(|peer| peer.name == peer::FLOOR);
         if let Some(floor) = floor.filter(|it| it.properties(topic.topic.workload).is_some()) {
             run::run(&kafka, &programs, (floor, &topic), (0, true))?;

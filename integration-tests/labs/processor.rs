@@ -1,5 +1,5 @@
-//! Benchmarks the processor on one partition of Apache Kafka, in key order. Each measurement has its own process and group.
-//! Prints Markdown tables, and fails if a target is missed.
+//! Benchmarks the processor on one partition of Apache Kafka, in key order. Each measurement has
+//! its own process and group. Prints Markdown tables, and fails if a target is missed.
 
 #[cfg(feature = "avro-lab")]
 mod avro;
@@ -30,7 +30,8 @@ pub(crate) struct Arguments {
     /// The records in each topic.
     #[arg(long, default_value_t = 3_000_000)]
     records: u64,
-    /// The unmeasured start of a run; at most a fifth of the records, or half of them for Avro orders.
+    /// The unmeasured start of a run; at most a fifth of the records, or half of them for Avro
+    /// orders.
     #[arg(long, default_value_t = 8_000)]
     warmup_ms: u64,
     /// The measured part of a run, unless the records end earlier.

@@ -1,4 +1,5 @@
-//! Bounds the cost of many partitions, topics, members, calls and brokers. Each subcommand fails if it exceeds a bound.
+//! Bounds the cost of many partitions, topics, members, calls and brokers. Each subcommand fails if
+//! it exceeds a bound.
 
 use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
@@ -29,7 +30,8 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Part {
     Verdict(verdict::Arguments),
-    /// Checks that no step blocks the actors' thread for more than 50 ms, on 10,000 partitions or 20,000 topics.
+    /// Checks that no step blocks the actors' thread for more than 50 ms, on 10,000 partitions or
+    /// 20,000 topics.
     Steps(Selection),
     #[cfg(feature = "real-kafka")]
     Racks(racks::Arguments),

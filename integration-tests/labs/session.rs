@@ -1,9 +1,10 @@
-//! Measures which clients keep their fetch sessions (KIP-227) when a broker has fewer slots than consumers and the
-//! application spends time on each poll's records.
+//! Measures which clients keep their fetch sessions (KIP-227) when a broker has fewer slots than
+//! consumers and the application spends time on each poll's records.
 //!
-//! Each mode has its own Apache Kafka cluster, and all clusters receive the same records. The measurements come from
-//! the brokers' counters and logs. A broker protects a new session from eviction for 120 s, so a run takes minutes. The
-//! lab prints a Markdown table and the targets for each setting, and fails if a target is missed.
+//! Each mode has its own Apache Kafka cluster, and all clusters receive the same records. The
+//! measurements come from the brokers' counters and logs. A broker protects a new session from
+//! eviction for 120 s, so a run takes minutes. The lab prints a Markdown table and the targets for
+//! each setting, and fails if a target is missed.
 
 use std::thread;
 use std::time::Duration;
@@ -34,16 +35,16 @@ pub(crate) struct Arguments {
     /// The settings to run, in order.
     #[arg(value_enum, ignore_case = true, default_value = "c")]
     settings: Vec<Setting>,
-    /// The modes, which run concurrently: ours by the policy's name (read-ahead, omit, stop, max-bytes-1, skip-node),
-    /// Java's as classic-4.4.0, async-4.4.0 and async-3.9.1.
+    /// The modes, which run concurrently: ours by the policy's name (read-ahead, omit, stop,
+    /// max-bytes-1, skip-node), Java's as classic-4.4.0, async-4.4.0 and async-3.9.1.
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "read-ahead,omit,classic-4.4.0,async-4.4.0"
     )]
     modes: Vec<Mode>,
-    /// Measures for 35 s (85 s for `f`; `c` and `d` are not shortened). There are fewer evictions then, and their
-    /// initial burst weighs more.
+    /// Measures for 35 s (85 s for `f`; `c` and `d` are not shortened). There are fewer evictions
+    /// then, and their initial burst weighs more.
     #[arg(long, conflicts_with = "measure")]
     short: bool,
     /// Overrides the seconds before the measurement starts.
@@ -58,11 +59,12 @@ pub(crate) struct Arguments {
     /// The number of short-lived Java consumers that compete for session slots.
     #[arg(long, default_value_t = 4)]
     newcomers: u32,
-    /// Overrides each broker's `max.incremental.fetch.session.cache.slots`. Use a multiple of 8, the number of cache
-    /// shards.
+    /// Overrides each broker's `max.incremental.fetch.session.cache.slots`. Use a multiple of 8,
+    /// the number of cache shards.
     #[arg(long)]
     slots: Option<u32>,
-    /// The number of concurrent runs of each setting. The table shows the medians, and each run must meet the targets.
+    /// The number of concurrent runs of each setting. The table shows the medians, and each run
+    /// must meet the targets.
     #[arg(long, default_value_t = 1)]
     runs: usize,
 }

@@ -1,13 +1,15 @@
 //! Checks that long-running members lose no record, repeat no exactly-once output, and do not grow.
 //!
-//! Five groups read one steady stream from three Apache Kafka brokers over TLS: consumers that seek and pause, a
-//! processor, a sink, partition streams, and an exactly-once pipeline. Brokers restart, leaders and coordinators move,
-//! and guests join each group and then leave or are killed. The lasting members are sampled at intervals. At the end,
-//! the groups' results are compared with the topic as the Java consumer reads it.
+//! Five groups read one steady stream from three Apache Kafka brokers over TLS: consumers that seek
+//! and pause, a processor, a sink, partition streams, and an exactly-once pipeline. Brokers
+//! restart, leaders and coordinators move, and guests join each group and then leave or are killed.
+//! The lasting members are sampled at intervals. At the end, the groups' results are compared with
+//! the topic as the Java consumer reads it.
 //!
-//! The groups read about 250 records/s. The processor and the streams use the other group protocol than `--protocol`. A
-//! broker is stopped or killed every three minutes, and a leader or a coordinator moves every 10 s. Every 8 s a guest
-//! joins one of the groups, leaves it or is killed. The controller keeps running.
+//! The groups read about 250 records/s. The processor and the streams use the other group protocol
+//! than `--protocol`. A broker is stopped or killed every three minutes, and a leader or a
+//! coordinator moves every 10 s. Every 8 s a guest joins one of the groups, leaves it or is killed.
+//! The controller keeps running.
 //!
 //! | check | rule |
 //! |---|---|
@@ -18,8 +20,8 @@
 //! | growth | after the first third, a lasting member's memory grows by at most 16 MiB per hour. Its live allocations, lag, descriptors, threads, tasks and actor response time stay flat |
 //! | limit | its heap never exceeds `buffer.memory` by more than 2 MiB |
 //!
-//! `.ci/soak` adds the example [`service`] and its database, at a round trip of 20 ms from the same brokers. With
-//! `--service-only`, the five groups do not run, and the controller restarts too.
+//! `.ci/soak` adds the example [`service`] and its database, at a round trip of 20 ms from the same
+//! brokers. With `--service-only`, the five groups do not run, and the controller restarts too.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -39,7 +41,8 @@ mod service;
 mod telemetry;
 mod verdict;
 
-/// Runs members of five kinds on Apache Kafka under faults, and checks their results and resource use.
+/// Runs members of five kinds on Apache Kafka under faults, and checks their results and resource
+/// use.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// The length of the run.
@@ -51,11 +54,12 @@ pub(crate) struct Arguments {
     /// Seconds between two restarts of a broker.
     #[arg(long, default_value_t = 180)]
     restart: u64,
-    /// `group.protocol` of the consumers, the sink, the pipeline and the service. The processor and the streams use the
-    /// other one.
+    /// `group.protocol` of the consumers, the sink, the pipeline and the service. The processor and
+    /// the streams use the other one.
     #[arg(long, default_value = "consumer")]
     protocol: member::Protocol,
-    /// Also runs this build of `examples/order-service`. `.ci/soak` sets this option, and starts PostgreSQL.
+    /// Also runs this build of `examples/order-service`. `.ci/soak` sets this option, and starts
+    /// PostgreSQL.
     #[arg(long, value_name = "PROGRAM")]
     service: Option<PathBuf>,
     /// Omits the five groups, which need the most CPU time.

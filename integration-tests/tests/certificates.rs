@@ -1,4 +1,5 @@
-//! Runs the consumer's certificate cases against Apache Kafka, with this client and with the Java client.
+//! Runs the consumer's certificate cases against Apache Kafka, with this client and with the Java
+//! client.
 
 #[path = "../../consumer-app/tests/certificates/cases.rs"]
 mod cases;

@@ -1,5 +1,6 @@
-//! Runs our consumers against three Apache Kafka brokers that are killed, frozen and cut off while leaders move and
-//! producers keep writing. No record may be lost, and a pipeline may write no output twice.
+//! Runs our consumers against three Apache Kafka brokers that are killed, frozen and cut off while
+//! leaders move and producers keep writing. No record may be lost, and a pipeline may write no
+//! output twice.
 
 #![expect(
     clippy::disallowed_methods,

@@ -1,4 +1,5 @@
-//! `Check` against Apache Kafka with an authorizer. A consumer with the same settings confirms each verdict on ACLs.
+//! `Check` against Apache Kafka with an authorizer. A consumer with the same settings confirms each
+//! verdict on ACLs.
 
 use std::time::Duration;
 

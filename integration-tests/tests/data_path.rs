@@ -1,5 +1,5 @@
-//! Compares the records that our consumer reads from Apache Kafka with those that the producer wrote and the Java
-//! consumer reads. Also counts the requests and bytes that this takes.
+//! Compares the records that our consumer reads from Apache Kafka with those that the producer
+//! wrote and the Java consumer reads. Also counts the requests and bytes that this takes.
 
 #![expect(
     clippy::disallowed_methods,

@@ -1,4 +1,5 @@
-//! Codecs, transactions, classic groups, SASL, dead letters and pipelines on older brokers, and the errors for settings that they do not support.
+//! Codecs, transactions, classic groups, SASL, dead letters and pipelines on older brokers, and the
+//! errors for settings that they do not support.
 
 #[path = "older_brokers/admin.rs"]
 mod admin;
@@ -170,7 +171,8 @@ async fn reads_committed_records_over_sasl(kafka: &Cluster) -> Result<()> {
     Ok(consumer.close(LIMIT).await?)
 }
 
-/// A second member continues where the first committed. The setting's value also names the topic and the group.
+/// A second member continues where the first committed. The setting's value also names the topic
+/// and the group.
 async fn resumes(kafka: &Cluster, (key, value): (&str, &str)) -> Result<()> {
     kafka.create_topic(value, 1, 1, &[])?;
     kafka.produce(ProduceSpec::new(value, 10))?;

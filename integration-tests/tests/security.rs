@@ -1,4 +1,5 @@
-//! Encrypted and authenticated connections to Apache Kafka: each SASL mechanism, mTLS and re-authentication.
+//! Encrypted and authenticated connections to Apache Kafka: each SASL mechanism, mTLS and
+//! re-authentication.
 
 #[path = "security/publishing.rs"]
 mod publishing;
@@ -14,8 +15,8 @@ use test_broker::tls::{Authority, Certificate, Validity};
 use tokio::time::Instant;
 
 const PASSWORD: &str = "p\"w;d,=x";
-/// The value of `connections.max.reauth.ms` on the listener `SECURE`. A broker re-authenticates a connection at most
-/// once per second.
+/// The value of `connections.max.reauth.ms` on the listener `SECURE`. A broker re-authenticates a
+/// connection at most once per second.
 const LIFETIME: Duration = Duration::from_secs(2);
 
 static KAFKA: LazyLock<Secured> =
@@ -100,7 +101,8 @@ impl Secured {
     }
 }
 
-/// Issues unsigned tokens that last a minute. A broker accepts them unless it is configured to verify signatures.
+/// Issues unsigned tokens that last a minute. A broker accepts them unless it is configured to
+/// verify signatures.
 struct Unsigned;
 
 impl TokenSource for Unsigned {

@@ -1,7 +1,7 @@
 //! Amazon MSK IAM over OAUTHBEARER. The token is a URL presigned with Signature Version 4.
 //!
-//! AWS's signers for other languages also use OAUTHBEARER. That avoids a second mechanism, which no local broker could
-//! test.
+//! AWS's signers for other languages also use OAUTHBEARER. That avoids a second mechanism, which no
+//! local broker could test.
 
 mod failure;
 mod region;

@@ -1,8 +1,8 @@
 //! One token for all connections, refreshed in the background.
 //!
-//! Fetching on demand would put the provider's latency into re-authentication, and a connection timeout would cancel
-//! the request. A token is dropped shortly before it expires, so that an outage of the provider appears as a retriable
-//! error and not as rejected credentials.
+//! Fetching on demand would put the provider's latency into re-authentication, and a connection
+//! timeout would cancel the request. A token is dropped shortly before it expires, so that an
+//! outage of the provider appears as a retriable error and not as rejected credentials.
 
 #[cfg(test)]
 mod tests;
@@ -26,8 +26,8 @@ const REPLACEABLE_AFTER: Duration = Duration::from_secs(10);
 
 /// A [`TokenSource`] that caches the tokens of a [`Provider`].
 ///
-/// The first request starts a refresh task on the current Tokio runtime; dropping the cache stops it. While refreshes fail, the
-/// cached token is used until it expires.
+/// The first request starts a refresh task on the current Tokio runtime; dropping the cache stops
+/// it. While refreshes fail, the cached token is used until it expires.
 pub struct TokenCache {
     refresher: Refresher,
     task: Mutex<Option<JoinHandle<()>>>,
@@ -47,7 +47,8 @@ impl TokenCache {
         }
     }
 
-    /// Sends a SASL extension with every token. Returns `None` if [`Token::with_extension`] rejects it.
+    /// Sends a SASL extension with every token. Returns `None` if [`Token::with_extension`] rejects
+    /// it.
     pub fn with_extension(mut self, name: &str, value: &str) -> Option<Self> {
         Token::new("probe")?.with_extension(name, value)?;
         self.refresher

@@ -1,4 +1,5 @@
-//! Google Cloud Managed Service for Apache Kafka. The token has the shape of a JWT, with an access token as its signature.
+//! Google Cloud Managed Service for Apache Kafka. The token has the shape of a JWT, with an access
+//! token as its signature.
 
 mod key_file;
 #[cfg(test)]
@@ -21,11 +22,13 @@ use crate::{FetchError, FetchFuture, Issued, Provider};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 const PRINCIPAL_VARIABLE: &str = "GOOGLE_MANAGED_KAFKA_AUTH_PRINCIPAL";
-/// The SDK does not expose an access token's expiry, but refreshes the token four minutes before it.
+/// The SDK does not expose an access token's expiry, but refreshes the token four minutes before
+/// it.
 const SDK_LIFETIME: Duration = Duration::from_secs(180);
 
-/// Issues tokens from Application Default Credentials. The principal is `GOOGLE_MANAGED_KAFKA_AUTH_PRINCIPAL` if that is set,
-/// and otherwise the service account's address.
+/// Issues tokens from Application Default Credentials. The principal is
+/// `GOOGLE_MANAGED_KAFKA_AUTH_PRINCIPAL` if that is set, and otherwise the service account's
+/// address.
 #[derive(Default)]
 pub struct Google {
     account: Mutex<Option<Account>>,

@@ -2,8 +2,8 @@
 //!
 //! The library blocks on files, DNS and the KDC, so every step runs on tokio's blocking pool.
 //!
-//! That library makes `krb5.conf` and ticket caches work as they do for other programs. One `unsafe` function calls
-//! `gss_acquire_cred_from`, which libgssapi lacks.
+//! That library makes `krb5.conf` and ticket caches work as they do for other programs. One
+//! `unsafe` function calls `gss_acquire_cred_from`, which libgssapi lacks.
 
 mod error;
 mod exchange;
@@ -20,10 +20,11 @@ use self::exchange::Exchange;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TicketSource {
-    /// A ticket cache that `kinit` or an agent keeps current; `None` for the default (`KRB5CCNAME`).
+    /// A ticket cache that `kinit` or an agent keeps current; `None` for the default
+    /// (`KRB5CCNAME`).
     Cache(Option<String>),
-    /// A keytab; `None` for the default client keytab (`KRB5_CLIENT_KTNAME`). Tickets stay in memory, and the library replaces them
-    /// after half their lifetime.
+    /// A keytab; `None` for the default client keytab (`KRB5_CLIENT_KTNAME`). Tickets stay in
+    /// memory, and the library replaces them after half their lifetime.
     Keytab(Option<String>),
 }
 
@@ -34,7 +35,8 @@ pub struct Kerberos {
     principal: Option<String>,
     source: TicketSource,
     fallback: Option<TicketSource>,
-    /// Serializes KDC requests: connections share one login, and an unresponsive KDC blocks only one thread.
+    /// Serializes KDC requests: connections share one login, and an unresponsive KDC blocks only
+    /// one thread.
     kdc: Arc<Mutex<()>>,
 }
 

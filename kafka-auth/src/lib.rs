@@ -1,7 +1,7 @@
 //! Authentication providers for Kafka clients: OIDC, AWS MSK IAM, Google and Kerberos.
 //!
-//! Each provider has a Cargo feature. A [`Provider`] fetches one OAUTHBEARER token; a [`TokenCache`] shares it between
-//! connections and refreshes it before it expires.
+//! Each provider has a Cargo feature. A [`Provider`] fetches one OAUTHBEARER token; a
+//! [`TokenCache`] shares it between connections and refreshes it before it expires.
 
 #[cfg(feature = "aws-msk-iam")]
 pub mod aws;

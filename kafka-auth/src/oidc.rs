@@ -14,7 +14,8 @@ pub(crate) use response::Granted;
 
 use crate::{FetchError, FetchFuture, Issued, Provider};
 
-/// Loads a value for each token request, so that renewed files take effect. May block. Errors must not contain secrets.
+/// Loads a value for each token request, so that renewed files take effect. May block. Errors must
+/// not contain secrets.
 pub type Loader<T> = Arc<dyn Fn() -> Result<T, String> + Send + Sync>;
 
 /// An access token that another process supplies, such as a Kubernetes service account token.

@@ -48,8 +48,9 @@ pub enum FetchError {
     /// The provider rejected the credentials. Not retriable.
     #[error("{0}")]
     Denied(String),
-    /// An unexpected response or an unreadable file. Before the first token it indicates a wrong setting and is not retriable.
-    /// Later it is retriable: a gateway may return 404 while the provider restarts.
+    /// An unexpected response or an unreadable file. Before the first token it indicates a wrong
+    /// setting and is not retriable. Later it is retriable: a gateway may return 404 while the
+    /// provider restarts.
     #[error("{0}")]
     Invalid(String),
 }

@@ -10,7 +10,8 @@ pub struct RefreshPolicy {
     pub window_factor: f64,
     /// Maximum jitter added to the factor.
     pub window_jitter: f64,
-    /// Minimum time before a refresh. This and `buffer` are ignored if their sum exceeds the lifetime.
+    /// Minimum time before a refresh. This and `buffer` are ignored if their sum exceeds the
+    /// lifetime.
     pub min_period: Duration,
     /// Minimum time between the refresh and the expiry.
     pub buffer: Duration,
@@ -58,7 +59,8 @@ impl RefreshPolicy {
     }
 }
 
-/// A token is withdrawn shortly before its expiry. If it expired in transit, the broker's rejection would not be retriable.
+/// A token is withdrawn shortly before its expiry. If it expired in transit, the broker's rejection
+/// would not be retriable.
 pub(crate) fn usable_for(lifetime: Duration) -> Duration {
     lifetime - (lifetime / 10).min(Duration::from_secs(5))
 }

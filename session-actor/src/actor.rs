@@ -1,7 +1,8 @@
-//! The shell around [`SessionMachine`] for one lane. It passes socket and mailbox events to the machine and performs its effects.
+//! The shell around [`SessionMachine`] for one lane. It passes socket and mailbox events to the
+//! machine and performs its effects.
 //!
-//! Reads and writes are futures of the actor. A read is outstanding even on an idle connection, so that the lane notices when the
-//! broker closes it. At most one write is outstanding.
+//! Reads and writes are futures of the actor. A read is outstanding even on an idle connection, so
+//! that the lane notices when the broker closes it. At most one write is outstanding.
 
 mod authentication;
 mod closing;
@@ -46,8 +47,8 @@ pub struct LaneOptions {
     pub fetch_min_bytes: i32,
     /// `isolation.level`.
     pub isolation_level: IsolationLevel,
-    /// `socket.connection.setup.timeout.ms`: the time limit for opening a connection, including the initial ApiVersions
-    /// exchange.
+    /// `socket.connection.setup.timeout.ms`: the time limit for opening a connection, including the
+    /// initial ApiVersions exchange.
     pub setup_timeout: Duration,
     /// Opens the connections to brokers, including TLS and SASL if they are configured.
     pub connector: Arc<dyn Connect>,
@@ -63,8 +64,8 @@ pub struct LaneOptions {
 pub struct LaneNeighbours {
     /// The buffer's address, to which the lane sends the result of each granted Fetch request.
     pub done: Recipient<FetchDone>,
-    /// The buffer's address, at which the lane requests more memory when a response is larger than the bytes reserved
-    /// for it.
+    /// The buffer's address, at which the lane requests more memory when a response is larger than
+    /// the bytes reserved for it.
     pub need_memory: Recipient<NeedMemory>,
     /// The planner's address, which the lane notifies when it can take its next request.
     pub idle: Recipient<LaneIdle>,
@@ -72,11 +73,14 @@ pub struct LaneNeighbours {
     pub unavailable: Recipient<LaneUnavailable>,
     /// The planner's address, which is notified when the lane's actor stops unexpectedly.
     pub lost: Recipient<LaneLost>,
-    /// The metadata actor's address, at which the lane requests a refresh when leaders or topic ids may have changed.
+    /// The metadata actor's address, at which the lane requests a refresh when leaders or topic ids
+    /// may have changed.
     pub refresh: Recipient<RefreshMetadata>,
-    /// The metadata actor's address, to which the lane sends the new leaders that a Fetch response reports (KIP-951).
+    /// The metadata actor's address, to which the lane sends the new leaders that a Fetch response
+    /// reports (KIP-951).
     pub leaders: Recipient<LeadersTold>,
-    /// The metadata actor's address, to which the lane reports each new connection and each failure.
+    /// The metadata actor's address, to which the lane reports each new connection and each
+    /// failure.
     pub reached: Recipient<NodeReached>,
 }
 
@@ -92,20 +96,22 @@ pub struct SessionActor {
     machine: SessionMachine,
     decoder: FetchDecoder,
     spare_partitions: Spare<AnswerPartition<FetchedRecords>>,
-    /// The ticket of the Fetch request in flight. It is `None` when no request is in flight, and during a touch, which
-    /// needs no ticket.
+    /// The ticket of the Fetch request in flight. It is `None` when no request is in flight, and
+    /// during a touch, which needs no ticket.
     ticket: Option<Ticket>,
     link: Option<Link>,
     is_connecting: bool,
     silence: Silence,
     effects: Vec<Effect<FetchedRecords>>,
     alarm: Alarm,
-    /// The connection error that the state machine is currently handling. The machine receives only a reason text, so
-    /// the actor keeps the error for the log and for its report to the metadata actor.
+    /// The connection error that the state machine is currently handling. The machine receives only
+    /// a reason text, so the actor keeps the error for the log and for its report to the metadata
+    /// actor.
     error: Option<WireError>,
     /// Whether a failure was logged since the last successful connection.
     warned: bool,
-    /// Notifies the planner if the actor stops for any reason other than [`CloseLane`](crate::messages::CloseLane).
+    /// Notifies the planner if the actor stops for any reason other than
+    /// [`CloseLane`](crate::messages::CloseLane).
     watch: LaneLossGuard,
     closing: Option<Closing>,
     is_consumer_closing: Box<dyn Fn() -> bool + Send + Sync>,
@@ -130,7 +136,8 @@ impl Drop for LaneLossGuard {
 }
 
 impl SessionActor {
-    /// Creates an idle lane to the broker `peer`. The lane connects only when it has its first request to send.
+    /// Creates an idle lane to the broker `peer`. The lane connects only when it has its first
+    /// request to send.
     pub fn new(
         node: NodeId,
         lane: Lane,
@@ -174,7 +181,8 @@ impl SessionActor {
         }
     }
 
-    /// Starts the actor, which connects without waiting for its first request. If that fails, the request makes another attempt.
+    /// Starts the actor, which connects without waiting for its first request. If that fails, the
+    /// request makes another attempt.
     #[doc(hidden)]
     pub fn start_connecting(mut self) -> Addr<Self> {
         Self::create(|ctx| {
@@ -183,7 +191,8 @@ impl SessionActor {
         })
     }
 
-    /// Keeps the lane's close from waiting for a long poll, once `is_consumer_closing` returns `true`.
+    /// Keeps the lane's close from waiting for a long poll, once `is_consumer_closing` returns
+    /// `true`.
     #[doc(hidden)]
     #[must_use]
     pub fn closing_promptly(
@@ -201,9 +210,9 @@ impl SessionActor {
         self
     }
 
-    /// Makes the lane notify `recipient` once its Fetch requests have kept failing for `interval`, and again after each
-    /// further `interval`. `max_backoff` is the longest backoff between two retries. The lane uses it to recognize when
-    /// a failed request is no longer being retried.
+    /// Makes the lane notify `recipient` once its Fetch requests have kept failing for `interval`,
+    /// and again after each further `interval`. `max_backoff` is the longest backoff between two
+    /// retries. The lane uses it to recognize when a failed request is no longer being retried.
     #[must_use]
     pub fn reporting_stalls(
         mut self,
@@ -216,8 +225,9 @@ impl SessionActor {
         self
     }
 
-    /// Calls `event` on `Stalls`, which tracks how long Fetch requests have been failing. If `event` returns a report
-    /// of a failure or a recovery, the report is sent to the metadata actor.
+    /// Calls `event` on `Stalls`, which tracks how long Fetch requests have been failing. If
+    /// `event` returns a report of a failure or a recovery, the report is sent to the metadata
+    /// actor.
     fn detect_stall(&mut self, event: impl FnOnce(&mut Stalls, Instant) -> Option<FetchStalled>) {
         if let Some((stalls, recipient)) = &mut self.stalls
             && let Some(report) = event(stalls, actor_kit::now())
@@ -239,7 +249,8 @@ impl SessionActor {
         }
     }
 
-    /// Records an accepted response in `Stalls`, and reports recoveries and stalled partitions to the metadata actor.
+    /// Records an accepted response in `Stalls`, and reports recoveries and stalled partitions to
+    /// the metadata actor.
     fn track_response(&mut self, now: Instant, replies: &[PartitionReply<FetchedRecords>]) {
         let Some((stalls, recipient)) = &mut self.stalls else {
             return;
@@ -374,10 +385,12 @@ impl SessionActor {
         self.error = None;
     }
 
-    /// Records a failed request in `Stalls`, which tracks how long requests have been failing, and reports it to the
-    /// metadata actor. Only the first failure since the lane last connected is logged as a warning.
+    /// Records a failed request in `Stalls`, which tracks how long requests have been failing, and
+    /// reports it to the metadata actor. Only the first failure since the lane last connected is
+    /// logged as a warning.
     fn report_failure(&mut self) {
-        // If no connection error was stored, the failure is a timeout that the state machine detected.
+        // If no connection error was stored, the failure is a timeout that the state machine
+        // detected.
         let error = self.error.take().unwrap_or_else(|| WireError::Timeout {
             peer: self.peer.clone(),
             what: "Fetch",
@@ -385,8 +398,8 @@ impl SessionActor {
         });
         self.detect_stall(|stalls, now| stalls.failed(now, error.clone()));
         let is_first = !std::mem::replace(&mut self.warned, true);
-        // The lane does not log a failure to connect, because the metadata actor logs it once for all connections to
-        // that broker.
+        // The lane does not log a failure to connect, because the metadata actor logs it once for
+        // all connections to that broker.
         if is_first && !matches!(error, WireError::Connect { .. }) {
             warn!(lane = %self.lane, %error, "Fetch failed; retrying with backoff");
         }

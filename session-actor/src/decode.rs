@@ -1,4 +1,5 @@
-//! Decodes a Fetch response into an [`Answer`] for the machine. Of the records, it reads only the batch headers.
+//! Decodes a Fetch response into an [`Answer`] for the machine. Of the records, it reads only the
+//! batch headers.
 
 use std::time::Duration;
 
@@ -15,12 +16,13 @@ use record_batch::AbortedTransaction;
 use crate::fetch_session::FetchSession;
 use crate::machine::{Answer, AnswerPartition};
 
-/// How many partitions beyond the requested number are decoded from a Fetch response. Only a faulty broker returns
-/// extra partitions; decoding a few lets the fetch session detect them and reject the response.
+/// How many partitions beyond the requested number are decoded from a Fetch response. Only a faulty
+/// broker returns extra partitions; decoding a few lets the fetch session detect them and reject
+/// the response.
 const SLACK: usize = 16;
 
-/// Decodes a response whose correlation id has been removed. The records remain slices of `body`. Large truncated
-/// batches are appended to `truncated`.
+/// Decodes a response whose correlation id has been removed. The records remain slices of `body`.
+/// Large truncated batches are appended to `truncated`.
 pub(crate) fn decode(
     decoder: &mut FetchDecoder,
     version: i16,
@@ -65,8 +67,8 @@ pub(crate) fn decode(
     })
 }
 
-/// Returns the new leader that a Fetch response names for a partition with a leader error, with that leader's address
-/// if the response includes it (KIP-951).
+/// Returns the new leader that a Fetch response names for a partition with a leader error, with
+/// that leader's address if the response includes it (KIP-951).
 fn new_leader(
     response: FetchResponse<'_>,
     part: &Partition<'_>,

@@ -1,22 +1,26 @@
-//! The client side of an incremental fetch session (KIP-227), as a state machine without clock or I/O. It computes what each
-//! request must list so that the broker's cached partitions equal the granted ones.
+//! The client side of an incremental fetch session (KIP-227), as a state machine without clock or
+//! I/O. It computes what each request must list so that the broker's cached partitions equal the
+//! granted ones.
 //!
-//! When an incremental request omits a partition of the session, the broker still fetches it, *at the offset last sent*
-//! (measured on Kafka 4.4). A request therefore removes from the session every partition that the grant lacks, and
-//! lists every partition whose offset, leader epoch or byte limit has changed.
+//! When an incremental request omits a partition of the session, the broker still fetches it, *at
+//! the offset last sent* (measured on Kafka 4.4). A request therefore removes from the session
+//! every partition that the grant lacks, and lists every partition whose offset, leader epoch or
+//! byte limit has changed.
 //!
 //! # Inputs and outputs
 //!
-//! [`build`](FetchSession::build), [`touch`](FetchSession::touch) and [`close`](FetchSession::close) return the [`Plan`] of a
-//! request. [`receive`](FetchSession::receive) takes its response and returns a [`Verdict`].
+//! [`build`](FetchSession::build), [`touch`](FetchSession::touch) and
+//! [`close`](FetchSession::close) return the [`Plan`] of a request.
+//! [`receive`](FetchSession::receive) takes its response and returns a [`Verdict`].
 //!
 //! # The caller must
 //!
-//! - Send each planned request, and report its outcome before planning the next one: with `receive`,
-//!   [`lost`](FetchSession::lost) or [`skipped`](FetchSession::skipped). Only `close` may be called at any time.
+//! - Send each planned request, and report its outcome before planning the next one: with
+//!   `receive`, [`lost`](FetchSession::lost) or [`skipped`](FetchSession::skipped). Only `close`
+//!   may be called at any time.
 //! - Discard all of a rejected response.
-//! - After an accepted response, pass its watermarks to [`observe`](FetchSession::observe), then send the buffer the
-//!   watermarks that [`untold`](FetchSession::untold) returns.
+//! - After an accepted response, pass its watermarks to [`observe`](FetchSession::observe), then
+//!   send the buffer the watermarks that [`untold`](FetchSession::untold) returns.
 
 mod build;
 mod plan;
@@ -44,8 +48,9 @@ const INITIAL_EPOCH: i32 = 0;
 /// The session epoch of a sessionless request, and of the request that closes a session.
 const FINAL_EPOCH: i32 = -1;
 
-/// The backoff before a fetch session is requested again from a broker whose session cache was full. The Java client
-/// retries with every fetch, which makes the broker search for a session to evict each time; franz-go never retries.
+/// The backoff before a fetch session is requested again from a broker whose session cache was
+/// full. The Java client retries with every fetch, which makes the broker search for a session to
+/// evict each time; franz-go never retries.
 const REFUSED: Backoff = Backoff {
     base: Duration::from_secs(1),
     max: Duration::from_secs(60),
@@ -53,8 +58,8 @@ const REFUSED: Backoff = Backoff {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum NextFetch {
-    /// The next request is a full Fetch request, which lists every partition. If `closes` is not 0, the request also
-    /// closes the earlier session with that id.
+    /// The next request is a full Fetch request, which lists every partition. If `closes` is not 0,
+    /// the request also closes the earlier session with that id.
     Full { closes: i32 },
     /// An incremental request, which lists only the changes.
     Incremental { id: i32, epoch: i32 },
@@ -64,8 +69,8 @@ enum NextFetch {
 struct Entry {
     located: Located,
     sent: Sent,
-    /// The fetch offset that the buffer granted. For a parked partition, the request may carry the high watermark or
-    /// last stable offset instead; see [`Entry::parking`].
+    /// The fetch offset that the buffer granted. For a parked partition, the request may carry the
+    /// high watermark or last stable offset instead; see [`Entry::parking`].
     granted: i64,
     /// The fetch epoch under which the current request fetches the partition.
     epoch: FetchEpoch,
@@ -73,8 +78,9 @@ struct Entry {
     parked: bool,
     watermarks: Watermarks,
     isolation: IsolationLevel,
-    /// The sequence number of the last request whose grant included this partition. It identifies the partitions that a
-    /// new grant omits: they keep an older number, and are then removed from the session.
+    /// The sequence number of the last request whose grant included this partition. It identifies
+    /// the partitions that a new grant omits: they keep an older number, and are then removed from
+    /// the session.
     request: Derived<u64>,
     /// The sequence number of the last response that included the partition.
     response: u64,
@@ -90,44 +96,50 @@ pub struct FetchSession {
     creates_session: bool,
     /// Whether the session identifies topics by id. This cannot change within a session.
     topic_ids: bool,
-    /// The partitions of the fetch session, indexed by `PartitionId::slot`, the small integer that the buffer gives
-    /// each assigned partition.
+    /// The partitions of the fetch session, indexed by `PartitionId::slot`, the small integer that
+    /// the buffer gives each assigned partition.
     entries: Vec<Option<Entry>>,
     /// The number of partitions in the fetch session.
     len: usize,
-    /// The lookup table for the partitions in a Fetch response. It maps a topic id or name, and then a partition index,
-    /// to the `PartitionId`.
+    /// The lookup table for the partitions in a Fetch response. It maps a topic id or name, and
+    /// then a partition index, to the `PartitionId`.
     names: BTreeMap<Box<[u8]>, BTreeMap<i32, PartitionId>>,
     refusals: u32,
     retry_session_at: Option<Instant>,
-    /// Whether the response to a touch was discarded unread. The next request for records must then be a full one, for
-    /// two reasons. An incremental response would not repeat the watermarks that were discarded. The broker has also
-    /// moved the partitions whose records were discarded to the end of the order in which it serves the session.
+    /// Whether the response to a touch was discarded unread. The next request for records must then
+    /// be a full one, for two reasons. An incremental response would not repeat the watermarks that
+    /// were discarded. The broker has also moved the partitions whose records were discarded to the
+    /// end of the order in which it serves the session.
     has_missed_response: bool,
     /// Whether a full response with records has omitted a partition, which Apache Kafka never does.
     broker_omits_partitions: bool,
-    /// The partitions whose cached watermarks the buffer may lack. A partition is added when its fetch epoch changes,
-    /// because the buffer needs the watermarks again under the new epoch. It is also added when it receives watermarks
-    /// while parked, because results for parked partitions are not passed to the buffer.
+    /// The partitions whose cached watermarks the buffer may lack. A partition is added when its
+    /// fetch epoch changes, because the buffer needs the watermarks again under the new epoch. It
+    /// is also added when it receives watermarks while parked, because results for parked
+    /// partitions are not passed to the buffer.
     renewed: Vec<PartitionId>,
-    /// The parked partitions whose fetch offset must be updated in the next request. A parked partition is fetched at
-    /// the end of its log, so that it returns no records, and a response has shown that this end has moved.
+    /// The parked partitions whose fetch offset must be updated in the next request. A parked
+    /// partition is fetched at the end of its log, so that it returns no records, and a response
+    /// has shown that this end has moved.
     misparked: Derived<Vec<PartitionId>>,
-    /// Identifies the grant from which the last request was built. If the next grant lists its differences from that
-    /// one, only those partitions are compared with the session. If this is `None`, all partitions are compared.
+    /// Identifies the grant from which the last request was built. If the next grant lists its
+    /// differences from that one, only those partitions are compared with the session. If this is
+    /// `None`, all partitions are compared.
     base: Derived<Option<Base>>,
     pub(crate) spare_named: Spare<Named>,
     requests: u64,
     responses: u64,
-    /// Enables a deliberate bug for tests: the session does not record the offsets and byte limits that a touch sent.
-    /// The next request then fails to restore the real ones at the broker, which violates invariant I5.
+    /// Enables a deliberate bug for tests: the session does not record the offsets and byte limits
+    /// that a touch sent. The next request then fails to restore the real ones at the broker, which
+    /// violates invariant I5.
     #[cfg(feature = "mutants")]
     forgets_touches: bool,
 }
 
 impl FetchSession {
-    /// Enables a deliberate bug: the session no longer records the offsets and byte limits that a touch sent. The model
-    /// checker in `fetch-actor/tests/explorer` calls this to prove that it detects the bug.
+    /// Enables a deliberate bug: the session no longer records the offsets and byte limits that a
+    /// touch sent. The model checker in `fetch-actor/tests/explorer` calls this to prove that it
+    /// detects the bug.
     #[cfg(feature = "mutants")]
     pub const fn forget_touches(&mut self) {
         self.forgets_touches = true;
@@ -138,7 +150,8 @@ impl FetchSession {
         Self::new(true)
     }
 
-    /// Creates the state for the quick lane, whose requests never create a fetch session at the broker.
+    /// Creates the state for the quick lane, whose requests never create a fetch session at the
+    /// broker.
     pub const fn sessionless() -> Self {
         Self::new(false)
     }
@@ -199,8 +212,9 @@ impl FetchSession {
         }
     }
 
-    /// Returns when the lane will next try to create a fetch session, after the broker refused one. Returns `None` if
-    /// the broker has not refused, or if the request that was just built is that next attempt.
+    /// Returns when the lane will next try to create a fetch session, after the broker refused one.
+    /// Returns `None` if the broker has not refused, or if the request that was just built is that
+    /// next attempt.
     #[doc(alias = "next_session_attempt")]
     pub fn asks_again_at(&self) -> Option<Instant> {
         if self.creates_session {
@@ -209,16 +223,17 @@ impl FetchSession {
         self.retry_session_at
     }
 
-    /// Builds a request that only keeps the fetch session alive: it sets every partition to its high watermark, with a
-    /// byte limit of 0. The next request for records restores the real offsets and limits. Returns `None` if there is
-    /// no session.
+    /// Builds a request that only keeps the fetch session alive: it sets every partition to its
+    /// high watermark, with a byte limit of 0. The next request for records restores the real
+    /// offsets and limits. Returns `None` if there is no session.
     pub fn touch(&mut self) -> Option<Plan> {
         let NextFetch::Incremental { id, epoch } = self.next else {
             return None;
         };
         self.requests += 1;
-        // The touch changes the offsets and byte limits of the whole session. The next request must therefore compare
-        // every partition with its grant, and not only those that changed since the previous grant.
+        // The touch changes the offsets and byte limits of the whole session. The next request must
+        // therefore compare every partition with its grant, and not only those that changed since
+        // the previous grant.
         self.base.0 = None;
         self.misparked.clear();
         let mut named = Vec::new();
@@ -251,8 +266,8 @@ impl FetchSession {
         })
     }
 
-    /// Builds the request that closes the fetch session. Returns `None` if there is no session, for example because it
-    /// was already closed.
+    /// Builds the request that closes the fetch session. Returns `None` if there is no session, for
+    /// example because it was already closed.
     pub fn close(&mut self) -> Option<Plan> {
         let id = match self.next {
             NextFetch::Incremental { id, .. } => id,
@@ -272,8 +287,8 @@ impl FetchSession {
         })
     }
 
-    /// Returns the session's partitions of one topic, by partition index. The decoder uses them to identify the
-    /// partitions in a response.
+    /// Returns the session's partitions of one topic, by partition index. The decoder uses them to
+    /// identify the partitions in a response.
     pub fn topic(&self, key: TopicKey<'_>) -> Option<&BTreeMap<i32, PartitionId>> {
         match key {
             TopicKey::Name(name) => self.names.get(name),
@@ -281,7 +296,8 @@ impl FetchSession {
         }
     }
 
-    /// Returns the fetch epoch under which the current request fetches a partition; `None` if the partition is absent or parked.
+    /// Returns the fetch epoch under which the current request fetches a partition; `None` if the
+    /// partition is absent or parked.
     #[doc(alias = "requested_epoch")]
     pub fn asked(&self, partition: PartitionId) -> Option<FetchEpoch> {
         self.entry(partition)
@@ -289,8 +305,8 @@ impl FetchSession {
             .map(|entry| entry.epoch)
     }
 
-    /// Returns the offset at which the current request fetches a partition, or `None` if the partition is parked or not
-    /// in the session.
+    /// Returns the offset at which the current request fetches a partition, or `None` if the
+    /// partition is parked or not in the session.
     #[doc(alias = "fetch_offset")]
     pub fn asked_offset(&self, partition: PartitionId) -> Option<i64> {
         self.entry(partition)
@@ -298,7 +314,8 @@ impl FetchSession {
             .map(|entry| entry.sent.offset)
     }
 
-    /// Returns the number of partitions in the fetch session, which is the most that a valid response can include.
+    /// Returns the number of partitions in the fetch session, which is the most that a valid
+    /// response can include.
     pub const fn len(&self) -> usize {
         self.len
     }
@@ -323,9 +340,10 @@ impl FetchSession {
         }
     }
 
-    /// Returns the cached watermarks to send to the buffer in addition to the last response. After a partition's fetch
-    /// epoch changes, as by a seek, the buffer needs its watermarks again. An incremental response omits a partition
-    /// whose watermarks are unchanged, so the cached values fill that gap.
+    /// Returns the cached watermarks to send to the buffer in addition to the last response. After
+    /// a partition's fetch epoch changes, as by a seek, the buffer needs its watermarks again. An
+    /// incremental response omits a partition whose watermarks are unchanged, so the cached values
+    /// fill that gap.
     #[doc(alias = "unreported_watermarks")]
     pub fn untold(&mut self) -> Vec<(PartitionId, FetchEpoch, Watermarks)> {
         if self.renewed.is_empty() {
@@ -337,9 +355,9 @@ impl FetchSession {
         let mut unreported = Vec::new();
         for id in renewed {
             match self.entry(id) {
-                // The partition is parked, so its watermarks are not sent to the buffer now. It stays on the list until
-                // this lane fetches it again, because the other lane's request for it may fail and deliver no
-                // watermarks.
+                // The partition is parked, so its watermarks are not sent to the buffer now. It
+                // stays on the list until this lane fetches it again, because the other lane's
+                // request for it may fail and deliver no watermarks.
                 Some(entry) if entry.parked => self.renewed.push(id),
                 Some(entry) if entry.response != self.responses && entry.watermarks.high >= 0 => {
                     unreported.push((id, entry.epoch, entry.watermarks));
@@ -350,8 +368,8 @@ impl FetchSession {
         unreported
     }
 
-    /// Validates the response to the last request, and advances the session epoch. `partitions` are the partitions in
-    /// the response, with `None` for any that was not requested.
+    /// Validates the response to the last request, and advances the session epoch. `partitions` are
+    /// the partitions in the response, with `None` for any that was not requested.
     pub fn receive(
         &mut self,
         now: Instant,
@@ -361,8 +379,9 @@ impl FetchSession {
         self.validate(now, head, partitions, || false)
     }
 
-    /// Like [`receive`](Self::receive), but accepts a full response that has records and omits partitions, unless it is
-    /// the first such response. Some brokers end a response at its byte limit, and do the same on every retry.
+    /// Like [`receive`](Self::receive), but accepts a full response that has records and omits
+    /// partitions, unless it is the first such response. Some brokers end a response at its byte
+    /// limit, and do the same on every retry.
     pub(crate) fn validate(
         &mut self,
         now: Instant,
@@ -425,15 +444,17 @@ impl FetchSession {
                         "the full Fetch response does not match the requested partitions",
                     );
                 }
-                // Session id 0 means that the broker created no session. If the request did not try to create one, any
-                // returned id is ignored, because brokers keep no session for such a request.
+                // Session id 0 means that the broker created no session. If the request did not try
+                // to create one, any returned id is ignored, because brokers keep no session for
+                // such a request.
                 if head.session_id == 0 || !self.creates_session {
                     self.refused(now);
                 } else {
                     self.refusals = 0;
                     self.retry_session_at = None;
                     let id = head.session_id;
-                    // An incremental response might never report the omitted partitions. Another full request lists them first.
+                    // An incremental response might never report the omitted partitions. Another
+                    // full request lists them first.
                     self.next = if is_partial {
                         NextFetch::Full { closes: id }
                     } else {
@@ -460,17 +481,18 @@ impl FetchSession {
         Verdict::Accepted
     }
 
-    /// Records that the response to the last request was lost or not read. The state of the broker's session is then
-    /// unknown, so the next request is a full one.
+    /// Records that the response to the last request was lost or not read. The state of the
+    /// broker's session is then unknown, so the next request is a full one.
     pub fn lost(&mut self) {
         if let Some(id) = self.id() {
             self.next = NextFetch::Full { closes: id };
         }
     }
 
-    /// Records that the response to a touch was too large and was discarded unread. A response with a session error is
-    /// small, so a large one implies that the session is still valid, and further touches can use it. The next request
-    /// for records is a full one, because the broker would not repeat the discarded watermarks.
+    /// Records that the response to a touch was too large and was discarded unread. A response with
+    /// a session error is small, so a large one implies that the session is still valid, and
+    /// further touches can use it. The next request for records is a full one, because the broker
+    /// would not repeat the discarded watermarks.
     pub fn skipped(&mut self) {
         self.has_missed_response = true;
         match self.next {
@@ -487,8 +509,9 @@ impl FetchSession {
     fn refused(&mut self, now: Instant) {
         self.next = NextFetch::Full { closes: 0 };
         if self.creates_session {
-            // The second argument of `delay` is the random input for jitter, and 200 yields no jitter. Jitter is
-            // unnecessary, because the next attempt to create a session is part of a Fetch request that is sent anyway.
+            // The second argument of `delay` is the random input for jitter, and 200 yields no
+            // jitter. Jitter is unnecessary, because the next attempt to create a session is part
+            // of a Fetch request that is sent anyway.
             self.retry_session_at = Some(now + REFUSED.delay(self.refusals, 200));
             self.refusals = self.refusals.saturating_add(1);
         }
@@ -548,9 +571,9 @@ impl FetchSession {
         self.base.0 = None;
     }
 
-    /// Frees the index in `entries` that the newly assigned `partition` needs. If a partition that is no longer
-    /// assigned still occupies it, that partition is removed and returned, so that the request can remove it from the
-    /// broker's session too.
+    /// Frees the index in `entries` that the newly assigned `partition` needs. If a partition that
+    /// is no longer assigned still occupies it, that partition is removed and returned, so that the
+    /// request can remove it from the broker's session too.
     fn evict_from_slot(&mut self, partition: PartitionId) -> Option<Forgotten> {
         let former = self.entries.get(partition.slot())?.as_ref()?;
         let former = former.located.partition;
@@ -598,10 +621,10 @@ impl Entry {
         }
     }
 
-    /// Returns the fetch offset to send for a parked partition. It is normally at least the high watermark, because
-    /// records available at a lower offset would end every long poll at once. With `read_committed` and an open
-    /// transaction it is the last stable offset, because the broker treats a higher offset as a truncated log and also
-    /// responds at once.
+    /// Returns the fetch offset to send for a parked partition. It is normally at least the high
+    /// watermark, because records available at a lower offset would end every long poll at once.
+    /// With `read_committed` and an open transaction it is the last stable offset, because the
+    /// broker treats a higher offset as a truncated log and also responds at once.
     fn parking(&self) -> i64 {
         let Watermarks {
             high, last_stable, ..

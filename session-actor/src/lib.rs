@@ -1,8 +1,9 @@
 //! A Kafka consumer's fetch connections and incremental fetch sessions (KIP-227).
 //!
-//! A [`SessionActor`] owns one connection (*lane*) to a broker: lane 1 holds the fetch session, lane 2 is sessionless. It sends
-//! exactly the requests that the buffer granted, one at a time, and reports each result to the buffer before notifying the
-//! planner that it is idle. [`machine`] and [`fetch_session`] are the state machines; [`wire`] is the protocol.
+//! A [`SessionActor`] owns one connection (*lane*) to a broker: lane 1 holds the fetch session,
+//! lane 2 is sessionless. It sends exactly the requests that the buffer granted, one at a time, and
+//! reports each result to the buffer before notifying the planner that it is idle. [`machine`] and
+//! [`fetch_session`] are the state machines; [`wire`] is the protocol.
 
 mod actor;
 mod decode;

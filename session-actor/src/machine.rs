@@ -1,31 +1,34 @@
-//! The state machine of one lane. It connects when it has a request, sends the request, validates the response and reports when
-//! it is idle again. It has no clock and does no I/O.
+//! The state machine of one lane. It connects when it has a request, sends the request, validates
+//! the response and reports when it is idle again. It has no clock and does no I/O.
 //!
-//! A lane has at most one request in flight. It is [idle](Effect::Idle) when it can take the next one: after a response, a
-//! throttle time or a backoff. It connects only for a request, so an idle lane may have no connection.
+//! A lane has at most one request in flight. It is [idle](Effect::Idle) when it can take the next
+//! one: after a response, a throttle time or a backoff. It connects only for a request, so an idle
+//! lane may have no connection.
 //!
 //! # Inputs
 //!
 //! Each input is a method of [`SessionMachine`] that appends to a list of effects.
 //!
 //! - From the planner: `start` and `close`.
-//! - From the connection: `connected`, `authenticated`, `length`, `arriving`, `answer`, `skipped` and `failed`.
+//! - From the connection: `connected`, `authenticated`, `length`, `arriving`, `answer`, `skipped`
+//!   and `failed`.
 //! - From the buffer: `memory`.
 //! - From the timer: `timeout`.
 //!
 //! # Effects
 //!
-//! An [`Effect`] is an operation on the connection or a message for another actor. Every granted request ends in exactly one
-//! [`Effect::Done`], before the lane is idle again (I7).
+//! An [`Effect`] is an operation on the connection or a message for another actor. Every granted
+//! request ends in exactly one [`Effect::Done`], before the lane is idle again (I7).
 //!
 //! # The caller must
 //!
 //! - Call `start` only while the lane is idle (I2), and perform the effects in order.
-//! - Report the result of each operation: `connected` after `Connect`, `authenticated` after `Authenticate`, `length` after
-//!   `Send`, `answer` after `Read`, `skipped` after `Skip` and `memory` after `NeedMore`. Call `failed` instead if the connection
-//!   fails.
+//! - Report the result of each operation: `connected` after `Connect`, `authenticated` after
+//!   `Authenticate`, `length` after `Send`, `answer` after `Read`, `skipped` after `Skip` and
+//!   `memory` after `NeedMore`. Call `failed` instead if the connection fails.
 //! - Limit the time for `Connect` and `NeedMore`, for which the machine sets no timer.
-//! - Read [`SessionMachine::poll_timeout`] after each input, and call [`SessionMachine::timeout`] at that time.
+//! - Read [`SessionMachine::poll_timeout`] after each input, and call [`SessionMachine::timeout`]
+//!   at that time.
 
 mod io;
 mod response;
@@ -48,27 +51,28 @@ use crate::table::PartitionTable;
 pub struct SessionConfig {
     /// `fetch.max.wait.ms`: how long a long poll may take.
     pub fetch_max_wait: Duration,
-    /// `request.timeout.ms`. It limits the time from sending a request until the response's length prefix arrives, and
-    /// then each wait for more of the body.
+    /// `request.timeout.ms`. It limits the time from sending a request until the response's length
+    /// prefix arrives, and then each wait for more of the body.
     pub request_timeout: Duration,
     /// `reconnect.backoff.ms` and `reconnect.backoff.max.ms`.
     pub reconnect: Backoff,
-    /// `connections.max.idle.ms`: an unused connection is closed after this time, before a firewall or proxy drops it silently.
-    /// The fetch session outlives the connection. `None` keeps it open.
+    /// `connections.max.idle.ms`: an unused connection is closed after this time, before a firewall
+    /// or proxy drops it silently. The fetch session outlives the connection. `None` keeps it open.
     pub max_idle: Option<Duration>,
 }
 
 impl SessionConfig {
-    /// Returns the `max_wait_ms` of a Fetch request. `granted` is the buffer's choice, and `next_attempt` the time at
-    /// which the lane tries again to create a fetch session that the broker has refused.
+    /// Returns the `max_wait_ms` of a Fetch request. `granted` is the buffer's choice, and
+    /// `next_attempt` the time at which the lane tries again to create a fetch session that the
+    /// broker has refused.
     fn max_wait(&self, now: Instant, granted: MaxWait, next_attempt: Option<Instant>) -> Duration {
         let usual = self.fetch_max_wait;
         match (granted, next_attempt) {
             (MaxWait::Zero, _) => Duration::ZERO,
             (MaxWait::Short, _) => usual.min(SHORT_WAIT),
-            // The broker has refused to create a fetch session, so every request lists all partitions. A longer poll
-            // means fewer of these large requests. The poll ends when the next attempt to create a session is due, so
-            // that it does not delay that attempt.
+            // The broker has refused to create a fetch session, so every request lists all
+            // partitions. A longer poll means fewer of these large requests. The poll ends when the
+            // next attempt to create a session is due, so that it does not delay that attempt.
             (MaxWait::Patient, Some(next_attempt)) => next_attempt
                 .saturating_duration_since(now)
                 .min(MAX_SESSIONLESS_WAIT)
@@ -91,8 +95,8 @@ enum State {
     Idle,
     /// The lane has a request, which stays in place while the step changes.
     Busy(Work, RequestStep),
-    /// The lane sends nothing until `until`. It waits either for a broker's throttle time, or for the backoff after a
-    /// connection failure or repeated unusable responses.
+    /// The lane sends nothing until `until`. It waits either for a broker's throttle time, or for
+    /// the backoff after a connection failure or repeated unusable responses.
     Resting { until: Instant },
     /// The lane is closed permanently.
     Closed,
@@ -108,13 +112,13 @@ enum RequestStep {
     /// The request was sent, and no part of its response has arrived.
     Waiting {
         deadline: Instant,
-        /// When the response counts as late. A late response triggers a metadata refresh, because the leader may have
-        /// changed. The refresh repeats every second, since a cluster takes some seconds to notice that a broker is
-        /// gone.
+        /// When the response counts as late. A late response triggers a metadata refresh, because
+        /// the leader may have changed. The refresh repeats every second, since a cluster takes
+        /// some seconds to notice that a broker is gone.
         late_at: Instant,
     },
-    /// The response is larger than the memory reserved for it, so the lane waits for the buffer to decide whether the
-    /// body is read or discarded. The buffer limits the duration of this wait.
+    /// The response is larger than the memory reserved for it, so the lane waits for the buffer to
+    /// decide whether the body is read or discarded. The buffer limits the duration of this wait.
     WaitingForMemory,
     /// The response body is being read or discarded.
     Reading {
@@ -149,30 +153,32 @@ pub struct SessionMachine {
     state: State,
     /// When the lane last sent a request or became idle.
     used: Option<Instant>,
-    /// The number of consecutive failures of the connection or of a request, which sets the reconnect backoff.
+    /// The number of consecutive failures of the connection or of a request, which sets the
+    /// reconnect backoff.
     failures: u32,
-    /// The number of consecutive responses that were unusable, because of a top-level error or a mismatch with the
-    /// request.
+    /// The number of consecutive responses that were unusable, because of a top-level error or a
+    /// mismatch with the request.
     rejections: u32,
     jitter: Jitter,
 }
 
-/// The `max_wait_ms` of a Fetch request for which the buffer chose a short long poll (`MaxWait::Short`). A partition
-/// that becomes fetchable while both lanes are busy waits at most this long for a lane. When there is no data, at most
-/// 20 such requests are sent per second.
+/// The `max_wait_ms` of a Fetch request for which the buffer chose a short long poll
+/// (`MaxWait::Short`). A partition that becomes fetchable while both lanes are busy waits at most
+/// this long for a lane. When there is no data, at most 20 such requests are sent per second.
 const SHORT_WAIT: Duration = Duration::from_millis(50);
 
-/// A response counts as late, and triggers a metadata refresh, once it has taken this much longer than the request's
-/// `max_wait_ms`.
+/// A response counts as late, and triggers a metadata refresh, once it has taken this much longer
+/// than the request's `max_wait_ms`.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// A response body counts as late, and triggers a metadata refresh, once reading it has taken this long. A large body
-/// needs some seconds on a slow network.
+/// A response body counts as late, and triggers a metadata refresh, once reading it has taken this
+/// long. A large body needs some seconds on a slow network.
 const BODY_GRACE: Duration = Duration::from_secs(5);
 
-/// The upper limit of `max_wait_ms` while a broker refuses to create a fetch session. Every request then lists all
-/// partitions, so the lane may poll for longer than `fetch.max.wait.ms` to send fewer of them. This limit cuts idle
-/// requests to a twentieth of the default rate, and still reveals a hung broker well within `request.timeout.ms`.
+/// The upper limit of `max_wait_ms` while a broker refuses to create a fetch session. Every request
+/// then lists all partitions, so the lane may poll for longer than `fetch.max.wait.ms` to send
+/// fewer of them. This limit cuts idle requests to a twentieth of the default rate, and still
+/// reveals a hung broker well within `request.timeout.ms`.
 const MAX_SESSIONLESS_WAIT: Duration = Duration::from_secs(10);
 
 /// The size in bytes above which the response to a touch is discarded unread.
@@ -208,7 +214,8 @@ impl SessionMachine {
         matches!(self.state, State::Busy(_, RequestStep::Waiting { .. }))
     }
 
-    /// Returns when the lane's current throttle time or backoff ends, or `None` if it is waiting for neither.
+    /// Returns when the lane's current throttle time or backoff ends, or `None` if it is waiting
+    /// for neither.
     pub(crate) const fn resting_until(&self) -> Option<Instant> {
         match self.state {
             State::Resting { until } => Some(until),
@@ -225,8 +232,8 @@ impl SessionMachine {
         effects: &mut Vec<Effect<D>>,
     ) {
         if !matches!(self.state, State::Idle) {
-            // The planner never starts a request on a busy lane (I2). If it does so anyway, the grant is failed, so
-            // that custody of its partitions returns to the buffer.
+            // The planner never starts a request on a busy lane (I2). If it does so anyway, the
+            // grant is failed, so that custody of its partitions returns to the buffer.
             debug_assert!(false, "a Fetch request was submitted on a busy connection");
             if let Job::Fetch(grant) = job {
                 effects.push(Effect::Done(grant.ticket, Outcome::Failed, 0));
@@ -235,8 +242,9 @@ impl SessionMachine {
         }
         let work = Work { job, table };
         match self.connection {
-            // Re-authentication can wait until there is a request to send, even long after the SASL session has
-            // expired: the broker closes the connection only when it receives a request other than SASL.
+            // Re-authentication can wait until there is a request to send, even long after the SASL
+            // session has expired: the broker closes the connection only when it receives a request
+            // other than SASL.
             Some(open) if open.authenticate_at.is_some_and(|at| at <= now) => {
                 let deadline = now + self.config.request_timeout;
                 self.state = State::Busy(work, RequestStep::Authenticating { deadline });
@@ -261,8 +269,8 @@ impl SessionMachine {
         }
     }
 
-    /// Handles a successful re-authentication, and sends the Fetch request that waited for it. The next
-    /// re-authentication is due at `until`.
+    /// Handles a successful re-authentication, and sends the Fetch request that waited for it. The
+    /// next re-authentication is due at `until`.
     pub fn authenticated<D>(
         &mut self,
         now: Instant,
@@ -303,8 +311,9 @@ impl SessionMachine {
             max_wait,
             max_bytes,
         }));
-        // The response deadline is at least 1.25 times the request's maximum wait. The Java client uses
-        // `request.timeout.ms` alone, which fails every empty long poll if `fetch.max.wait.ms` is longer.
+        // The response deadline is at least 1.25 times the request's maximum wait. The Java client
+        // uses `request.timeout.ms` alone, which fails every empty long poll if `fetch.max.wait.ms`
+        // is longer.
         *step = RequestStep::Waiting {
             deadline: now + self.config.request_timeout.max(max_wait + max_wait / 4),
             late_at: now + (max_wait + GRACE),
@@ -312,8 +321,8 @@ impl SessionMachine {
         self.used = Some(now);
     }
 
-    /// Handles the length prefix of a response. Its arrival ends the request's timeout, and starts a separate timeout
-    /// for reading the body.
+    /// Handles the length prefix of a response. Its arrival ends the request's timeout, and starts
+    /// a separate timeout for reading the body.
     pub fn length<D>(&mut self, now: Instant, length: u64, effects: &mut Vec<Effect<D>>) {
         let State::Busy(work, step @ RequestStep::Waiting { .. }) = &mut self.state else {
             return self.failed(now, "unsolicited response", effects);
@@ -330,8 +339,8 @@ impl SessionMachine {
         };
     }
 
-    /// Handles the buffer's decision on a response that is larger than the memory reserved for it. The body is read if
-    /// `kept` is true, and discarded otherwise.
+    /// Handles the buffer's decision on a response that is larger than the memory reserved for it.
+    /// The body is read if `kept` is true, and discarded otherwise.
     pub fn memory<D>(
         &mut self,
         now: Instant,
@@ -339,7 +348,8 @@ impl SessionMachine {
         kept: bool,
         effects: &mut Vec<Effect<D>>,
     ) {
-        // The decision is ignored if its request has already ended, as when the connection was lost meanwhile.
+        // The decision is ignored if its request has already ended, as when the connection was lost
+        // meanwhile.
         if let State::Busy(work, step @ RequestStep::WaitingForMemory) = &mut self.state
             && matches!(&work.job, Job::Fetch(grant) if grant.ticket == ticket)
         {
@@ -354,7 +364,8 @@ impl SessionMachine {
         }
     }
 
-    /// Handles the shell's notice that it has finished discarding a response body without decoding it.
+    /// Handles the shell's notice that it has finished discarding a response body without decoding
+    /// it.
     pub fn skipped<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
         let State::Busy(work, RequestStep::Reading { .. }) = &self.state else {
             return self.failed(now, "unsolicited response", effects);
@@ -460,8 +471,8 @@ impl SessionMachine {
         }
     }
 
-    /// Closes the lane permanently. Returns the request that closes the fetch session, if there is a session and the
-    /// connection can send that request now.
+    /// Closes the lane permanently. Returns the request that closes the fetch session, if there is
+    /// a session and the connection can send that request now.
     pub fn close<D>(&mut self, effects: &mut Vec<Effect<D>>) -> Option<Plan> {
         let state = std::mem::replace(&mut self.state, State::Closed);
         let mid_exchange = matches!(
@@ -480,9 +491,9 @@ impl SessionMachine {
         }
         let plan = self.session.close();
         let was_connected = self.connection.take().is_some();
-        // The request that closes the fetch session can be sent while a Fetch request awaits its response. It is
-        // omitted if a response is partly read or a re-authentication is in progress, because those would have to
-        // finish first.
+        // The request that closes the fetch session can be sent while a Fetch request awaits its
+        // response. It is omitted if a response is partly read or a re-authentication is in
+        // progress, because those would have to finish first.
         if !was_connected || mid_exchange {
             return None;
         }

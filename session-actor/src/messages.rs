@@ -44,13 +44,14 @@ pub struct LaneIdle {
     pub node: NodeId,
     /// Which of the broker's two lanes is idle.
     pub lane: Lane,
-    /// The state of the lane's fetch session. If a session exists, the planner schedules touches so that the broker
-    /// does not evict it. If the broker refused to create one, the planner passes that on to the buffer, which may then
-    /// allow longer polls.
+    /// The state of the lane's fetch session. If a session exists, the planner schedules touches so
+    /// that the broker does not evict it. If the broker refused to create one, the planner passes
+    /// that on to the buffer, which may then allow longer polls.
     pub session: SessionState,
 }
 
-/// A session actor sends this to the planner after a failure. The lane cannot be used until it sends [`LaneIdle`].
+/// A session actor sends this to the planner after a failure. The lane cannot be used until it
+/// sends [`LaneIdle`].
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LaneUnavailable {
@@ -60,7 +61,8 @@ pub struct LaneUnavailable {
     pub lane: Lane,
 }
 
-/// The planner receives this when a session actor stops without a [`CloseLane`], for example after a panic.
+/// The planner receives this when a session actor stops without a [`CloseLane`], for example after
+/// a panic.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LaneLost {
@@ -70,7 +72,8 @@ pub struct LaneLost {
     pub lane: Lane,
 }
 
-/// The planner sends this to make a session actor close its fetch session at the broker and then stop.
+/// The planner sends this to make a session actor close its fetch session at the broker and then
+/// stop.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct CloseLane {

@@ -17,7 +17,8 @@ pub struct FetchStats {
     sessions_lost: AtomicU64,
     connections: AtomicU64,
     messages: AtomicU64,
-    /// The latency, size and throttle time of the last minute's responses. A lane takes the lock once per response.
+    /// The latency, size and throttle time of the last minute's responses. A lane takes the lock
+    /// once per response.
     recent: Mutex<Recent>,
 }
 
@@ -64,8 +65,8 @@ pub struct FetchCounts {
     pub responses_with_data: u64,
     /// Bytes of all fetch responses, their length fields included.
     pub bytes_received: u64,
-    /// The number of times that a fetch session was reset, because a response had a top-level error or did not match
-    /// its request, or because the connection failed during a request.
+    /// The number of times that a fetch session was reset, because a response had a top-level error
+    /// or did not match its request, or because the connection failed during a request.
     pub sessions_lost: u64,
     /// Connections made for fetching.
     pub connections: u64,

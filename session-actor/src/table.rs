@@ -16,15 +16,16 @@ pub struct Located {
     pub index: i32,
 }
 
-/// The topic and partition index of every assigned partition, looked up by `PartitionId`. The planner shares the table
-/// with the session actors, and replaces it when its contents change.
+/// The topic and partition index of every assigned partition, looked up by `PartitionId`. The
+/// planner shares the table with the session actors, and replaces it when its contents change.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct PartitionTable {
     slots: Vec<Option<Located>>,
 }
 
 impl PartitionTable {
-    /// Returns the topic and index of a partition, or `None` if the table has no entry for this exact `PartitionId`.
+    /// Returns the topic and index of a partition, or `None` if the table has no entry for this
+    /// exact `PartitionId`.
     pub fn get(&self, partition: PartitionId) -> Option<&Located> {
         self.slots
             .get(partition.slot())?
@@ -32,8 +33,8 @@ impl PartitionTable {
             .filter(|located| located.partition == partition)
     }
 
-    /// Inserts a partition. It replaces any earlier entry whose `PartitionId` has the same table index
-    /// (`PartitionId::slot`).
+    /// Inserts a partition. It replaces any earlier entry whose `PartitionId` has the same table
+    /// index (`PartitionId::slot`).
     pub fn insert(&mut self, located: Located) {
         let slot = located.partition.slot();
         if self.slots.len() <= slot {

@@ -53,9 +53,11 @@ use crate::wire::{Payload, PayloadWriter, RequestHeader};
 
 /// The value of `authorized_operations` when they were not requested or are unavailable.
 const NO_OPERATIONS: i32 = i32::MIN;
-/// The bit set of all ACL operations on a group: READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS.
+/// The bit set of all ACL operations on a group: READ, DELETE, DESCRIBE, DESCRIBE_CONFIGS and
+/// ALTER_CONFIGS.
 const ALL_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
-/// The host reported for every group member. Connections may use any transport, so they have no address.
+/// The host reported for every group member. Connections may use any transport, so they have no
+/// address.
 const CLIENT_HOST: &str = "/127.0.0.1";
 
 /// The header fields, arrival time and injected faults of a request.
@@ -93,7 +95,8 @@ impl RequestContext {
         self.errors.iter().find(|forced| forced.is_top_level())
     }
 
-    /// Applies a request whose only error code is at the top level, unless an injected error prevents that.
+    /// Applies a request whose only error code is at the top level, unless an injected error
+    /// prevents that.
     fn unless_forced<T>(
         &self,
         apply: impl FnOnce() -> Result<T, ResponseError>,
@@ -201,7 +204,8 @@ pub(crate) fn handle(
         Request::Produce(request) => {
             let response = produce::handle(cluster, context, &request);
             match request.acks {
-                // With `acks=0` there is no response, so closing the connection is the only way to signal an error.
+                // With `acks=0` there is no response, so closing the connection is the only way to
+                // signal an error.
                 0 if produce::has_error(&response) => Step::Close,
                 0 => Step::NoResponse,
                 _ => respond(context, &response),
@@ -285,7 +289,8 @@ pub(crate) fn handle(
     }
 }
 
-/// Responds to an unsupported ApiVersions version in the v0 format, which every client can read (KIP-511).
+/// Responds to an unsupported ApiVersions version in the v0 format, which every client can read
+/// (KIP-511).
 pub(crate) fn unknown_api_versions(cluster: &Cluster, header: &RequestHeader) -> Step {
     let response = api_versions::unsupported(&cluster.settings.versions);
     frame(header.correlation_id, 0, &response)

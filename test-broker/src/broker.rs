@@ -34,7 +34,8 @@ const PIPE: usize = 64 * 1024;
 
 /// An in-process Kafka cluster of one or more nodes.
 ///
-/// Clones share the cluster. It stops on [`shutdown`](Self::shutdown) or when the last clone is dropped.
+/// Clones share the cluster. It stops on [`shutdown`](Self::shutdown) or when the last clone is
+/// dropped.
 ///
 /// ```
 /// use test_broker::TestBroker;
@@ -138,7 +139,8 @@ impl TestBroker {
         Ok(client)
     }
 
-    /// Serves a listener's connections as `node` until the node is killed. A node may have several listeners.
+    /// Serves a listener's connections as `node` until the node is killed. A node may have several
+    /// listeners.
     ///
     /// # Errors
     /// [`Error::NodeDown`] if the node was killed, [`Error::UnknownNode`].

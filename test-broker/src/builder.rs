@@ -100,8 +100,8 @@ impl Builder {
         self
     }
 
-    /// A node's advertised address, instead of its listening address. In-memory nodes default to `node-1:9092`, `node-2:9092`,
-    /// and so on.
+    /// A node's advertised address, instead of its listening address. In-memory nodes default to
+    /// `node-1:9092`, `node-2:9092`, and so on.
     pub fn advertised(mut self, node: i32, host: impl Into<String>, port: u16) -> Self {
         self.advertised.insert(node, (host.into(), port));
         self
@@ -113,7 +113,8 @@ impl Builder {
         self
     }
 
-    /// Creates a topic at startup, with the default [`replication_factor`](Self::replication_factor).
+    /// Creates a topic at startup, with the default
+    /// [`replication_factor`](Self::replication_factor).
     pub fn topic(mut self, name: impl Into<String>, partitions: i32) -> Self {
         self.topics.push(NewTopic {
             name: name.into(),
@@ -165,8 +166,8 @@ impl Builder {
         self
     }
 
-    /// Serves the client telemetry APIs (KIP-714), as Kafka does with a receiver plugin. No metrics are requested until
-    /// [`TestBroker::request_client_metrics`].
+    /// Serves the client telemetry APIs (KIP-714), as Kafka does with a receiver plugin. No metrics
+    /// are requested until [`TestBroker::request_client_metrics`].
     pub fn telemetry_receiver(mut self) -> Self {
         self.settings.versions.add_telemetry();
         self
@@ -178,27 +179,30 @@ impl Builder {
         self
     }
 
-    /// `group.initial.rebalance.delay.ms`: how long an empty classic group's first rebalance waits for more members. 0 by
-    /// default, to keep tests fast; Kafka's default is 3 s.
+    /// `group.initial.rebalance.delay.ms`: how long an empty classic group's first rebalance waits
+    /// for more members. 0 by default, to keep tests fast; Kafka's default is 3 s.
     pub fn group_initial_rebalance_delay(mut self, delay: Duration) -> Self {
         self.settings.groups.initial_rebalance_delay = delay;
         self
     }
 
-    /// `offsets.retention.minutes`: how long an empty group keeps its offsets. As in Kafka, a classic group counts from when it
-    /// became empty, and other groups from each commit. By default offsets never expire.
+    /// `offsets.retention.minutes`: how long an empty group keeps its offsets. As in Kafka, a
+    /// classic group counts from when it became empty, and other groups from each commit. By
+    /// default offsets never expire.
     pub fn offsets_retention(mut self, retention: Duration) -> Self {
         self.settings.groups.offsets_retention = Some(retention);
         self
     }
 
-    /// `max.message.bytes` of `__consumer_offsets`; 1,048,588 by default. A larger commit fails with UNKNOWN_SERVER_ERROR.
+    /// `max.message.bytes` of `__consumer_offsets`; 1,048,588 by default. A larger commit fails
+    /// with UNKNOWN_SERVER_ERROR.
     pub fn max_commit_bytes(mut self, bytes: usize) -> Self {
         self.settings.groups.max_commit_bytes = bytes;
         self
     }
 
-    /// `offset.metadata.max.bytes`; 4,096 by default. A partition with longer commit metadata fails with OFFSET_METADATA_TOO_LARGE.
+    /// `offset.metadata.max.bytes`; 4,096 by default. A partition with longer commit metadata fails
+    /// with OFFSET_METADATA_TOO_LARGE.
     ///
     /// ```
     /// let strict = test_broker::TestBroker::builder().offset_metadata_max_bytes(64);
@@ -208,19 +212,22 @@ impl Builder {
         self
     }
 
-    /// `group.min.session.timeout.ms` and `group.max.session.timeout.ms` for classic groups; 6 s to 30 minutes by default.
+    /// `group.min.session.timeout.ms` and `group.max.session.timeout.ms` for classic groups; 6 s to
+    /// 30 minutes by default.
     pub fn group_session_timeouts(mut self, allowed: RangeInclusive<Duration>) -> Self {
         self.settings.groups.session_timeouts = allowed;
         self
     }
 
-    /// `group.consumer.session.timeout.ms`: the session timeout of KIP-848 members; 45 s by default.
+    /// `group.consumer.session.timeout.ms`: the session timeout of KIP-848 members; 45 s by
+    /// default.
     pub fn group_consumer_session_timeout(mut self, timeout: Duration) -> Self {
         self.settings.groups.consumer_session_timeout = timeout;
         self
     }
 
-    /// `group.consumer.heartbeat.interval.ms`: the heartbeat interval of KIP-848 members; 5 s by default.
+    /// `group.consumer.heartbeat.interval.ms`: the heartbeat interval of KIP-848 members; 5 s by
+    /// default.
     pub fn group_consumer_heartbeat_interval(mut self, interval: Duration) -> Self {
         self.settings.groups.heartbeat_interval = interval;
         self
@@ -228,9 +235,9 @@ impl Builder {
 
     /// The finalized feature `transaction.version` in ApiVersions, 0 to 2; 2 by default (KIP-890).
     ///
-    /// As in Kafka, a request's version selects its protocol at every level. The level matters when the coordinator
-    /// aborts a transaction, on a timeout or for InitProducerId: below 2, the producer cannot resume with its id and
-    /// epoch afterwards, and gets PRODUCER_FENCED.
+    /// As in Kafka, a request's version selects its protocol at every level. The level matters when
+    /// the coordinator aborts a transaction, on a timeout or for InitProducerId: below 2, the
+    /// producer cannot resume with its id and epoch afterwards, and gets PRODUCER_FENCED.
     ///
     /// ```
     /// let before_kafka_4 = test_broker::TestBroker::builder().transaction_version(0);
@@ -240,9 +247,10 @@ impl Builder {
         self
     }
 
-    /// `transaction.partition.verification.enable`; `true` by default. Without it, a leader behaves as before Kafka 3.6:
-    /// it appends a batch of protocol version 1 even if the batch's transaction has ended. The producer's next marker
-    /// then commits or aborts that batch. The offsets in a TxnOffsetCommit are always verified.
+    /// `transaction.partition.verification.enable`; `true` by default. Without it, a leader behaves
+    /// as before Kafka 3.6: it appends a batch of protocol version 1 even if the batch's
+    /// transaction has ended. The producer's next marker then commits or aborts that batch. The
+    /// offsets in a TxnOffsetCommit are always verified.
     ///
     /// ```
     /// let kafka_3_5 = test_broker::TestBroker::builder()
@@ -254,9 +262,9 @@ impl Builder {
         self
     }
 
-    /// The time from the end of a transaction to its markers; 3 ms by default. Meanwhile its records and offsets are
-    /// unstable, and the next transaction gets CONCURRENT_TRANSACTIONS. A Produce of version 12 or later first waits up
-    /// to 100 ms.
+    /// The time from the end of a transaction to its markers; 3 ms by default. Meanwhile its
+    /// records and offsets are unstable, and the next transaction gets CONCURRENT_TRANSACTIONS. A
+    /// Produce of version 12 or later first waits up to 100 ms.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -267,8 +275,8 @@ impl Builder {
         self
     }
 
-    /// The first epoch of a new transactional id, 0 to 32,766; 0 by default. After epoch 32,766 the coordinator issues a
-    /// new producer id with epoch 0.
+    /// The first epoch of a new transactional id, 0 to 32,766; 0 by default. After epoch 32,766 the
+    /// coordinator issues a new producer id with epoch 0.
     ///
     /// ```
     /// let about_to_overflow = test_broker::TestBroker::builder().first_producer_epoch(32_765);
@@ -309,21 +317,23 @@ impl Builder {
         self
     }
 
-    /// `connections.max.idle.ms`: closes a connection after this long without a request or write progress; 10 minutes by default.
+    /// `connections.max.idle.ms`: closes a connection after this long without a request or write
+    /// progress; 10 minutes by default.
     pub fn connections_max_idle(mut self, idle: Duration) -> Self {
         self.settings.max_idle = idle;
         self
     }
 
-    /// Requires SASL authentication with one of these mechanisms (`sasl.enabled.mechanisms`): PLAIN, SCRAM-SHA-256,
-    /// SCRAM-SHA-512, OAUTHBEARER. Add credentials with [`TestBroker::set_user`] and [`TestBroker::accept_token`].
+    /// Requires SASL authentication with one of these mechanisms (`sasl.enabled.mechanisms`):
+    /// PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER. Add credentials with
+    /// [`TestBroker::set_user`] and [`TestBroker::accept_token`].
     pub fn sasl<const N: usize>(mut self, mechanisms: [&str; N]) -> Self {
         self.settings.sasl.mechanisms = mechanisms.map(str::to_owned).to_vec();
         self
     }
 
-    /// `connections.max.reauth.ms`: the SASL session lifetime, unlimited by default. A request on an expired session closes the
-    /// connection (KIP-368).
+    /// `connections.max.reauth.ms`: the SASL session lifetime, unlimited by default. A request on
+    /// an expired session closes the connection (KIP-368).
     pub fn connections_max_reauth(mut self, lifetime: Duration) -> Self {
         self.settings.sasl.max_reauth = Some(lifetime);
         self
@@ -336,7 +346,8 @@ impl Builder {
         self
     }
 
-    /// The seed for topic and session ids; 0 by default. The same seed and requests produce the same ids.
+    /// The seed for topic and session ids; 0 by default. The same seed and requests produce the
+    /// same ids.
     pub fn seed(mut self, seed: u64) -> Self {
         self.settings.seed = seed;
         self
@@ -357,7 +368,8 @@ impl Builder {
     /// Starts the broker on TCP at 127.0.0.1, in the current tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Setting`] or [`Error::Topic`] for invalid settings; [`Error::Bind`] if a port is in use.
+    /// [`Error::Setting`] or [`Error::Topic`] for invalid settings; [`Error::Bind`] if a port is in
+    /// use.
     pub async fn start(mut self) -> Result<TestBroker, Error> {
         self.name_nodes()?;
         let mut listeners = Vec::new();
@@ -384,8 +396,8 @@ impl Builder {
         Ok(broker)
     }
 
-    /// Starts the broker without listeners, in the current tokio runtime. Reach it through [`TestBroker::connect`] or
-    /// [`TestBroker::serve`].
+    /// Starts the broker without listeners, in the current tokio runtime. Reach it through
+    /// [`TestBroker::connect`] or [`TestBroker::serve`].
     ///
     /// # Errors
     /// [`Error::Setting`] or [`Error::Topic`] for invalid settings.

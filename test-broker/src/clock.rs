@@ -28,7 +28,8 @@ impl Clock {
         Self::new(system_time)
     }
 
-    /// A clock that starts at `epoch_ms` and follows tokio's time, even when paused. Requires a runtime.
+    /// A clock that starts at `epoch_ms` and follows tokio's time, even when paused. Requires a
+    /// runtime.
     pub fn starting_at(epoch_ms: i64) -> Self {
         let start = Instant::now();
         Self::new(move || epoch_ms.saturating_add(millis(start.elapsed())))
@@ -39,8 +40,8 @@ impl Clock {
     }
 }
 
-/// The latest time that a client's clock can show, `elapsed` on tokio's clock after the system time `started`. A paused
-/// clock can run ahead of the system's, or stay behind it.
+/// The latest time that a client's clock can show, `elapsed` on tokio's clock after the system time
+/// `started`. A paused clock can run ahead of the system's, or stay behind it.
 pub(crate) fn client_time(started: i64, elapsed: Duration) -> i64 {
     system_time().max(started.saturating_add(millis(elapsed)))
 }

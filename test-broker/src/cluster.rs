@@ -1,4 +1,5 @@
-//! The state of the whole cluster: nodes, topics, leaders. One lock guards it; every change is synchronous.
+//! The state of the whole cluster: nodes, topics, leaders. One lock guards it; every change is
+//! synchronous.
 
 mod markers;
 mod node;
@@ -96,8 +97,8 @@ impl Cluster {
             .disconnected(connection, &self.topics, &mut self.purgatory, now);
     }
 
-    /// The controller id reported to clients: the first live node, since any KRaft broker forwards requests to the
-    /// controller.
+    /// The controller id reported to clients: the first live node, since any KRaft broker forwards
+    /// requests to the controller.
     pub(crate) fn controller(&self) -> i32 {
         let mut live = self.live_nodes();
         live.next().map_or(-1, |node| node.id)
@@ -139,8 +140,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns a partition, the decoder needed to change its log, and its id. After a change, the caller must wake the
-    /// waiting fetches.
+    /// Returns a partition, the decoder needed to change its log, and its id. After a change, the
+    /// caller must wake the waiting fetches.
     pub(crate) fn partition_mut(
         &mut self,
         topic: &str,
@@ -152,8 +153,8 @@ impl Cluster {
         Some((partition, &mut self.decoder, id))
     }
 
-    /// Fails over a dead node. Its partitions move to another in-sync replica or become leaderless, and its groups and
-    /// transactional ids move to another node.
+    /// Fails over a dead node. Its partitions move to another in-sync replica or become leaderless,
+    /// and its groups and transactional ids move to another node.
     pub(crate) fn node_died(&mut self, id: i32, now: Duration) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;

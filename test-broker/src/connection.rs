@@ -111,7 +111,8 @@ where
                 return Err(Closed::Unauthenticated);
             }
         }
-        // The connection is muted for the throttle time, during which the client should back off (KIP-219).
+        // The connection is muted for the throttle time, during which the client should back off
+        // (KIP-219).
         sleep_if_any(throttle).await;
         Ok(())
     }

@@ -20,12 +20,14 @@ pub struct NodeCounters {
     pub connections_open: u64,
     /// The current number of incremental fetch sessions (Kafka's NumIncrementalFetchSessions).
     pub fetch_sessions: usize,
-    /// The partitions in those sessions, as of each session's last use (Kafka's NumIncrementalFetchPartitionsCached).
+    /// The partitions in those sessions, as of each session's last use (Kafka's
+    /// NumIncrementalFetchPartitionsCached).
     pub cached_partitions: usize,
     /// Sessions evicted to make room (the count of Kafka's IncrementalFetchSessionEvictionsPerSec).
     pub sessions_evicted: u64,
-    /// Batches that were acknowledged as duplicates, although the log has other records under their sequence numbers.
-    /// Kafka does not notice that, so each is a fault of its producer that loses records silently.
+    /// Batches that were acknowledged as duplicates, although the log has other records under their
+    /// sequence numbers. Kafka does not notice that, so each is a fault of its producer that loses
+    /// records silently.
     pub reused_sequences: u64,
 }
 
@@ -54,8 +56,9 @@ thread_local! {
     static REUSED_SEQUENCES: Cell<u64> = const { Cell::new(0) };
 }
 
-/// Fails if any broker has counted a [reused sequence](NodeCounters::reused_sequences) on this thread since the last call.
-/// A suite on the paused clock calls it after each test, and so needs no access to that test's brokers.
+/// Fails if any broker has counted a [reused sequence](NodeCounters::reused_sequences) on this
+/// thread since the last call. A suite on the paused clock calls it after each test, and so needs
+/// no access to that test's brokers.
 #[track_caller]
 pub fn assert_no_reused_sequences() {
     let count = REUSED_SEQUENCES.take();

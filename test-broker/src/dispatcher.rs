@@ -46,8 +46,8 @@ pub(crate) enum Rejected {
 }
 
 impl Dispatcher {
-    /// Checks the request's version. Returns a response only for an unsupported ApiVersions version; any other
-    /// unsupported request is rejected.
+    /// Checks the request's version. Returns a response only for an unsupported ApiVersions
+    /// version; any other unsupported request is rejected.
     pub(crate) fn version_unknown(
         &self,
         header: &RequestHeader,
@@ -155,7 +155,8 @@ impl Dispatcher {
                 Step::RespondAfter(delay, response) => Pending::Held(delay, response),
                 Step::NoResponse => return Ok(None),
                 Step::Close => return Err(Rejected::NoResponse),
-                // The waiter registers under the same lock as the read, so that no change is missed in between.
+                // The waiter registers under the same lock as the read, so that no change is missed
+                // in between.
                 Step::Wait(delayed) => {
                     Pending::Fetch(self.watch(&mut cluster, delayed.partitions()), delayed)
                 }
@@ -248,7 +249,8 @@ impl Dispatcher {
         }
     }
 
-    /// Applies byte-level faults to a response. Also returns whether to close the connection after sending it.
+    /// Applies byte-level faults to a response. Also returns whether to close the connection after
+    /// sending it.
     pub(crate) fn corrupt(&self, faults: &[FaultId], mut response: Payload) -> (Payload, bool) {
         if faults.is_empty() {
             return (response, false);
@@ -267,7 +269,8 @@ enum Pending {
     Group(DelayedGroup),
 }
 
-/// Removes its waiter from the purgatory on drop, even if the connection is aborted during the wait.
+/// Removes its waiter from the purgatory on drop, even if the connection is aborted during the
+/// wait.
 struct Waiting {
     shared: Arc<Shared>,
     waiter: Waiter,

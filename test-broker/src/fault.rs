@@ -15,8 +15,9 @@ pub(crate) use plan::{Ending, FaultStage, ForcedError, Plan};
 
 /// A failure for [`TestBroker::inject`](crate::TestBroker::inject).
 ///
-/// A fault hits every request unless restricted by [`on`](Self::on), [`node`](Self::node), [`topic`](Self::topic),
-/// [`partition`](Self::partition) or [`times`](Self::times). All matching faults apply, in injection order.
+/// A fault hits every request unless restricted by [`on`](Self::on), [`node`](Self::node),
+/// [`topic`](Self::topic), [`partition`](Self::partition) or [`times`](Self::times). All matching
+/// faults apply, in injection order.
 ///
 /// ```
 /// use std::time::Duration;
@@ -83,9 +84,9 @@ impl Fault {
         }
     }
 
-    /// Delays the request or, with [`after_applying`](Self::after_applying), its response. Later requests on the connection wait
-    /// too. A delayed request is applied even if the client has closed the connection meanwhile, like one that was held up in the
-    /// network.
+    /// Delays the request or, with [`after_applying`](Self::after_applying), its response. Later
+    /// requests on the connection wait too. A delayed request is applied even if the client has
+    /// closed the connection meanwhile, like one that was held up in the network.
     pub fn delay(delay: Duration) -> Self {
         Self::new(Action::Delay(delay))
     }
@@ -102,46 +103,49 @@ impl Fault {
 
     /// Returns an error code; use [`ResponseError::Unknown`] for unnamed codes.
     ///
-    /// If restricted to a topic or partition, only that entry fails. Otherwise it sets the top-level error code where one exists
-    /// (Fetch v7+, ApiVersions, InitProducerId, AddOffsetsToTxn, EndTxn, Metadata v13+, the share APIs), or else that of every
-    /// topic or partition. For a partition of a ShareFetch it sets the fetch error; the acknowledgements are still applied. For a
-    /// partition of an AddPartitionsToTxn, the others fail with OPERATION_NOT_ATTEMPTED.
+    /// If restricted to a topic or partition, only that entry fails. Otherwise it sets the
+    /// top-level error code where one exists (Fetch v7+, ApiVersions, InitProducerId,
+    /// AddOffsetsToTxn, EndTxn, Metadata v13+, the share APIs), or else that of every topic or
+    /// partition. For a partition of a ShareFetch it sets the fetch error; the acknowledgements are
+    /// still applied. For a partition of an AddPartitionsToTxn, the others fail with
+    /// OPERATION_NOT_ATTEMPTED.
     pub fn error(error: ResponseError) -> Self {
         Self::new(Action::Error(error))
     }
 
-    /// Fails a partition's acknowledgements in a ShareFetch or ShareAcknowledge. Each partition that carries acknowledgements
-    /// counts as one hit.
+    /// Fails a partition's acknowledgements in a ShareFetch or ShareAcknowledge. Each partition
+    /// that carries acknowledgements counts as one hit.
     pub fn acknowledge_error(error: ResponseError) -> Self {
         Self::new(Action::AcknowledgeError(error))
     }
 
-    /// Sets `throttle_time_ms` and mutes the connection for that long (KIP-219). As in Kafka, a Fetch response is empty, and
-    /// a ShareFetch response lacks the records that it has acquired.
+    /// Sets `throttle_time_ms` and mutes the connection for that long (KIP-219). As in Kafka, a
+    /// Fetch response is empty, and a ShareFetch response lacks the records that it has acquired.
     pub fn throttle(time: Duration) -> Self {
         Self::new(Action::Throttle(time))
     }
 
-    /// Sends the first `bytes` bytes of the response, including the length prefix, then disconnects. Responses that fit are
-    /// unaffected and do not count as hits.
+    /// Sends the first `bytes` bytes of the response, including the length prefix, then
+    /// disconnects. Responses that fit are unaffected and do not count as hits.
     pub fn truncate(bytes: usize) -> Self {
         Self::new(Action::Truncate(bytes))
     }
 
-    /// XORs byte `at` of the response with `mask`. Bytes 0 to 3 are the length, 4 to 7 the correlation id. Shorter responses are
-    /// unaffected and do not count as hits.
+    /// XORs byte `at` of the response with `mask`. Bytes 0 to 3 are the length, 4 to 7 the
+    /// correlation id. Shorter responses are unaffected and do not count as hits.
     pub fn flip(at: usize, mask: u8) -> Self {
         Self::new(Action::Flip { at, mask })
     }
 
-    /// XORs byte `at` of a partition's records in a Fetch response with `mask`. A v2 batch's first record starts at byte 61,
-    /// covered by the CRC. Shorter data is unaffected and does not count as a hit. Also works [`on`](Self::on) ShareFetch.
+    /// XORs byte `at` of a partition's records in a Fetch response with `mask`. A v2 batch's first
+    /// record starts at byte 61, covered by the CRC. Shorter data is unaffected and does not count
+    /// as a hit. Also works [`on`](Self::on) ShareFetch.
     pub fn flip_records(at: usize, mask: u8) -> Self {
         Self::new(Action::FlipRecords { at, mask }).on(ApiKey::Fetch)
     }
 
-    /// Responds to a Fetch immediately, with arbitrary bytes as the partition's records. [`on`](Self::on) ShareFetch, they
-    /// replace the batches of the records that are acquired.
+    /// Responds to a Fetch immediately, with arbitrary bytes as the partition's records.
+    /// [`on`](Self::on) ShareFetch, they replace the batches of the records that are acquired.
     pub fn records(records: impl Into<Bytes>) -> Self {
         Self::new(Action::Records(records.into())).on(ApiKey::Fetch)
     }
@@ -170,8 +174,8 @@ impl Fault {
         self
     }
 
-    /// Restricts the fault to requests for this topic. A Fetch or ShareFetch covers all partitions of its session,
-    /// listed or not.
+    /// Restricts the fault to requests for this topic. A Fetch or ShareFetch covers all partitions
+    /// of its session, listed or not.
     pub fn topic(mut self, topic: &str) -> Self {
         self.topic = Some(Arc::from(topic));
         self
@@ -189,7 +193,8 @@ impl Fault {
         self
     }
 
-    /// Applies the request before the fault: appends the records, creates the topic or updates the session.
+    /// Applies the request before the fault: appends the records, creates the topic or updates the
+    /// session.
     pub fn after_applying(mut self) -> Self {
         self.after_applying = true;
         self

@@ -1,7 +1,8 @@
 //! Groups: their coordinators, members and committed offsets.
 //!
-//! No task keeps time; the current time is always an argument. Deadlines are stored in [`Timers`](timers::Timers), and
-//! callers must run [`Groups::advance`] before they handle a request, inspect a group or wait for one.
+//! No task keeps time; the current time is always an argument. Deadlines are stored in
+//! [`Timers`](timers::Timers), and callers must run [`Groups::advance`] before they handle a
+//! request, inspect a group or wait for one.
 
 pub(crate) mod classic;
 pub(crate) mod consumer;
@@ -31,7 +32,8 @@ use crate::cluster::Topics;
 use crate::settings::GroupSettings;
 use crate::transactions::Outcome;
 
-/// All groups of the cluster. They belong to no node, because Kafka keeps them in a replicated topic.
+/// All groups of the cluster. They belong to no node, because Kafka keeps them in a replicated
+/// topic.
 #[derive(Debug)]
 pub(crate) struct Groups {
     pub(crate) coordinators: Coordinators,
@@ -101,7 +103,8 @@ impl Group {
         }
     }
 
-    /// The classic group for a member's request. Any other type of group fails with UNKNOWN_MEMBER_ID.
+    /// The classic group for a member's request. Any other type of group fails with
+    /// UNKNOWN_MEMBER_ID.
     pub(crate) fn classic_member(&mut self) -> Result<&mut ClassicGroup, ResponseError> {
         match &mut self.membership {
             Membership::Classic(group) => Ok(group),
@@ -109,7 +112,8 @@ impl Group {
         }
     }
 
-    /// Removes members, each identified by member id or by instance id alone. Returns one result per member, in order.
+    /// Removes members, each identified by member id or by instance id alone. Returns one result
+    /// per member, in order.
     pub(crate) fn leave(
         &mut self,
         members: &[(&str, Option<&str>)],
@@ -139,7 +143,8 @@ impl Group {
         }
     }
 
-    /// The KIP-848 group for a heartbeat. An empty classic group is converted if the member is joining.
+    /// The KIP-848 group for a heartbeat. An empty classic group is converted if the member is
+    /// joining.
     pub(crate) fn as_consumer(
         &mut self,
         heartbeat: &HeartbeatFields<'_>,
@@ -155,8 +160,8 @@ impl Group {
         }
     }
 
-    /// Only an empty group loses offsets. A classic one counts the retention from when it became empty (KIP-211); a group of KIP-848
-    /// counts it from each commit.
+    /// Only an empty group loses offsets. A classic one counts the retention from when it became
+    /// empty (KIP-211); a group of KIP-848 counts it from each commit.
     fn expire_offsets(&mut self, now: Duration, retention: Duration) {
         let retained_since = match &self.membership {
             Membership::Classic(group) if group.is_empty() => self.occupied_at,
@@ -293,7 +298,8 @@ impl Groups {
         self.change(id, change)
     }
 
-    /// Applies a ShareGroupHeartbeat. A joining member creates the group, unless another type of group has the id.
+    /// Applies a ShareGroupHeartbeat. A joining member creates the group, unless another type of
+    /// group has the id.
     pub(crate) fn share_heartbeat(
         &mut self,
         id: &str,
@@ -327,7 +333,8 @@ impl Groups {
         (self.next, Arc::clone(&self.next_changed).notified_owned())
     }
 
-    /// Fires all timers that are due, in order. Groups whose coordinator is loading have no running timers.
+    /// Fires all timers that are due, in order. Groups whose coordinator is loading have no running
+    /// timers.
     pub(crate) fn advance(&mut self, now: Duration) {
         let delay = self.settings.initial_rebalance_delay;
         while let Some((time, id)) = self.due.first().filter(|(time, _)| *time <= now).cloned() {

@@ -18,13 +18,14 @@ pub(crate) const MAX_CHUNK: usize = 256 << 10;
 /// Connections that share a limited bandwidth take turns of this length.
 const TURN: Duration = Duration::from_millis(20);
 
-/// The chunks that one direction of a connection holds. A sender waits beyond that, as for a full TCP window.
+/// The chunks that one direction of a connection holds. A sender waits beyond that, as for a full
+/// TCP window.
 const WINDOW: usize = 1024;
 
 const MAX_ROUND_TRIP: Duration = Duration::from_secs(86_400);
 
-/// The latency and the bandwidth of a network; see [`TestBroker::set_link`](crate::TestBroker::set_link). The default has no
-/// latency and no limit.
+/// The latency and the bandwidth of a network; see
+/// [`TestBroker::set_link`](crate::TestBroker::set_link). The default has no latency and no limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Link {
@@ -33,14 +34,16 @@ pub struct Link {
 }
 
 impl Link {
-    /// Delays each direction by half of `time`, which is limited to a day. Tokio rounds each delay up to a millisecond.
+    /// Delays each direction by half of `time`, which is limited to a day. Tokio rounds each delay
+    /// up to a millisecond.
     #[must_use]
     pub fn round_trip(mut self, time: Duration) -> Self {
         self.round_trip = time.min(MAX_ROUND_TRIP);
         self
     }
 
-    /// Limits each direction to this rate, which all connections over the link share. 0 removes the limit.
+    /// Limits each direction to this rate, which all connections over the link share. 0 removes the
+    /// limit.
     #[must_use]
     pub const fn bytes_per_second(mut self, rate: u64) -> Self {
         self.bandwidth = NonZeroU64::new(rate);
@@ -99,7 +102,8 @@ impl Links {
         access(&mut lock(&lock(&self.0)[&node]))
     }
 
-    /// Carries a connection over the link that `node` [has](Self::has), until its responses end or cannot be delivered.
+    /// Carries a connection over the link that `node` [has](Self::has), until its responses end or
+    /// cannot be delivered.
     pub(crate) async fn carry(
         &self,
         node: i32,
@@ -140,7 +144,8 @@ impl Links {
                     if sender.send((arrives, chunk)).await.is_err() {
                         return;
                     }
-                    // The next chunk is queued early, so that the timer's rounding does not leave the line idle.
+                    // The next chunk is queued early, so that the timer's rounding does not leave
+                    // the line idle.
                     wait_until(sent - TURN / 4).await;
                 }
             }

@@ -3,7 +3,8 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
-/// A source of connections for [`TestBroker::serve`](crate::TestBroker::serve): TCP or any other byte stream.
+/// A source of connections for [`TestBroker::serve`](crate::TestBroker::serve): TCP or any other
+/// byte stream.
 ///
 /// This listener accepts the in-memory pipes that are sent to it:
 ///

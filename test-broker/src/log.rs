@@ -1,7 +1,7 @@
 //! The log of one partition: batches as they were produced, in memory.
 //!
-//! All replicas share one log. A test can hold back a follower, which then sees an earlier log end. The log has no
-//! segments, so a read never stops at a segment boundary.
+//! All replicas share one log. A test can hold back a follower, which then sees an earlier log end.
+//! The log has no segments, so a read never stops at a segment boundary.
 
 mod append;
 mod compact;
@@ -75,15 +75,16 @@ impl PartitionLog {
         self.log_end_offset
     }
 
-    /// The high watermark. Replication is instant, so it equals the log end offset unless a test holds it.
+    /// The high watermark. Replication is instant, so it equals the log end offset unless a test
+    /// holds it.
     pub(crate) fn high_watermark(&self) -> i64 {
         self.held_high_watermark
             .unwrap_or(self.log_end_offset)
             .clamp(self.log_start_offset, self.log_end_offset)
     }
 
-    /// The first offset of the earliest transaction that is open, or whose end is not below the high watermark; the
-    /// high watermark if there is none.
+    /// The first offset of the earliest transaction that is open, or whose end is not below the
+    /// high watermark; the high watermark if there is none.
     pub(crate) fn last_stable_offset(&self) -> i64 {
         let high_watermark = self.high_watermark();
         self.producers

@@ -24,7 +24,8 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
-    /// Counts a response, or returns its throttle time. As in Kafka, a throttled response does not count.
+    /// Counts a response, or returns its throttle time. As in Kafka, a throttled response does not
+    /// count.
     pub(crate) fn admit(&mut self, node: i32, bytes: u64, now: Duration) -> Result<(), Duration> {
         let Some(rate) = self.bytes_per_second else {
             return Ok(());

@@ -133,7 +133,8 @@ impl Request {
         })
     }
 
-    /// Whether the request concerns a topic, or one partition of it. A Fetch concerns all partitions of its session.
+    /// Whether the request concerns a topic, or one partition of it. A Fetch concerns all
+    /// partitions of its session.
     pub(crate) fn concerns(
         &self,
         cluster: &Cluster,

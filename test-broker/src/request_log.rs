@@ -308,7 +308,8 @@ pub struct ShareSummary {
     pub session_epoch: i32,
     /// Whether the request declares that it renews locks (KIP-1222).
     pub is_renew_ack: bool,
-    /// The partitions listed in the request, in order. An unknown topic id appears as the topic name.
+    /// The partitions listed in the request, in order. An unknown topic id appears as the topic
+    /// name.
     pub partitions: Vec<TopicPartition>,
     /// The acknowledged ranges, in order.
     pub acknowledgements: Vec<(TopicPartition, AcknowledgementBatch)>,

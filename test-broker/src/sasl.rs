@@ -1,5 +1,5 @@
-//! The broker side of SASL on one connection: the requests allowed before authentication, the exchange itself, and the
-//! session lifetime (KIP-43, KIP-152, KIP-368).
+//! The broker side of SASL on one connection: the requests allowed before authentication, the
+//! exchange itself, and the session lifetime (KIP-43, KIP-152, KIP-368).
 
 mod scram;
 
@@ -22,7 +22,8 @@ pub(crate) struct Credentials {
     /// The passwords by user name.
     pub(crate) users: BTreeMap<String, String>,
     pub(crate) tokens: BTreeSet<String>,
-    /// Whether the broker acts as an impostor, which accepts every login without knowing the password.
+    /// Whether the broker acts as an impostor, which accepts every login without knowing the
+    /// password.
     pub(crate) is_impostor: bool,
 }
 
@@ -86,8 +87,8 @@ impl Client {
         }
     }
 
-    /// Whether the client may send this request now; otherwise the connection is closed. An expired session is closed
-    /// only at its next request.
+    /// Whether the client may send this request now; otherwise the connection is closed. An expired
+    /// session is closed only at its next request.
     pub(crate) fn may_send(&self, api: ApiKey, now: Duration) -> bool {
         match self {
             Self::Unauthenticated => matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake),

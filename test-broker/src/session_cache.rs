@@ -1,6 +1,7 @@
 //! The cache of incremental fetch sessions of one node (KIP-227, sharded since KAFKA-9401).
 //!
-//! The cache is deterministic: the time is an argument, and session ids come from the broker's seeded generator.
+//! The cache is deterministic: the time is an argument, and session ids come from the broker's
+//! seeded generator.
 
 mod context;
 mod session;
@@ -35,13 +36,13 @@ use shard::Shard;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SessionCacheConfig {
-    /// `max.incremental.fetch.session.cache.slots`, 1000 by default. Divided among the shards, rounding down: with fewer slots
-    /// than shards, no session is created.
+    /// `max.incremental.fetch.session.cache.slots`, 1000 by default. Divided among the shards,
+    /// rounding down: with fewer slots than shards, no session is created.
     pub slots: usize,
     /// Number of shards, filled round-robin: 1 to 1024, 8 by default.
     pub shards: u32,
-    /// Any new session may evict one that has been idle for longer than this, or a smaller one that was *created* longer ago. 120
-    /// s by default.
+    /// Any new session may evict one that has been idle for longer than this, or a smaller one that
+    /// was *created* longer ago. 120 s by default.
     pub min_eviction_age: Duration,
 }
 

@@ -1,7 +1,8 @@
-//! The partition leaders' half of share groups (KIP-932): share sessions and record states. Membership is in
-//! [`groups`](crate::groups); as in Kafka, a leader does not check it.
+//! The partition leaders' half of share groups (KIP-932): share sessions and record states.
+//! Membership is in [`groups`](crate::groups); as in Kafka, a leader does not check it.
 //!
-//! No task keeps time. Every reader calls [`Shares::advance`] first, which expires locks and applies leader changes.
+//! No task keeps time. Every reader calls [`Shares::advance`] first, which expires locks and
+//! applies leader changes.
 
 mod acknowledgement;
 mod acquire;

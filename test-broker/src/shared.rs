@@ -26,19 +26,21 @@ pub(crate) enum Phase {
 #[derive(Debug)]
 pub(crate) struct NodeTasks {
     phase: Mutex<Phase>,
-    /// Wakes the tasks that wait while the node is frozen. A `watch` would wake them in random order.
+    /// Wakes the tasks that wait while the node is frozen. A `watch` would wake them in random
+    /// order.
     thawed: Notify,
     tasks: Mutex<JoinSet<()>>,
     /// The address of the node's TCP listener, which a restart binds again.
     bound: Mutex<Option<SocketAddr>>,
-    /// Held during a kill or a restart. A restart that overtook a kill would leave a running node that the cluster takes for dead.
+    /// Held during a kill or a restart. A restart that overtook a kill would leave a running node
+    /// that the cluster takes for dead.
     pub(crate) transition: tokio::sync::Mutex<()>,
 }
 
 /// The state shared by all tasks of a broker.
 ///
-/// No timer has a task of its own, because an in-memory broker's tasks end with the runtime of their client. A caller that
-/// reads the state or waits for it fires the timers.
+/// No timer has a task of its own, because an in-memory broker's tasks end with the runtime of
+/// their client. A caller that reads the state or waits for it fires the timers.
 #[derive(Debug)]
 pub(crate) struct Shared {
     cluster: Mutex<Cluster>,
@@ -51,7 +53,8 @@ pub(crate) struct Shared {
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Poisoning is ignored: a panic under the lock is a bug in the test or the broker, and is reported by itself.
+    // Poisoning is ignored: a panic under the lock is a bug in the test or the broker, and is
+    // reported by itself.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -77,7 +80,8 @@ impl Shared {
         })
     }
 
-    /// Locks the cluster, and ends the transactions that are due. Their markers change the logs and the groups' offsets.
+    /// Locks the cluster, and ends the transactions that are due. Their markers change the logs and
+    /// the groups' offsets.
     pub(crate) fn cluster(&self) -> MutexGuard<'_, Cluster> {
         let mut cluster = lock(&self.cluster);
         if cluster.transactions.has_deadlines() {
@@ -94,7 +98,8 @@ impl Shared {
         self.started + since_start
     }
 
-    /// Waits for the earliest group deadline and fires the timers that are due. Returns early if that deadline changes.
+    /// Waits for the earliest group deadline and fires the timers that are due. Returns early if
+    /// that deadline changes.
     pub(crate) async fn fire_next_group_timers(&self) {
         let (first, changed) = self.cluster().groups.next();
         if self.reaches(first, changed).await {
@@ -103,8 +108,8 @@ impl Shared {
         }
     }
 
-    /// Ends each transaction on time. A fetch runs this while it waits, because markers must wake it even if no request
-    /// arrives.
+    /// Ends each transaction on time. A fetch runs this while it waits, because markers must wake
+    /// it even if no request arrives.
     pub(crate) async fn fire_transaction_timers(&self) -> Infallible {
         loop {
             let (first, changed) = self.cluster().transactions.next();

@@ -135,7 +135,8 @@ impl Certificate {
         Ok(Arc::new(config.with_single_cert(chain, key)?))
     }
 
-    /// An mTLS server configuration that requires client certificates signed by `authority` (`ssl.client.auth=required`).
+    /// An mTLS server configuration that requires client certificates signed by `authority`
+    /// (`ssl.client.auth=required`).
     ///
     /// # Errors
     /// [`TlsError::Listener`] if the certificate and key do not match.

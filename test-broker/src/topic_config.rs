@@ -11,8 +11,8 @@ use crate::log::{ProduceLimits, RecordRules};
 
 const TIMESTAMP_AFTER: &str = "message.timestamp.after.max.ms";
 
-/// A topic's settings. Only those in [`produce_limits`](Self::produce_limits) take effect; the others concern storage that this
-/// broker lacks.
+/// A topic's settings. Only those in [`produce_limits`](Self::produce_limits) take effect; the
+/// others concern storage that this broker lacks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopicConfig {
     pub(crate) max_message_bytes: usize,
@@ -93,8 +93,9 @@ impl TopicConfig {
 
     /// The limits for a Produce request that arrives at `now` on the broker's clock.
     ///
-    /// A test's producer does not share that clock, and may be at `client_time` instead. The default limit for timestamps
-    /// counts from the later of the two, so that a broker with a fixed clock accepts ordinary records.
+    /// A test's producer does not share that clock, and may be at `client_time` instead. The
+    /// default limit for timestamps counts from the later of the two, so that a broker with a fixed
+    /// clock accepts ordinary records.
     pub(crate) fn produce_limits(&self, now: i64, client_time: i64) -> ProduceLimits {
         let latest = match self.entries.contains_key(TIMESTAMP_AFTER) {
             true => now,

@@ -1,8 +1,9 @@
-//! The transaction coordinator (KIP-98): where each transactional id lives, and when its transaction is next due.
+//! The transaction coordinator (KIP-98): where each transactional id lives, and when its
+//! transaction is next due.
 //!
 //! The current time is always an argument. Callers must run
-//! [`Cluster::advance_transactions`](crate::cluster::Cluster::advance_transactions) before they handle a request or
-//! inspect a transaction.
+//! [`Cluster::advance_transactions`](crate::cluster::Cluster::advance_transactions) before they
+//! handle a request or inspect a transaction.
 
 mod describe;
 mod transaction;
@@ -38,7 +39,8 @@ impl ProducerIds {
     }
 }
 
-/// All transactional ids of the cluster. They belong to no node, because Kafka keeps them in a replicated topic.
+/// All transactional ids of the cluster. They belong to no node, because Kafka keeps them in a
+/// replicated topic.
 #[derive(Debug)]
 pub(crate) struct Transactions {
     /// The leaders of the partitions of `__transaction_state`.
@@ -115,8 +117,9 @@ impl Transactions {
         self.change(id, apply)
     }
 
-    /// Consults the coordinator before a transactional write, as a partition's leader does (KIP-890). In version 2 this
-    /// adds the participant; in version 1 the client must have added it.
+    /// Consults the coordinator before a transactional write, as a partition's leader does
+    /// (KIP-890). In version 2 this adds the participant; in version 1 the client must have added
+    /// it.
     pub(crate) fn admit_write(
         &mut self,
         id: &str,
@@ -153,7 +156,8 @@ impl Transactions {
         (first, Arc::clone(&self.due_changed).notified_owned())
     }
 
-    /// Aborts the transactions that have timed out, and completes the next one whose markers are due.
+    /// Aborts the transactions that have timed out, and completes the next one whose markers are
+    /// due.
     pub(crate) fn poll_markers(&mut self, now: Duration) -> Option<Markers> {
         while let Some((time, id)) = self.due.first().filter(|(time, _)| *time <= now).cloned() {
             let markers = self.change(&id, |found, ids| Ok(found.handle_deadline(time, ids)));

@@ -1,4 +1,5 @@
-//! The byte layer between a connection and the API handlers: frames, request headers, validation and response payloads.
+//! The byte layer between a connection and the API handlers: frames, request headers, validation
+//! and response payloads.
 
 mod frame;
 mod guard;

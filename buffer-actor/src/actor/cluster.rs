@@ -1,5 +1,5 @@
-//! The buffer's handlers for messages about the cluster: looked-up positions, leader changes, partition errors and
-//! recreated topics.
+//! The buffer's handlers for messages about the cluster: looked-up positions, leader changes,
+//! partition errors and recreated topics.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use crate::model::CommittedOffset;
 use crate::recreation::Trust;
 
 impl BufferActor {
-    /// Copies each partition's topic id from the metadata in `cluster` to its shared state. If an id has changed, the
-    /// buffer must handle [`TopicIdChanged`] first, so that the new id is never paired with a position in the old
-    /// topic.
+    /// Copies each partition's topic id from the metadata in `cluster` to its shared state. If an
+    /// id has changed, the buffer must handle [`TopicIdChanged`] first, so that the new id is never
+    /// paired with a position in the old topic.
     pub fn identify_topics(&mut self, cluster: Arc<ClusterSnapshot>) {
         let mut topics = Cursor::new(&cluster.topics);
         for (_, state) in self.states.iter().flatten() {

@@ -1,4 +1,5 @@
-//! Combines the effects that one event may produce for thousands of partitions into one message each.
+//! Combines the effects that one event may produce for thousands of partitions into one message
+//! each.
 
 use std::mem;
 

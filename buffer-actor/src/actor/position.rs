@@ -1,4 +1,5 @@
-//! The buffer's handlers for assignments, seeks, and calls that wait until a partition's position is known.
+//! The buffer's handlers for assignments, seeks, and calls that wait until a partition's position
+//! is known.
 
 use std::future::ready;
 
@@ -29,7 +30,8 @@ impl BufferActor {
         self.report_start(id, to.data_epoch, start);
         let name = state.name().clone();
         for found in self.awaited.remove(&name).into_iter().flatten() {
-            // A send error is ignored, because the caller that requested the position may have stopped waiting for it.
+            // A send error is ignored, because the caller that requested the position may have
+            // stopped waiting for it.
             let _ = found.send(offset);
         }
     }
@@ -102,8 +104,9 @@ impl Handler<Seek> for BufferActor {
                 {
                     return machine.seek_back(now, &name, to, effects);
                 }
-                // A forward seek keeps the buffered records from the target offset on, instead of fetching them again.
-                // It does not do so after the topic id has changed, because those records may belong to the old topic.
+                // A forward seek keeps the buffered records from the target offset on, instead of
+                // fetching them again. It does not do so after the topic id has changed, because
+                // those records may belong to the old topic.
                 if let Some(state) = state.filter(|state| !state.has_foreign_epochs())
                     && state.offsets().given < Some(offset)
                     && machine.skip_to(&name, offset, state.take_lease(), effects)
@@ -117,8 +120,8 @@ impl Handler<Seek> for BufferActor {
             }
             SeekTo::End(end) => machine.seek_to(now, &name, end, effects),
         });
-        // A seek also applies to a partition that is being revoked. The next commit still includes that partition, and
-        // must not skip the records that the seek rewinds to.
+        // A seek also applies to a partition that is being revoked. The next commit still includes
+        // that partition, and must not skip the records that the seek rewinds to.
         let sought = match sought {
             Err(_) if self.shared.seek_revoked(&name, message.to) => Ok(()),
             sought => sought,

@@ -1,8 +1,10 @@
-//! Sends the responses to the reader's takes, and chooses the moment at which a Fetch response wakes the reader.
+//! Sends the responses to the reader's takes, and chooses the moment at which a Fetch response
+//! wakes the reader.
 //!
-//! After a Fetch response, the actors exchange four more messages before the next request leaves. A reader that is woken
-//! at once competes with them for a core, which costs context switches. The lease of a small response therefore waits for
-//! that request. The wait is counted in polls of the buffer's task, so it also ends if no request follows.
+//! After a Fetch response, the actors exchange four more messages before the next request leaves. A
+//! reader that is woken at once competes with them for a core, which costs context switches. The
+//! lease of a small response therefore waits for that request. The wait is counted in polls of the
+//! buffer's task, so it also ends if no request follows.
 
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
@@ -13,10 +15,12 @@ use tokio::sync::oneshot;
 use super::BufferActor;
 use crate::records::LeasedItem;
 
-/// One yield each for the planner to offer the lane, for the planner to pass the grant on, and for the lane to write.
+/// One yield each for the planner to offer the lane, for the planner to pass the grant on, and for
+/// the lane to write.
 const YIELDS: u8 = 3;
 
-/// From this size on, reading a response takes much longer than the context switches, so the reader should begin at once.
+/// From this size on, reading a response takes much longer than the context switches, so the reader
+/// should begin at once.
 const LARGE_RESPONSE: u64 = 64 << 10;
 
 /// Sends the responses to takes in order. Dropping it sends the postponed one.
@@ -47,8 +51,8 @@ impl Replies {
 
     fn flush(&mut self) {
         if let Some((to, lease)) = self.postponed.take() {
-            // Sending fails only if the reader was dropped. That can be ignored, because the reader's `ReaderGone`
-            // message ends its leases.
+            // Sending fails only if the reader was dropped. That can be ignored, because the
+            // reader's `ReaderGone` message ends its leases.
             let _ = to.send(lease);
         }
     }
@@ -70,7 +74,8 @@ impl Drop for Replies {
     }
 }
 
-/// The future that sends postponed responses. It lasts as long as the actor, so a response costs no allocation.
+/// The future that sends postponed responses. It lasts as long as the actor, so a response costs no
+/// allocation.
 pub(super) struct Countdown;
 
 impl ActorFuture<BufferActor> for Countdown {

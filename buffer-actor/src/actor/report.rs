@@ -36,8 +36,8 @@ impl Handler<Inspect<BufferReport>> for BufferActor {
     type Result = MessageResult<Inspect<BufferReport>>;
 
     fn handle(&mut self, _: Inspect<BufferReport>, ctx: &mut Context<Self>) -> Self::Result {
-        // An empty event makes the machine count the memory freed since the last message, so that the reported memory
-        // use is current.
+        // An empty event makes the machine count the memory freed since the last message, so that
+        // the reported memory use is current.
         self.step(ctx, |_, _, _| ());
         self.note_position_timestamps();
         let report = |(id, _)| Some((Arc::clone(self.state(id)?), self.machine.fetch_report(id)?));

@@ -38,7 +38,8 @@ mod tests {
     use crate::messages::{Assign, AssignmentChanged, Granted, Reserve};
     use crate::{Candidate, Lane, Memory, Neighbours, NodeId, SharedState, Start};
 
-    /// The bytes that the first request allows each partition, with 64 MiB of memory and fetches of at most 1 MiB.
+    /// The bytes that the first request allows each partition, with 64 MiB of memory and fetches of
+    /// at most 1 MiB.
     async fn fetch_sizes(partitions: i32) -> Vec<i32> {
         let planner = Probe::default();
         let neighbours = Neighbours {

@@ -33,7 +33,8 @@ impl HeldStart {
     }
 }
 
-/// Makes the buffer hold each partition after a reset, and report it to this channel instead of an earlier one.
+/// Makes the buffer hold each partition after a reset, and report it to this channel instead of an
+/// earlier one.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct HoldStarts(pub UnboundedSender<HeldStart>);
@@ -59,19 +60,21 @@ pub struct TakenOver(pub Vec<(TopicPartition, Option<i64>)>);
 pub enum TopicStart {
     /// The topic is not subscribed.
     Other,
-    /// The topic with this id was new to the group. Each partition has its start position, unless the lookup has failed.
+    /// The topic with this id was new to the group. Each partition has its start position, unless
+    /// the lookup has failed.
     New(Uuid, Vec<Option<CommittedOffset>>),
 }
 
-/// The topics that existed when the member subscribed, and for which the group had no offsets; `None` if that is unknown. In any other
-/// topic, a partition without an offset was added or recreated since.
+/// The topics that existed when the member subscribed, and for which the group had no offsets;
+/// `None` if that is unknown. In any other topic, a partition without an offset was added or
+/// recreated since.
 #[derive(Debug, Default, Message)]
 #[rtype(result = "()")]
 pub struct ChosenStarts(pub Option<BTreeMap<Arc<str>, TopicStart>>);
 
 impl ChosenStarts {
-    /// Where a partition without a committed offset starts. `found` is the coordinator's conclusion from the other partitions'
-    /// offsets, which members that start together can mislead.
+    /// Where a partition without a committed offset starts. `found` is the coordinator's conclusion
+    /// from the other partitions' offsets, which members that start together can mislead.
     pub(super) fn of(
         &self,
         state: &PartitionState,

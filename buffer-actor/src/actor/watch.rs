@@ -9,13 +9,13 @@ use tracing::warn;
 use super::BufferActor;
 use crate::messages::{BufferStatus, GetStatus, Throttled};
 
-/// One watchdog check names at most this many partitions in its warnings about missing Fetch requests. For any further
-/// partitions it logs only their number.
+/// One watchdog check names at most this many partitions in its warnings about missing Fetch
+/// requests. For any further partitions it logs only their number.
 const MAX_LOGGED_PARTITIONS: usize = 10;
 
 impl BufferActor {
-    /// Runs the watchdog's check if it is due, and logs a warning for partitions that have been fetchable for too long
-    /// without a Fetch request.
+    /// Runs the watchdog's check if it is due, and logs a warning for partitions that have been
+    /// fetchable for too long without a Fetch request.
     pub(super) fn watch(&mut self) {
         let now = actor_kit::now();
         if self.watchdog.poll_timeout().is_none_or(|at| at > now) {
@@ -57,8 +57,9 @@ impl Handler<Throttled> for BufferActor {
 impl Handler<GetStatus> for BufferActor {
     type Result = MessageResult<GetStatus>;
 
-    /// Returns the buffer's status, after counting the memory freed since the last message. This request is not added
-    /// to the `messages` counter, so that reading the metrics does not change them.
+    /// Returns the buffer's status, after counting the memory freed since the last message. This
+    /// request is not added to the `messages` counter, so that reading the metrics does not change
+    /// them.
     fn handle(&mut self, _: GetStatus, ctx: &mut Context<Self>) -> MessageResult<GetStatus> {
         let now = self.step(ctx, |_, now, _| now);
         self.note_position_timestamps();

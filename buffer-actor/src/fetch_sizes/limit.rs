@@ -1,14 +1,17 @@
-//! Reduces a partition's fetch size after an eviction, and holds the sizes that [`truncated`](super::truncated) has chosen.
+//! Reduces a partition's fetch size after an eviction, and holds the sizes that
+//! [`truncated`](super::truncated) has chosen.
 //!
-//! If the application pauses and resumes partitions in turn, and their prefetched records together exceed the budget,
-//! then fetching for one partition evicts the records of the next one to be resumed. After an eviction, the paused
-//! partitions therefore get a fetch size small enough for all assigned partitions to fit in the budget. If even
-//! the smallest fetches do not fit, they stop prefetching, because a prefetched batch would only be evicted again.
+//! If the application pauses and resumes partitions in turn, and their prefetched records together
+//! exceed the budget, then fetching for one partition evicts the records of the next one to be
+//! resumed. After an eviction, the paused partitions therefore get a fetch size small enough for
+//! all assigned partitions to fit in the budget. If even the smallest fetches do not fit, they stop
+//! prefetching, because a prefetched batch would only be evicted again.
 
 use super::{FetchSizes, PartitionSize, narrow};
 
-/// A fetch size that was reduced to save memory starts to grow again after the reader has taken this many fetches of
-/// the partition without a `pause()` in between. Each further lease then doubles the size. A lookahead ends at that point.
+/// A fetch size that was reduced to save memory starts to grow again after the reader has taken
+/// this many fetches of the partition without a `pause()` in between. Each further lease then
+/// doubles the size. A lookahead ends at that point.
 const STEADY_LEASES: u8 = 8;
 
 /// When a partition is fetched.
@@ -27,10 +30,12 @@ pub(super) struct FetchLimit {
     bytes: u32,
     /// After a wasteful response, the most bytes to request from batches of unknown size.
     lookahead: Option<u32>,
-    /// How many times the reader has taken records of the partition since it was last paused or resumed.
+    /// How many times the reader has taken records of the partition since it was last paused or
+    /// resumed.
     leases: u8,
     timing: Timing,
-    /// An offset, and the size that makes a fetch from there end [just after a batch](super::truncated).
+    /// An offset, and the size that makes a fetch from there end [just after a
+    /// batch](super::truncated).
     aligned: (i64, u32),
 }
 
@@ -74,8 +79,8 @@ impl FetchLimit {
         self.leases = 0;
     }
 
-    /// Makes room for a batch of `batch` bytes. A larger batch than the limit would wait longer, because a broker exceeds the limit
-    /// only for the first partition of a response (KIP-74).
+    /// Makes room for a batch of `batch` bytes. A larger batch than the limit would wait longer,
+    /// because a broker exceeds the limit only for the first partition of a response (KIP-74).
     #[inline]
     pub(super) fn fit(&mut self, batch: u32) {
         self.bytes = self.bytes.max(batch);
@@ -108,7 +113,8 @@ pub(crate) struct Reduction {
 }
 
 impl Reduction {
-    /// Whether the budget has room to prefetch for every partition, so that the evictions end by themselves.
+    /// Whether the budget has room to prefetch for every partition, so that the evictions end by
+    /// themselves.
     pub(crate) fn fits(self) -> bool {
         self.timing == Timing::Prefetch
     }
@@ -122,15 +128,15 @@ impl Reduction {
 }
 
 impl FetchSizes {
-    /// Sizes the fetches after an eviction, so that those of all `assigned` partitions fit in the budget together. The largest
-    /// batch so far has `batch` bytes.
+    /// Sizes the fetches after an eviction, so that those of all `assigned` partitions fit in the
+    /// budget together. The largest batch so far has `batch` bytes.
     pub(crate) fn evicted(&self, assigned: usize, batch: u64) -> Reduction {
         let share = self.fetch_among(assigned);
         let assigned = assigned.max(1) as u64;
         let batch = batch.max(1);
-        // The reduced fetch size is rounded down to a multiple of the largest batch seen, because the broker would cut
-        // off a batch that does not fit. It is at least `fetch.min.bytes`, because the broker would otherwise delay its
-        // response.
+        // The reduced fetch size is rounded down to a multiple of the largest batch seen, because
+        // the broker would cut off a batch that does not fit. It is at least `fetch.min.bytes`,
+        // because the broker would otherwise delay its response.
         let bytes = (share - share % batch).max(batch).max(self.least.into());
         // A prefetching partition holds at least two fetches: a leased one and a queued one.
         let timing = if bytes > self.budget / (2 * assigned) {

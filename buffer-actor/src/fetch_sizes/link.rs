@@ -1,19 +1,24 @@
-//! Sizes the requests to a broker by the rate at which its responses arrive. It has no clock and does no I/O.
+//! Sizes the requests to a broker by the rate at which its responses arrive. It has no clock and
+//! does no I/O.
 //!
-//! No record is delivered before its whole response has arrived, and a share group's locks run meanwhile.
+//! No record is delivered before its whole response has arrived, and a share group's locks run
+//! meanwhile.
 //!
-//! If the link is much slower than a request assumed, the lane abandons the response, which costs its connection and
-//! its fetch session. It keeps reading if the broker would only send the same large batch again.
+//! If the link is much slower than a request assumed, the lane abandons the response, which costs
+//! its connection and its fetch session. It keeps reading if the broker would only send the same
+//! large batch again.
 
 use std::time::Duration;
 
 /// A round trip of 100 ms leaves the link idle for 2 % of this time.
 const RESPONSE_TIME: Duration = Duration::from_secs(5);
 
-/// A response is abandoned if its rest would take longer. The limit then falls to a third or less, so this cannot repeat forever.
+/// A response is abandoned if its rest would take longer. The limit then falls to a third or less,
+/// so this cannot repeat forever.
 const MAX_REST: Duration = RESPONSE_TIME.saturating_mul(3);
 
-/// A response proves the rate for at most this multiple of its size, because a small one fits into the network's buffers.
+/// A response proves the rate for at most this multiple of its size, because a small one fits into
+/// the network's buffers.
 const MAX_GROWTH: u64 = 16;
 
 /// A producer's default batch size.
@@ -34,7 +39,8 @@ impl LinkLimit {
         self.0
     }
 
-    /// Notes that the last of `bytes` arrived `elapsed` after the first. Later responses should take at most `allowed`.
+    /// Notes that the last of `bytes` arrived `elapsed` after the first. Later responses should
+    /// take at most `allowed`.
     #[inline]
     pub fn observe(&mut self, bytes: u64, elapsed: Duration, allowed: Duration) {
         let target = RESPONSE_TIME.min(allowed);
@@ -53,10 +59,12 @@ impl LinkLimit {
     }
 }
 
-/// Watches a response arrive. If the link has slowed down since the request was sized, a smaller request delivers records sooner.
+/// Watches a response arrive. If the link has slowed down since the request was sized, a smaller
+/// request delivers records sooner.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Transfer {
-    /// The bytes that the link's limit allowed the request. Further ones belong to a batch that any request would return.
+    /// The bytes that the link's limit allowed the request. Further ones belong to a batch that any
+    /// request would return.
     requested: u64,
     /// The bytes that a smaller request might return too.
     smallest: u64,
@@ -75,7 +83,8 @@ impl Transfer {
         }
     }
 
-    /// Notes that `received` of `size` bytes have arrived in `elapsed`, and returns whether to abandon the response.
+    /// Notes that `received` of `size` bytes have arrived in `elapsed`, and returns whether to
+    /// abandon the response.
     pub fn abandons(&mut self, received: u64, size: u64, elapsed: Duration) -> bool {
         let bytes = received.saturating_sub(self.checked.0);
         let time = elapsed.saturating_sub(self.checked.1);

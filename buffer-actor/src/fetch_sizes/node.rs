@@ -1,18 +1,25 @@
-//! Sizes the Fetch requests to one broker, from the budget, the reader's rate and the link's rate. It has no clock and does no I/O.
+//! Sizes the Fetch requests to one broker, from the budget, the reader's rate and the link's rate.
+//! It has no clock and does no I/O.
 //!
-//! A partition receives at most its *window* per round trip. The window follows one rule: it holds what the partition has been receiving
-//! in a *horizon* of a few round trips. The effect depends on what limits the partition:
+//! A partition receives at most its *window* per round trip. The window follows one rule: it holds
+//! what the partition has been receiving in a *horizon* of a few round trips. The effect depends on
+//! what limits the partition:
 //!
-//! - If the window is the limit, the partition receives one per round trip, so the next window is several times as large.
-//! - If the link is the limit, the window settles where a round trip and the transfer take one horizon together.
-//! - If the reader is the limit, the previous fetch is unread when the next one arrives. The window then does not grow.
+//! - If the window is the limit, the partition receives one per round trip, so the next window is
+//!   several times as large.
+//! - If the link is the limit, the window settles where a round trip and the transfer take one
+//!   horizon together.
+//! - If the reader is the limit, the previous fetch is unread when the next one arrives. The window
+//!   then does not grow.
 //!
-//! With many partitions, the broker's share of the budget is the limit. The rest of the budget holds the previous response, which a fast
-//! reader frees in a small part of a round trip. The next request then waits for that, and is *enlarged*.
+//! With many partitions, the broker's share of the budget is the limit. The rest of the budget
+//! holds the previous response, which a fast reader frees in a small part of a round trip. The next
+//! request then waits for that, and is *enlarged*.
 //!
-//! A fetch that leaves a backlog counts as all the bytes that were requested, because some brokers apply the limit
-//! before compression. A throttle resets the windows, because one large fetch can cause a throttle of several seconds.
-//! The prefetch limit does not grow with the window, so a reader that slows down does not accumulate large fetches.
+//! A fetch that leaves a backlog counts as all the bytes that were requested, because some brokers
+//! apply the limit before compression. A throttle resets the windows, because one large fetch can
+//! cause a throttle of several seconds. The prefetch limit does not grow with the window, so a
+//! reader that slows down does not accumulate large fetches.
 
 #[cfg(test)]
 mod tests;
@@ -25,13 +32,15 @@ use super::link::LinkLimit;
 
 /// The round trips in a horizon. The link is then in use for three quarters of the time.
 const ROUND_TRIPS: u32 = 4;
-/// The horizon exceeds a round trip by at most this time. A quiet partition's record can wait for two such transfers.
+/// The horizon exceeds a round trip by at most this time. A quiet partition's record can wait for
+/// two such transfers.
 const MAX_TRANSFER: Duration = Duration::from_millis(300);
-/// A window exceeds the configured size only as far as this many bytes per second need. Near the broker, larger fetches would only
-/// miss the CPU's cache.
+/// A window exceeds the configured size only as far as this many bytes per second need. Near the
+/// broker, larger fetches would only miss the CPU's cache.
 const SUFFICIENT_RATE: f64 = (256 << 20) as f64;
-/// How long a throttle matters. A broker counts a burst against the quota for 11 s by default, so a consumer that keeps exceeding
-/// its quota is throttled again within this time, and its windows do not grow.
+/// How long a throttle matters. A broker counts a burst against the quota for 11 s by default, so a
+/// consumer that keeps exceeding its quota is throttled again within this time, and its windows do
+/// not grow.
 const QUOTA_MEMORY: Duration = Duration::from_secs(30);
 
 /// No request is enlarged for this long after the reader has been too slow for that.
@@ -128,7 +137,8 @@ impl Sizer {
         self.largest
     }
 
-    /// Notes a response of `bytes` that has records. Then [resize](Self::resize) the windows of its partitions.
+    /// Notes a response of `bytes` that has records. Then [resize](Self::resize) the windows of its
+    /// partitions.
     #[inline]
     pub(super) fn received(&mut self, bytes: u64, arrival: Arrival) {
         self.link.observe(bytes, arrival.read_time, Duration::MAX);
@@ -142,8 +152,9 @@ impl Sizer {
         self.is_enlarged
     }
 
-    /// Enlarges the next request if that pays, after a response that has filled `share` and found the reader waiting. Returns until when
-    /// the request waits for its memory. A longer wait would cost more than half as many bytes again gain.
+    /// Enlarges the next request if that pays, after a response that has filled `share` and found
+    /// the reader waiting. Returns until when the request waits for its memory. A longer wait would
+    /// cost more than half as many bytes again gain.
     pub(super) fn enlarge(
         &mut self,
         share: u64,
@@ -173,7 +184,8 @@ impl Sizer {
         }
     }
 
-    /// Notes a throttle. Returns whether grown windows have used up the quota, in which case the caller resets them.
+    /// Notes a throttle. Returns whether grown windows have used up the quota, in which case the
+    /// caller resets them.
     pub(super) fn throttled(&mut self, now: Instant) -> bool {
         self.throttled_at = Some(now);
         if (std::mem::take(&mut self.largest) > 0) | std::mem::take(&mut self.is_enlarged) {
@@ -201,8 +213,9 @@ impl Sizer {
         let interval = (now - previous).max(latency).max(Duration::from_nanos(1));
         let per_horizon = |bytes| (f64::from(bytes) * horizon.div_duration_f64(interval)) as u32;
         let current = window.bytes(bounds.first);
-        // Rates vary from one response to the next, so only a clear fall shrinks the window. A slow reader has spent the interval
-        // on an earlier fetch. If that was larger, the latest one understates its rate, and the window would oscillate.
+        // Rates vary from one response to the next, so only a clear fall shrinks the window. A slow
+        // reader has spent the interval on an earlier fetch. If that was larger, the latest one
+        // understates its rate, and the window would oscillate.
         let next = match bottleneck {
             _ if per_horizon(recent) < current - current / 5 => per_horizon(recent),
             Bottleneck::Fetches => per_horizon(bytes).max(current),

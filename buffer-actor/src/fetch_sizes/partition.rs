@@ -78,7 +78,8 @@ impl PartitionSize {
         self.limit.leased();
     }
 
-    /// Notes a pause or a resumption. A paused partition may lose its records to an eviction, so its window starts again.
+    /// Notes a pause or a resumption. A paused partition may lose its records to an eviction, so
+    /// its window starts again.
     pub(crate) fn paused(&mut self) {
         self.limit.paused();
         self.interrupted();
@@ -127,7 +128,8 @@ impl FetchSizes {
             configured: self.configured,
             most,
         };
-        // A broker that has more records has reached the limit by its own count, which may be of uncompressed bytes.
+        // A broker that has more records has reached the limit by its own count, which may be of
+        // uncompressed bytes.
         let used = match served.has_backlog {
             true => served.bytes.max(served.requested),
             false => served.bytes,

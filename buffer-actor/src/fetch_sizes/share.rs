@@ -1,7 +1,8 @@
 //! Divides the budget among the nodes' requests.
 //!
-//! A request normally gets an equal share of half the budget, even an idle long poll. Among 200 brokers, that would limit the
-//! one with a backlog to a 400th of the budget per round trip, so a few busy nodes may use memory that many idle ones do not need.
+//! A request normally gets an equal share of half the budget, even an idle long poll. Among 200
+//! brokers, that would limit the one with a backlog to a 400th of the budget per round trip, so a
+//! few busy nodes may use memory that many idle ones do not need.
 
 use std::time::{Duration, Instant};
 
@@ -13,8 +14,8 @@ use super::{Arrival, FetchSizes, Transfer};
 /// A busy node's request is sized as if there were at most this many nodes for each busy one.
 const NODES_PER_BUSY: usize = 4;
 
-/// All requests in flight together exceed their equal shares by at most the budget divided by this. Nodes that become busy one
-/// after another could otherwise fill the budget with long polls.
+/// All requests in flight together exceed their equal shares by at most the budget divided by this.
+/// Nodes that become busy one after another could otherwise fill the budget with long polls.
 const SURPLUS_DIVISOR: u64 = 4;
 
 /// What [`FetchSizes`] knows about one node.
@@ -38,7 +39,8 @@ impl NodeSize {
         self.sizer.largest_window() > 0
     }
 
-    /// Notes a response of `bytes` that has records. Then [resize](FetchSizes::resize) its partitions.
+    /// Notes a response of `bytes` that has records. Then [resize](FetchSizes::resize) its
+    /// partitions.
     #[inline]
     pub(crate) fn received(&mut self, bytes: u64, arrival: Arrival) {
         self.sizer.received(bytes, arrival);
@@ -65,7 +67,8 @@ impl FetchSizes {
         }
     }
 
-    /// The watch on the response to a request for `max_bytes`, from a node whose largest batch has `batch` bytes.
+    /// The watch on the response to a request for `max_bytes`, from a node whose largest batch has
+    /// `batch` bytes.
     #[inline]
     pub(crate) fn transfer(&self, node: &NodeSize, max_bytes: u32, batch: u64) -> Transfer {
         let smallest = batch.max(self.configured.max(self.least).into());
@@ -86,7 +89,8 @@ impl FetchSizes {
         }
     }
 
-    /// The most bytes that the node's next request should reserve, given the nodes in use and the limits of the requests in flight.
+    /// The most bytes that the node's next request should reserve, given the nodes in use and the
+    /// limits of the requests in flight.
     #[inline]
     pub(crate) fn share<'a>(
         &self,
@@ -111,7 +115,8 @@ impl FetchSizes {
         wanted.min(equal + spare).max(least)
     }
 
-    /// Notes that a response of `bytes`, from one of `nodes` nodes, has found the reader waiting. That may enlarge the next request.
+    /// Notes that a response of `bytes`, from one of `nodes` nodes, has found the reader waiting.
+    /// That may enlarge the next request.
     pub(crate) fn reader_waited(
         &mut self,
         node: &mut NodeSize,

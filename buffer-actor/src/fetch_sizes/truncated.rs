@@ -1,11 +1,11 @@
 //! Ends a fetch just after a batch, where a truncated batch would be much of the traffic.
 //!
-//! A broker cuts a partition's records at the byte limit, and sends the truncated batch again in the next response. That batch's
-//! header gives its size, so the next fetch can be *aligned*: it requests that batch and a little more, which shows the size of the
-//! following one.
+//! A broker cuts a partition's records at the byte limit, and sends the truncated batch again in
+//! the next response. That batch's header gives its size, so the next fetch can be *aligned*: it
+//! requests that batch and a little more, which shows the size of the following one.
 //!
-//! A partition's fetches are aligned for a while after a wasteful response. Under a divided budget they always are, because each may
-//! hold only a few batches.
+//! A partition's fetches are aligned for a while after a wasteful response. Under a divided budget
+//! they always are, because each may hold only a few batches.
 
 use super::{FetchSizes, PartitionSize};
 use crate::ids::PartitionId;
@@ -18,7 +18,8 @@ const TOLERANCE_DIVISOR: u32 = 32;
 const WASTE_DIVISOR: u32 = 8;
 /// A response is wasteful if its truncated batches exceed its size divided by this number.
 const WASTEFUL_DIVISOR: u64 = 5;
-/// Fewer truncated bytes in a response cost less than the additional requests that would avoid them.
+/// Fewer truncated bytes in a response cost less than the additional requests that would avoid
+/// them.
 const NEGLIGIBLE_BYTES: u64 = 16 << 10;
 
 /// A large batch at the end of a partition's records, of which the response has only the beginning.
@@ -34,8 +35,8 @@ pub struct TruncatedBatch {
 }
 
 impl TruncatedBatch {
-    /// Describes a batch of `size` bytes, of which `present` follow the `preceding` bytes of whole batches. Returns
-    /// `None` if it is too small to affect the next request.
+    /// Describes a batch of `size` bytes, of which `present` follow the `preceding` bytes of whole
+    /// batches. Returns `None` if it is too small to affect the next request.
     #[inline]
     pub fn if_large(
         partition: PartitionId,
@@ -53,7 +54,8 @@ impl TruncatedBatch {
         })
     }
 
-    /// The size of a fetch of at most `most` bytes that holds only batches like this one, if those before it were equally large.
+    /// The size of a fetch of at most `most` bytes that holds only batches like this one, if those
+    /// before it were equally large.
     fn repeated(&self, most: u32) -> Option<u32> {
         let tolerance = self.size / TOLERANCE_DIVISOR;
         let rest = self.preceding % self.size;
@@ -87,7 +89,8 @@ impl FetchSizes {
         let is_large = batch.size > most / WASTE_DIVISOR;
         // A batch that exceeds the fetch arrives alone, so no alignment would show what follows it.
         let is_divided = (size.is_waiting || size.first < self.configured) && batch.size <= most;
-        // The fetch after such a batch would otherwise be filled with the beginning of the next one.
+        // The fetch after such a batch would otherwise be filled with the beginning of the next
+        // one.
         if (is_wasteful || batch.size > most) && !is_divided {
             let lookahead = batch.size.min(size.first) / WASTE_DIVISOR;
             size.limit.look_ahead(lookahead.max(self.least));

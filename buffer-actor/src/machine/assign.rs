@@ -11,8 +11,9 @@ use crate::ids::{FetchEpoch, PartitionId};
 use crate::model::{Effect, Start};
 
 impl<D> BufferMachine<D> {
-    /// Replaces the assignment. Partitions that stay keep their position, pause flag, buffered records and request in
-    /// flight. Removed partitions lose all of these, and added ones begin at their [`Start`].
+    /// Replaces the assignment. Partitions that stay keep their position, pause flag, buffered
+    /// records and request in flight. Removed partitions lose all of these, and added ones begin at
+    /// their [`Start`].
     pub fn assign(
         &mut self,
         now: Instant,
@@ -60,7 +61,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// The seeks that must follow the assignment of `wanted`: a partition that stays moves only to an explicit offset.
+    /// The seeks that must follow the assignment of `wanted`: a partition that stays moves only to
+    /// an explicit offset.
     pub(crate) fn seeks_of(
         &self,
         wanted: &[(TopicPartition, Start)],

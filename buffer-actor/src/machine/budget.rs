@@ -1,11 +1,14 @@
-//! The byte budget (KIP-81). It counts the reservations of requests in flight and the response bytes still in memory.
+//! The byte budget (KIP-81). It counts the reservations of requests in flight and the response
+//! bytes still in memory.
 
-/// The smallest size in bytes to which a Fetch request is reduced when memory is scarce; with less free memory, the
-/// request waits. Smaller requests waste traffic, because the broker truncates the last batch and must send it again.
+/// The smallest size in bytes to which a Fetch request is reduced when memory is scarce; with less
+/// free memory, the request waits. Smaller requests waste traffic, because the broker truncates the
+/// last batch and must send it again.
 const SMALLEST_USEFUL: u64 = 1 << 20;
 
-/// Returns an upper bound on the bytes that a Fetch response for this many partitions needs in addition to its records.
-/// It covers the response header and, per partition, the fixed fields, the topic name or id, and tagged fields.
+/// Returns an upper bound on the bytes that a Fetch response for this many partitions needs in
+/// addition to its records. It covers the response header and, per partition, the fixed fields, the
+/// topic name or id, and tagged fields.
 pub(super) const fn framing(partitions: usize) -> u64 {
     (partitions as u64).saturating_mul(160).saturating_add(256)
 }
@@ -15,20 +18,23 @@ pub(super) struct Budget {
     limit: u64,
     /// Bytes reserved for requests in flight.
     reserved: u64,
-    /// The bytes in memory: buffered, leased, held by the application, or decompressed. The value is briefly negative
-    /// if a response's memory is freed before the machine has learned of the response's arrival.
+    /// The bytes in memory: buffered, leased, held by the application, or decompressed. The value
+    /// is briefly negative if a response's memory is freed before the machine has learned of the
+    /// response's arrival.
     held: i64,
 }
 
-/// The range of acceptable byte limits for a Fetch request. The limits cover records only, not the response's headers.
+/// The range of acceptable byte limits for a Fetch request. The limits cover records only, not the
+/// response's headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SizeRange {
     /// The preferred byte limit, which the request gets if enough memory is free.
     pub(super) most: u64,
-    /// The smallest byte limit with which the request is normally sent. With less free memory, the request waits.
+    /// The smallest byte limit with which the request is normally sent. With less free memory, the
+    /// request waits.
     pub(super) least: u64,
-    /// The absolute minimum of the byte limit. It applies when the request is sent despite a full budget, because no
-    /// buffered records remain whose delivery could free memory.
+    /// The absolute minimum of the byte limit. It applies when the request is sent despite a full
+    /// budget, because no buffered records remain whose delivery could free memory.
     pub(super) floor: u64,
 }
 
@@ -73,20 +79,20 @@ impl Budget {
         self.held = self.held.saturating_add_unsigned(bytes);
     }
 
-    /// Subtracts freed memory from the budget's usage. A response may be freed before `convert` has added its size, so
-    /// the count of bytes in memory may briefly be negative.
+    /// Subtracts freed memory from the budget's usage. A response may be freed before `convert` has
+    /// added its size, so the count of bytes in memory may briefly be negative.
     pub(super) const fn release(&mut self, bytes: u64) {
         self.held = self.held.saturating_sub_unsigned(bytes);
     }
 
-    /// The free bytes of the budget that a request with this many partitions can use for records, after the response's
-    /// headers are subtracted.
+    /// The free bytes of the budget that a request with this many partitions can use for records,
+    /// after the response's headers are subtracted.
     pub(super) fn free_for(&self, partitions: usize) -> u64 {
         self.free().saturating_sub(framing(partitions))
     }
 
-    /// Computes the preferred and the minimum byte limit of a Fetch request for `partitions` partitions, whose node may
-    /// use `share` bytes of the budget.
+    /// Computes the preferred and the minimum byte limit of a Fetch request for `partitions`
+    /// partitions, whose node may use `share` bytes of the budget.
     #[inline]
     pub(super) fn size_range(
         &self,
@@ -97,10 +103,10 @@ impl Budget {
         fetch_min: u32,
         largest: u64,
     ) -> SizeRange {
-        // The broker cuts off a response's last batch at the byte limit, and must send that batch again in the next
-        // response, so a large limit can waste many bytes. If this node's largest batch exceeds its share of the
-        // budget, the limit is therefore lowered to at most a quarter of that batch. The broker still returns the first
-        // batch whole (KIP-74).
+        // The broker cuts off a response's last batch at the byte limit, and must send that batch
+        // again in the next response, so a large limit can waste many bytes. If this node's largest
+        // batch exceeds its share of the budget, the limit is therefore lowered to at most a
+        // quarter of that batch. The broker still returns the first batch whole (KIP-74).
         let share = if largest > share {
             share.min(largest.div_ceil(4))
         } else {
@@ -110,9 +116,9 @@ impl Budget {
             .min((partitions as u64).saturating_mul(u64::from(partition_max)))
             .min(share)
             .max(1);
-        // The request's minimum size is the largest batch or `fetch.min.bytes`, but never more than the node's share of
-        // the budget, because reserving more would starve the other nodes. If the response turns out larger, it waits
-        // for the extra memory before it is read.
+        // The request's minimum size is the largest batch or `fetch.min.bytes`, but never more than
+        // the node's share of the budget, because reserving more would starve the other nodes. If
+        // the response turns out larger, it waits for the extra memory before it is read.
         let floor = largest.max(u64::from(fetch_min)).min(share).max(1);
         let most = most.max(floor);
         let least = if self.free_for(partitions) < self.limit / 2 {
@@ -145,7 +151,8 @@ mod tests {
 
     #[test]
     fn request_size_respects_fetch_max_bytes_the_partition_limits_and_the_memory_budget() {
-        // Columns: budget, nodes, partitions, `fetch.max.bytes`, `max.partition.fetch.bytes`, expected size.
+        // Columns: budget, nodes, partitions, `fetch.max.bytes`, `max.partition.fetch.bytes`,
+        // expected size.
         let table = [
             (64 * MIB, 1, 4, 50 << 20, 1 << 20, 4 * MIB),
             (64 * MIB, 1, 100, 50 << 20, 1 << 20, 32 * MIB),
@@ -180,8 +187,9 @@ mod tests {
             3 * MIB
         );
         assert_eq!(budget.free(), 31 * MIB);
-        // With exactly half of the budget in use, a request for the other half does not fit, because the response's
-        // headers need memory too. The request must therefore accept a smaller size.
+        // With exactly half of the budget in use, a request for the other half does not fit,
+        // because the response's headers need memory too. The request must therefore accept a
+        // smaller size.
         let mut half = Budget::new(64 * MIB);
         half.reserve(32 * MIB);
         assert_eq!(

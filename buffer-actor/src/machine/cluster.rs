@@ -1,5 +1,5 @@
-//! Applies what other actors report about the cluster: looked-up positions, leader changes, partition errors and
-//! recreated topics.
+//! Applies what other actors report about the cluster: looked-up positions, leader changes,
+//! partition errors and recreated topics.
 
 use std::time::Instant;
 
@@ -15,8 +15,8 @@ use crate::recreation::{Recreation, Step, Trust, keeps_positions};
 use crate::shared::CommitBinding;
 
 impl<D> BufferMachine<D> {
-    /// Notes the leader epoch of a lookup's result, so that a later leader's log is validated against it even before a record
-    /// was read. No election truncates a log below its start.
+    /// Notes the leader epoch of a lookup's result, so that a later leader's log is validated
+    /// against it even before a record was read. No election truncates a log below its start.
     pub(crate) fn position_epoch(&mut self, id: PartitionId, epoch: FetchEpoch, leader_epoch: i32) {
         if let Some(partition) = self.partitions.get_mut(id)
             && partition.epoch == epoch
@@ -26,7 +26,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Applies the results of offset lookups. A result is ignored unless its partition still waits for it.
+    /// Applies the results of offset lookups. A result is ignored unless its partition still waits
+    /// for it.
     pub fn position_found(
         &mut self,
         found: impl IntoIterator<Item = (PartitionId, FetchEpoch, i64)>,
@@ -58,8 +59,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Applies the group's committed offsets to the partitions that still wait for them. A partition without a
-    /// committed offset follows the reset policy.
+    /// Applies the group's committed offsets to the partitions that still wait for them. A
+    /// partition without a committed offset follows the reset policy.
     pub fn committed_found(
         &mut self,
         now: Instant,
@@ -108,8 +109,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Queues, for the application, a partition error that the metadata actor or the coordinator found. The sender
-    /// repeats the error while its cause lasts.
+    /// Queues, for the application, a partition error that the metadata actor or the coordinator
+    /// found. The sender repeats the error while its cause lasts.
     pub fn report_error(
         &mut self,
         now: Instant,
@@ -118,8 +119,8 @@ impl<D> BufferMachine<D> {
         effects: &mut Effects<D>,
     ) {
         if let Some(id) = self.partitions.find(name) {
-            // A failed offset lookup or validation is not reported if the partition no longer needs its result, for
-            // example because a seek has set the position.
+            // A failed offset lookup or validation is not reported if the partition no longer needs
+            // its result, for example because a seek has set the position.
             if matches!(error, PartitionError::LookupFailed { .. }) && !self.awaits_lookup(id) {
                 return;
             }
@@ -141,8 +142,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Applies leader changes. Requests in flight to the old leaders become stale, but the records already fetched
-    /// stay.
+    /// Applies leader changes. Requests in flight to the old leaders become stale, but the records
+    /// already fetched stay.
     pub fn leaders_changed(
         &mut self,
         moved: impl IntoIterator<Item = PartitionId>,
@@ -151,9 +152,9 @@ impl<D> BufferMachine<D> {
         for id in moved {
             let mut epoch = self.next_epoch();
             let known = self.partitions.get(id);
-            // A leader change normally ends a partition's backoff. The exception is a partition without a position
-            // under `auto.offset.reset=none`: its backoff timer makes `poll` repeat that error, so it must keep
-            // running.
+            // A leader change normally ends a partition's backoff. The exception is a partition
+            // without a position under `auto.offset.reset=none`: its backoff timer makes `poll`
+            // repeat that error, so it must keep running.
             let without_position =
                 known.filter(|partition| partition.position == Position::Missing);
             let next_report = without_position.and_then(|partition| partition.backoff_until);
@@ -168,8 +169,8 @@ impl<D> BufferMachine<D> {
             }
             partition.invalidate_requests(epoch);
             partition.backoff_until = next_report;
-            // A ListOffsets lookup in flight carries the previous fetch epoch, so its result will be ignored. The
-            // lookup is therefore sent again, with the new epoch.
+            // A ListOffsets lookup in flight carries the previous fetch epoch, so its result will
+            // be ignored. The lookup is therefore sent again, with the new epoch.
             if let Position::Wanted(to) = partition.position {
                 effects.push(Effect::Lookup(Lookup {
                     partition: id,
@@ -180,14 +181,16 @@ impl<D> BufferMachine<D> {
             }
             self.check_partition(id);
             self.read_from_leader(id, effects);
-            // The planner's last partition list for the old leader still contains the partition. Clearing the
-            // partition's node keeps it from being fetched there, until the planner lists it for the new leader.
+            // The planner's last partition list for the old leader still contains the partition.
+            // Clearing the partition's node keeps it from being fetched there, until the planner
+            // lists it for the new leader.
             self.set_home(id, None);
         }
         self.settle(effects);
     }
 
-    /// Handles a change of the topic id of these partitions. Also returns those whose committed offsets are looked up again.
+    /// Handles a change of the topic id of these partitions. Also returns those whose committed
+    /// offsets are looked up again.
     pub(crate) fn topic_id_changed(
         &mut self,
         now: Instant,
@@ -229,7 +232,8 @@ impl<D> BufferMachine<D> {
         keeps_positions(self.config.reset)
     }
 
-    /// Whether the partition's position is the group's offset, and no Fetch has succeeded from there.
+    /// Whether the partition's position is the group's offset, and no Fetch has succeeded from
+    /// there.
     fn is_unfetched_commit(&self, id: PartitionId) -> bool {
         self.partitions.get(id).is_some_and(|partition| {
             partition.high_watermark < 0
@@ -237,8 +241,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Clears the leader epochs recorded for a partition after its topic id changed, because epochs of the old topic
-    /// cannot be validated against the new topic's log.
+    /// Clears the leader epochs recorded for a partition after its topic id changed, because epochs
+    /// of the old topic cannot be validated against the new topic's log.
     fn forget_leader_epochs(&mut self, id: PartitionId) {
         self.diverged.remove(&id);
         let Some(partition) = self.partitions.get_mut(id) else {
@@ -255,8 +259,9 @@ impl<D> BufferMachine<D> {
         self.check_partition(id);
     }
 
-    /// Resets the partitions of topics that were deleted and recreated under the same name (KIP-516). An offset of the
-    /// old log means nothing in the new one, so the fetched records are dropped too.
+    /// Resets the partitions of topics that were deleted and recreated under the same name
+    /// (KIP-516). An offset of the old log means nothing in the new one, so the fetched records are
+    /// dropped too.
     pub fn topics_recreated(
         &mut self,
         now: Instant,

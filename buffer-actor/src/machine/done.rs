@@ -1,4 +1,5 @@
-//! Applies a Fetch response: advances positions, buffers records and handles errors, like Java's `FetchCollector`.
+//! Applies a Fetch response: advances positions, buffers records and handles errors, like Java's
+//! `FetchCollector`.
 
 use std::time::Instant;
 
@@ -10,15 +11,15 @@ use crate::error::PartitionError;
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Completed, Effect, Fetched, Flaw, Item, Outcome, PartitionReply, ResetPolicy};
 
-/// The application gets an error after this many consecutive Fetch responses that contain bytes but no whole batch for
-/// a partition.
+/// The application gets an error after this many consecutive Fetch responses that contain bytes but
+/// no whole batch for a partition.
 const TRIES_WITHOUT_PROGRESS: u32 = 3;
 
 impl<D> BufferMachine<D> {
     /// Ends a granted request. `received` is the size of its response in memory, in bytes.
     ///
-    /// A ticket that has already ended is ignored. A response for an older epoch moves no position and buffers nothing
-    /// (I3).
+    /// A ticket that has already ended is ignored. A response for an older epoch moves no position
+    /// and buffers nothing (I3).
     pub fn done(
         &mut self,
         now: Instant,
@@ -72,13 +73,14 @@ impl<D> BufferMachine<D> {
                     self.limit_truncated(&live.truncated, received);
                 }
             }
-            // The request was never sent, or its response was discarded. Its partitions are flagged so that lane 2 may
-            // fetch them again at once, without waiting for lane 1's long poll to end.
+            // The request was never sent, or its response was discarded. Its partitions are flagged
+            // so that lane 2 may fetch them again at once, without waiting for lane 1's long poll
+            // to end.
             Outcome::Abandoned | Outcome::Discarded => {
                 self.update_partitions_of(&live, |partition| partition.eager = true);
             }
-            // If a request on lane 2 failed, lane 1 takes over its partitions, so that a broken second connection
-            // cannot stall them.
+            // If a request on lane 2 failed, lane 1 takes over its partitions, so that a broken
+            // second connection cannot stall them.
             Outcome::Failed => {
                 if live.lane == Lane::Quick {
                     self.update_partitions_of(&live, |partition| {
@@ -92,8 +94,8 @@ impl<D> BufferMachine<D> {
             }
         }
         match live.lane {
-            // Lane 1 keeps custody of its partitions from one request to the next. It releases only those that are now
-            // fetched from another node.
+            // Lane 1 keeps custody of its partitions from one request to the next. It releases only
+            // those that are now fetched from another node.
             Lane::Session => self.release_moved(live.node),
             Lane::Quick => {
                 for ask in live.asked() {
@@ -101,8 +103,9 @@ impl<D> BufferMachine<D> {
                         && partition.custody == Custody::Request(ticket)
                     {
                         partition.release();
-                        // The partition can be fetched again. It may have moved to another node during the request, so
-                        // that node is checked for an idle lane that can now get a request.
+                        // The partition can be fetched again. It may have moved to another node
+                        // during the request, so that node is checked for an idle lane that can now
+                        // get a request.
                         self.check_partition(ask.partition);
                     }
                 }
@@ -112,8 +115,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Applies `change` to each partition of the request, except those for which the request has become stale, for
-    /// example by a seek or a leader change.
+    /// Applies `change` to each partition of the request, except those for which the request has
+    /// become stale, for example by a seek or a leader change.
     fn update_partitions_of(&mut self, live: &Ticket, change: impl Fn(&mut Partition<D>)) {
         for ask in live.asked() {
             if let Some(partition) = self.partitions.get_mut(ask.partition)
@@ -124,8 +127,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Whether a partition's part of a Fetch response still applies: the request must still have custody, and the fetch
-    /// epoch must be unchanged. Comparing offsets would miss a seek to the same offset (I3).
+    /// Whether a partition's part of a Fetch response still applies: the request must still have
+    /// custody, and the fetch epoch must be unchanged. Comparing offsets would miss a seek to the
+    /// same offset (I3).
     fn is_valid_reply(&self, ticket: TicketId, reply: &PartitionReply<D>) -> bool {
         self.partitions
             .get(reply.partition)
@@ -172,7 +176,8 @@ impl<D> BufferMachine<D> {
         };
         let code = ErrorCode(reply.error_code);
         if !code.is_ok() {
-            // An offset that is out of range is retried for as long as the application has earlier records to read.
+            // An offset that is out of range is retried for as long as the application has earlier
+            // records to read.
             if code != ErrorCode::OFFSET_OUT_OF_RANGE {
                 partition.note_failure(now, Some(code));
             }
@@ -195,9 +200,9 @@ impl<D> BufferMachine<D> {
             partition.log_start_offset = reply.log_start_offset;
         }
         if reply.preferred_replica.is_some() {
-            // The leader has redirected the consumer to a follower and returned no records. Its watermarks are stored,
-            // but published only when the follower responds, so that no end-of-partition signal is raised before the
-            // follower has been read.
+            // The leader has redirected the consumer to a follower and returned no records. Its
+            // watermarks are stored, but published only when the follower responds, so that no
+            // end-of-partition signal is raised before the follower has been read.
             partition.leader_end = Some(LeaderEnd {
                 high_watermark: reply.high_watermark,
                 last_stable_offset: reply.last_stable_offset,
@@ -225,8 +230,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Backs off a partition whose position is beyond the last stable offset. A broker responds to such a Fetch at once,
-    /// which would also end the long polls of the other partitions. It is no failure, so the backoff does not grow.
+    /// Backs off a partition whose position is beyond the last stable offset. A broker responds to
+    /// such a Fetch at once, which would also end the long polls of the other partitions. It is no
+    /// failure, so the backoff does not grow.
     #[cold]
     fn await_stable_offset(&mut self, now: Instant, id: PartitionId) {
         self.back_off(now, id, BackoffKind::Exponential);
@@ -255,15 +261,16 @@ impl<D> BufferMachine<D> {
         };
         if let Some(needed) = needed {
             partition.size.made_no_progress();
-            // The response had no whole batch, so the partition backs off and is then retried on lane 2, without the
-            // healthy partitions. A broker returns an oversized batch whole only if it is the first in the response
-            // (KIP-74). After three such responses, the application gets an error.
+            // The response had no whole batch, so the partition backs off and is then retried on
+            // lane 2, without the healthy partitions. A broker returns an oversized batch whole
+            // only if it is the first in the response (KIP-74). After three such responses, the
+            // application gets an error.
             if partition.failures + 1 >= TRIES_WITHOUT_PROGRESS {
                 let partition = partition.name.clone();
                 let allowed = live.max_bytes.min(self.config.max_partition_fetch_bytes);
                 let error = match needed {
-                    // The size of the truncated batch is unknown, so the error is `NoProgress` instead of
-                    // `RecordTooLarge`, which would advise raising a limit.
+                    // The size of the truncated batch is unknown, so the error is `NoProgress`
+                    // instead of `RecordTooLarge`, which would advise raising a limit.
                     0 => PartitionError::NoProgress { partition, offset },
                     needed => PartitionError::RecordTooLarge {
                         partition,
@@ -285,15 +292,15 @@ impl<D> BufferMachine<D> {
         partition.blocked = fetched.flaw == Flaw::Corrupt;
         partition.position = Position::At(fetched.next_offset.max(offset));
         let from_epoch = std::mem::replace(&mut partition.offset_epoch, fetched.leader_epoch);
-        // A partition that returned records on lane 2 may have more. It is flagged so that lane 2 fetches it again at
-        // once, without waiting for lane 1's long poll to end.
+        // A partition that returned records on lane 2 may have more. It is flagged so that lane 2
+        // fetches it again at once, without waiting for lane 1's long poll to end.
         partition.eager = live.lane == Lane::Quick;
         let bytes = fetched.bytes;
         let completed = Completed {
             partition: id,
-            // Records are stale if their epoch is below the partition's data epoch. A seek within buffered records
-            // raises the data epoch above the fetch epoch without invalidating this request, so the records get the
-            // greater of the two.
+            // Records are stale if their epoch is below the partition's data epoch. A seek within
+            // buffered records raises the data epoch above the fetch epoch without invalidating
+            // this request, so the records get the greater of the two.
             epoch: partition.epoch.max(partition.data_epoch),
             from: offset,
             from_epoch,
@@ -316,7 +323,8 @@ impl<D> BufferMachine<D> {
         self.reader.notice_data(now, partition, effects);
     }
 
-    /// Handles a partition's error code in a Fetch response. The position stays unless the reset policy moves it.
+    /// Handles a partition's error code in a Fetch response. The position stays unless the reset
+    /// policy moves it.
     fn partition_error(
         &mut self,
         now: Instant,
@@ -326,9 +334,9 @@ impl<D> BufferMachine<D> {
         error_code: i16,
         effects: &mut Effects<D>,
     ) {
-        // The response counts as a follower's if it comes from the preferred read replica, or from any node other than
-        // the partition's current one. The latter happens if the preferred replica expired while the request was in
-        // flight.
+        // The response counts as a follower's if it comes from the preferred read replica, or from
+        // any node other than the partition's current one. The latter happens if the preferred
+        // replica expired while the request was in flight.
         let home = self.partitions.get(id).and_then(|found| found.home);
         let follows = self.follows(id, live.node) || home != Some(live.node);
         let Some(name) = self.name(id).cloned() else {
@@ -346,20 +354,20 @@ impl<D> BufferMachine<D> {
             },
         };
         match ErrorCode(error_code) {
-            // A follower may lag or hold less of the log, so only the leader decides whether an offset is out of range
-            // (KIP-392).
+            // A follower may lag or hold less of the log, so only the leader decides whether an
+            // offset is out of range (KIP-392).
             ErrorCode::OFFSET_OUT_OF_RANGE if follows => {
                 self.read_from_leader(id, effects);
-                // The leader must be tried at once, without a backoff. A partition that has had errors is fetched only
-                // while `eager` is set. The end of a backoff normally sets that flag, so it is set directly in this
-                // case.
+                // The leader must be tried at once, without a backoff. A partition that has had
+                // errors is fetched only while `eager` is set. The end of a backoff normally sets
+                // that flag, so it is set directly in this case.
                 if let Some(partition) = self.partitions.get_mut(id) {
                     partition.eager = true;
                 }
             }
-            // The position is not reset while the partition has undelivered records, so that the application still
-            // receives them, nor before a processor has read the commit. Until then, the out-of-range offset is retried
-            // with backoff.
+            // The position is not reset while the partition has undelivered records, so that the
+            // application still receives them, nor before a processor has read the commit. Until
+            // then, the out-of-range offset is retried with backoff.
             ErrorCode::OFFSET_OUT_OF_RANGE
                 if self.config.reset != ResetPolicy::None
                     && self.partitions.get(id).is_some_and(Partition::defers_reset) =>
@@ -409,8 +417,8 @@ impl<D> BufferMachine<D> {
                 self.read_from_leader(id, effects);
                 self.back_off(now, id, BackoffKind::Maximum);
             }
-            // The consumer's metadata is newer than the broker's, so the fetch is retried after a backoff, without a
-            // metadata refresh.
+            // The consumer's metadata is newer than the broker's, so the fetch is retried after a
+            // backoff, without a metadata refresh.
             ErrorCode::UNKNOWN_LEADER_EPOCH => self.back_off(now, id, BackoffKind::Exponential),
             code if code.is_unexplained() => {
                 effects.push(Effect::Troubled {
@@ -428,8 +436,9 @@ impl<D> BufferMachine<D> {
         self.notice_data(now, id, effects);
     }
 
-    /// Resets the position after OFFSET_OUT_OF_RANGE for `offset`. If the partition's previous fetch also
-    /// failed, the next fetch backs off, so that repeated resets do not form a busy loop.
+    /// Resets the position after OFFSET_OUT_OF_RANGE for `offset`. If the partition's previous
+    /// fetch also failed, the next fetch backs off, so that repeated resets do not form a busy
+    /// loop.
     fn reset(&mut self, now: Instant, id: PartitionId, offset: i64, effects: &mut Effects<D>) {
         let failures = self.partitions.get(id).map_or(0, |found| found.failures);
         self.leave_rejected_offset(now, id, offset, effects);

@@ -1,5 +1,5 @@
-//! Checks of the buffer's invariants, which `ARCHITECTURE.md` lists. They run after each event in debug builds, and in
-//! every state that the explorer of `fetch-actor` visits.
+//! Checks of the buffer's invariants, which `ARCHITECTURE.md` lists. They run after each event in
+//! debug builds, and in every state that the explorer of `fetch-actor` visits.
 
 use super::partition::{Partition, Validity};
 use super::{BufferMachine, Position, Readiness, Ticket};
@@ -11,8 +11,8 @@ use crate::model::Item;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Violation {
-    /// I1 is violated: a partition is recorded as being in the custody of a request, but that request has ended or does
-    /// not contain the partition.
+    /// I1 is violated: a partition is recorded as being in the custody of a request, but that
+    /// request has ended or does not contain the partition.
     #[error("I1 custody: {partition:?} is held by {ticket:?}, which is not live for its epoch")]
     Custody {
         /// The partition.
@@ -20,14 +20,15 @@ pub enum Violation {
         /// The ticket.
         ticket: TicketId,
     },
-    /// I2 is violated: a request is in flight on a lane, but the lane records another request, or none, as being in
-    /// flight.
+    /// I2 is violated: a request is in flight on a lane, but the lane records another request, or
+    /// none, as being in flight.
     #[error("I2 one per node and lane: {ticket:?}")]
     Lane {
         /// The ticket.
         ticket: TicketId,
     },
-    /// I6 is violated: a partition's buffered fetches have a gap or an overlap, or do not end at its fetch position.
+    /// I6 is violated: a partition's buffered fetches have a gap or an overlap, or do not end at
+    /// its fetch position.
     #[error("I6 order: {partition:?} has a gap or a repetition at {offset}")]
     Order {
         /// The partition.
@@ -40,7 +41,8 @@ pub enum Violation {
     Sums,
 }
 
-/// Why a partition has no request in flight (I8). Every partition has one of these reasons at any moment.
+/// Why a partition has no request in flight (I8). Every partition has one of these reasons at any
+/// moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Reason {
@@ -50,20 +52,21 @@ pub enum Reason {
     Paused,
     /// The partition's position is being looked up, or must be set by the application.
     NoPosition,
-    /// The partition's position is being validated against the leader's log, or was found to diverge from that log
-    /// (KIP-320).
+    /// The partition's position is being validated against the leader's log, or was found to
+    /// diverge from that log (KIP-320).
     Validation,
-    /// A batch of the partition is corrupt or cannot be decoded. Nothing after it is fetched until the application
-    /// seeks.
+    /// A batch of the partition is corrupt or cannot be decoded. Nothing after it is fetched until
+    /// the application seeks.
     Blocked,
     /// The partition is backing off after an error.
     Backoff,
-    /// The partition has reached its prefetch limit (its credit). Or another partition in the same fetch session has,
-    /// so that lane 1 sends no request, and lane 2 is not available instead.
+    /// The partition has reached its prefetch limit (its credit). Or another partition in the same
+    /// fetch session has, so that lane 1 sends no request, and lane 2 is not available instead.
     Credit,
     /// The partition's next request waits for free memory in the budget.
     Budget,
-    /// The node's lanes are busy with other partitions. The next request of lane 1 will include this partition.
+    /// The node's lanes are busy with other partitions. The next request of lane 1 will include
+    /// this partition.
     NextRequest,
     /// The partition's leader is unknown, or the planner has offered no lane of its node.
     NoNode,
@@ -95,14 +98,15 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Returns why a fetchable partition is in no request, judging by its node's two lanes: they may be busy, not
-    /// offered by the planner, or waiting for memory or credit.
+    /// Returns why a fetchable partition is in no request, judging by its node's two lanes: they
+    /// may be busy, not offered by the planner, or waiting for memory or credit.
     pub(super) fn reason_of_node(&self, partition: &Partition<D>, node: Option<&Node>) -> Reason {
         let Some(node) = node else {
             return Reason::NoNode;
         };
         let [session, quick] = Lane::ALL.map(|lane| (node.wait(lane), node.ticket(lane)));
-        // After a Fetch error, only lane 2 retries a partition, so the state of lane 1 is irrelevant to it.
+        // After a Fetch error, only lane 2 retries a partition, so the state of lane 1 is
+        // irrelevant to it.
         let others = if partition.is_recovering && self.config.policy.uses_quick_lane() {
             None
         } else {
@@ -175,9 +179,9 @@ impl<D> BufferMachine<D> {
         Ok(())
     }
 
-    /// Checks that each partition in a request's custody is listed in that request (I1). It first compares the number
-    /// of partitions in custody with the number that their requests list. Only if these differ does it search for the
-    /// culprit, which takes quadratic time.
+    /// Checks that each partition in a request's custody is listed in that request (I1). It first
+    /// compares the number of partitions in custody with the number that their requests list. Only
+    /// if these differ does it search for the culprit, which takes quadratic time.
     fn check_custody(&self) -> Result<(), Violation> {
         let is_held = |ticket, id, epoch| {
             let partition = self.partitions.get(id);

@@ -1,7 +1,7 @@
 //! The table of assigned partitions.
 //!
-//! Every relevant change goes through `get_mut`, which marks the partition for the next request. If each caller had to
-//! set that mark, one omission would stall a partition.
+//! Every relevant change goes through `get_mut`, which marks the partition for the next request. If
+//! each caller had to set that mark, one omission would stall a partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,15 +17,16 @@ struct Slot<D> {
     partition: Option<Partition<D>>,
 }
 
-/// The assigned partitions, in a vector whose entries are reused. Each entry counts its reuses and a `PartitionId`
-/// includes that count, so the id of an unassigned partition never finds its successor.
+/// The assigned partitions, in a vector whose entries are reused. Each entry counts its reuses and
+/// a `PartitionId` includes that count, so the id of an unassigned partition never finds its
+/// successor.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Partitions<D> {
     slots: Vec<Slot<D>>,
     free: Vec<u32>,
     by_name: BTreeMap<TopicPartition, PartitionId>,
-    /// The partitions that were modified and that `pop_changed` has not returned yet. Lane 1's next Fetch request is
-    /// derived from the previous one by updating only the modified partitions.
+    /// The partitions that were modified and that `pop_changed` has not returned yet. Lane 1's next
+    /// Fetch request is derived from the previous one by updating only the modified partitions.
     changed: Derived<Vec<PartitionId>>,
     paused: Derived<BTreeSet<PartitionId>>,
 }
@@ -41,7 +42,8 @@ impl<D> Partitions<D> {
         }
     }
 
-    /// Adds partitions that are not assigned. If they are sorted, the index by name is built without a search for each.
+    /// Adds partitions that are not assigned. If they are sorted, the index by name is built
+    /// without a search for each.
     pub(super) fn insert_all(
         &mut self,
         partitions: impl ExactSizeIterator<Item = Partition<D>>,
@@ -89,8 +91,9 @@ impl<D> Partitions<D> {
             .flatten()
     }
 
-    /// Returns a partition for modification, and adds it to the list of modified partitions. Lane 1's next Fetch
-    /// request is derived from the previous one by updating only the partitions in that list.
+    /// Returns a partition for modification, and adds it to the list of modified partitions. Lane
+    /// 1's next Fetch request is derived from the previous one by updating only the partitions in
+    /// that list.
     pub(super) fn get_mut(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
         let partition = find_in_slots(&mut self.slots, id)?;
         if !*partition.changed {
@@ -100,8 +103,9 @@ impl<D> Partitions<D> {
         Some(partition)
     }
 
-    /// Returns a partition for modification without recording it as modified, so lane 1's next Fetch request will not
-    /// reflect the change. Use it only for fields that do not affect whether or how the partition is requested.
+    /// Returns a partition for modification without recording it as modified, so lane 1's next
+    /// Fetch request will not reflect the change. Use it only for fields that do not affect whether
+    /// or how the partition is requested.
     pub(super) fn get_mut_untracked(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
         find_in_slots(&mut self.slots, id)
     }
@@ -110,7 +114,8 @@ impl<D> Partitions<D> {
         !self.changed.is_empty()
     }
 
-    /// Removes and returns one partition from the list of those that were modified through `get_mut`.
+    /// Removes and returns one partition from the list of those that were modified through
+    /// `get_mut`.
     pub(super) fn pop_changed(&mut self) -> Option<PartitionId> {
         self.changed.pop()
     }
@@ -151,7 +156,8 @@ impl<D> Partitions<D> {
         self.by_name.get(name).copied()
     }
 
-    /// Clears every partition's flag that says it was in a Fetch request since the watchdog's last check.
+    /// Clears every partition's flag that says it was in a Fetch request since the watchdog's last
+    /// check.
     pub(super) fn clear_asked(&mut self) {
         for partition in self.slots.iter_mut().flat_map(|slot| &mut slot.partition) {
             partition.asked = false;

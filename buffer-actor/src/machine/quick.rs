@@ -13,9 +13,10 @@ use crate::ids::{Lane, PartitionId};
 use crate::model::MaxWait;
 
 impl<D> BufferMachine<D> {
-    /// Whether lane 2 must send ordinary long polls for the partitions that lane 1 is not fetching. That is the case
-    /// while lane 1 sends nothing because a partition has reached its prefetch limit or a burst has used up a quota, and while
-    /// lane 1 is in a poll longer than `fetch.max.wait.ms`.
+    /// Whether lane 2 must send ordinary long polls for the partitions that lane 1 is not fetching.
+    /// That is the case while lane 1 sends nothing because a partition has reached its prefetch
+    /// limit or a burst has used up a quota, and while lane 1 is in a poll longer than
+    /// `fetch.max.wait.ms`.
     fn substitutes_for_session(&self, node: &Node) -> bool {
         node.wait(Lane::Session) == Some(Wait::Credit)
             || node.is_yielding.0
@@ -25,10 +26,11 @@ impl<D> BufferMachine<D> {
 
     /// Decides what lane 2 could request now.
     ///
-    /// Lane 2 fetches two kinds of partitions with a maximum wait of zero: those that became fetchable while lane 1 is
-    /// busy, and those that are retried after an error. If a partition has no records, lane 2 keeps polling for it
-    /// until lane 1's long poll ends. These polls are short, so that lane 2 is soon free for the next seek or resume.
-    /// They last `fetch.max.wait.ms` only if lane 1 cannot take the partitions over soon.
+    /// Lane 2 fetches two kinds of partitions with a maximum wait of zero: those that became
+    /// fetchable while lane 1 is busy, and those that are retried after an error. If a partition
+    /// has no records, lane 2 keeps polling for it until lane 1's long poll ends. These polls are
+    /// short, so that lane 2 is soon free for the next seek or resume. They last
+    /// `fetch.max.wait.ms` only if lane 1 cannot take the partitions over soon.
     pub(super) fn consider_quick(&mut self, id: NodeId) -> Verdict {
         self.propagate_changes();
         let Some(node) = self.nodes.get(&id) else {
@@ -42,9 +44,9 @@ impl<D> BufferMachine<D> {
             request: node.ticket(Lane::Session),
             needs_substitute: self.substitutes_for_session(node),
         };
-        // Normally lane 2 fetches only partitions that changed since lane 1's last request or are retried after an
-        // error. If lane 1 is held up by a prefetch limit or is in an extended long poll, lane 2 may have to fetch any
-        // partition, so all are scanned once.
+        // Normally lane 2 fetches only partitions that changed since lane 1's last request or are
+        // retried after an error. If lane 1 is held up by a prefetch limit or is in an extended
+        // long poll, lane 2 may have to fetch any partition, so all are scanned once.
         let stale = if activity.needs_substitute {
             None
         } else {
@@ -69,7 +71,8 @@ impl<D> BufferMachine<D> {
         debug_assert_eq!(verdict, self.quick_verdict(id, node, node.candidates()));
         #[cfg(test)]
         super::tests::count_visits(examined.len());
-        // The next change of these partitions must be recorded, although lane 1 has not seen the previous one yet.
+        // The next change of these partitions must be recorded, although lane 1 has not seen the
+        // previous one yet.
         while let Some(partition) = examined.pop() {
             self.set_changed(id, partition, false);
         }
@@ -105,10 +108,11 @@ impl<D> BufferMachine<D> {
                 continue;
             }
             if let Readiness::Ready(offset) = self.readiness(partition) {
-                // The request gets a maximum wait of zero in three cases. First, a partition is retried after an error.
-                // Second, a partition has just become fetchable while lane 1 is busy. Third, it has just become
-                // fetchable and its high watermark is unknown: lane 1 needs that offset to park the partition, and can
-                // send nothing until this response brings it.
+                // The request gets a maximum wait of zero in three cases. First, a partition is
+                // retried after an error. Second, a partition has just become fetchable while lane
+                // 1 is busy. Third, it has just become fetchable and its high watermark is unknown:
+                // lane 1 needs that offset to park the partition, and can send nothing until this
+                // response brings it.
                 let is_event = lane_1_busy || partition.high_watermark < 0;
                 at_once |= partition.is_recovering || (partition.eager && is_event);
                 asks.push(self.ask(candidate, partition, offset));
@@ -128,7 +132,8 @@ impl<D> BufferMachine<D> {
         Verdict::Ask { asks, max_wait }
     }
 
-    /// Whether lane 2, rather than lane 1's next request, should fetch a partition that is ready to be fetched.
+    /// Whether lane 2, rather than lane 1's next request, should fetch a partition that is ready to
+    /// be fetched.
     pub(super) fn is_for_quick(&self, node: &Node, partition: &Partition<D>) -> bool {
         if partition.is_recovering {
             return partition.eager;

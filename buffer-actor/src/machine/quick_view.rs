@@ -1,8 +1,9 @@
 //! The partitions that the next request on a node's lane 2 may contain.
 //!
-//! Whether lane 2 fetches a partition depends on that partition and on what lane 1 does. While lane 1 does the same, lane 2
-//! therefore examines only the partitions that it wanted the last time and those that have changed since. Otherwise each of
-//! thousands of pauses or seeks during one long poll would examine all earlier ones again.
+//! Whether lane 2 fetches a partition depends on that partition and on what lane 1 does. While lane
+//! 1 does the same, lane 2 therefore examines only the partitions that it wanted the last time and
+//! those that have changed since. Otherwise each of thousands of pauses or seeks during one long
+//! poll would examine all earlier ones again.
 
 use crate::ids::{PartitionId, TicketId};
 use crate::model::Ask;
@@ -20,7 +21,8 @@ pub(super) struct QuickView {
     examined_during: Option<SessionActivity>,
     /// The list may contain duplicates.
     partitions: Vec<PartitionId>,
-    /// The length from which a full scan is cheaper than the list, which would grow without bound while lane 2 is busy.
+    /// The length from which a full scan is cheaper than the list, which would grow without bound
+    /// while lane 2 is busy.
     most: usize,
 }
 

@@ -1,5 +1,5 @@
-//! Fetching from followers (KIP-392). A leader names a replica nearer to the consumer, which is used for
-//! `metadata.max.age.ms` or until it fails. Positions are looked up only at leaders.
+//! Fetching from followers (KIP-392). A leader names a replica nearer to the consumer, which is
+//! used for `metadata.max.age.ms` or until it fails. Positions are looked up only at leaders.
 
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,8 @@ use super::{BackoffKind, BufferMachine, Effects, Ticket};
 use crate::ids::PartitionId;
 use crate::model::Effect;
 
-/// Added to the lifetime of a preferred read replica to match the Java client, which expires the replica only when more
-/// than `metadata.max.age.ms` whole milliseconds have passed.
+/// Added to the lifetime of a preferred read replica to match the Java client, which expires the
+/// replica only when more than `metadata.max.age.ms` whole milliseconds have passed.
 const LAST_MILLISECOND: Duration = Duration::from_millis(1);
 
 impl<D> BufferMachine<D> {
@@ -32,8 +32,9 @@ impl<D> BufferMachine<D> {
             return;
         };
         if partition.replica.is_some_and(|replica| replica.node == to) {
-            // The partition is already redirected to this follower, yet the request went to the leader. So the planner
-            // does not know the follower's address, and a metadata refresh must supply it.
+            // The partition is already redirected to this follower, yet the request went to the
+            // leader. So the planner does not know the follower's address, and a metadata refresh
+            // must supply it.
             effects.push(Effect::RefreshMetadata(partition.name.clone()));
             self.back_off(now, id, BackoffKind::Exponential);
             return;
@@ -71,8 +72,9 @@ impl<D> BufferMachine<D> {
         self.replicas.remove(&(replica.until, id))
     }
 
-    /// Stops fetching the partition from its current node, until the planner lists it for a node again. The old node's
-    /// idle lanes are checked for a possible request, because they may have been waiting for this partition.
+    /// Stops fetching the partition from its current node, until the planner lists it for a node
+    /// again. The old node's idle lanes are checked for a possible request, because they may have
+    /// been waiting for this partition.
     fn leave_home(&mut self, id: PartitionId) {
         self.check_partition(id);
         self.set_home(id, None);
@@ -87,7 +89,8 @@ impl<D> BufferMachine<D> {
         replica.is_some_and(|replica| replica.node == node)
     }
 
-    /// Returns the partitions of a failed request to their leaders, if the request went to their follower.
+    /// Returns the partitions of a failed request to their leaders, if the request went to their
+    /// follower.
     pub(super) fn leave_followers(&mut self, failed: &Ticket, effects: &mut Effects<D>) {
         for ask in failed.asked() {
             let found = self.partitions.get(ask.partition);

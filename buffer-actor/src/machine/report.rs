@@ -10,11 +10,12 @@ use crate::error::PartitionError;
 use crate::ids::PartitionId;
 use crate::model::{Completed, Item};
 
-/// The diagnostic report sets `keeps_failing` for a partition after this many consecutive Fetch errors. An ordinary
-/// leader change causes fewer.
+/// The diagnostic report sets `keeps_failing` for a partition after this many consecutive Fetch
+/// errors. An ordinary leader change causes fewer.
 const LASTING_FAILURES: u32 = 4;
 
-/// Failures that are further apart do not belong to one series, because the partition may have been paused between them.
+/// Failures that are further apart do not belong to one series, because the partition may have been
+/// paused between them.
 const LONGEST_GAP: Duration = Duration::from_secs(60);
 
 /// A partition's failed fetches since its last successful one, on any broker and for any reason.
@@ -56,21 +57,22 @@ pub struct FetchReport {
     pub position: Option<i64>,
     /// Bytes of completed fetches, in the buffer or the reader.
     pub buffered_bytes: u64,
-    /// Why the partition has no request in flight. It is also [`Reason::Budget`] if a request is in flight but its
-    /// response waits for memory.
+    /// Why the partition has no request in flight. It is also [`Reason::Budget`] if a request is in
+    /// flight but its response waits for memory.
     pub reason: Reason,
-    /// The partition's last error for the application, if the partition is still failing. It is set whether or not a
-    /// poll has returned the error.
+    /// The partition's last error for the application, if the partition is still failing. It is set
+    /// whether or not a poll has returned the error.
     pub error: Option<PartitionError>,
-    /// Several consecutive Fetch responses had an error for the partition, whether or not the application received that
-    /// error.
+    /// Several consecutive Fetch responses had an error for the partition, whether or not the
+    /// application received that error.
     pub keeps_failing: bool,
     /// The current series of failures. Unlike `keeps_failing`, it outlasts a leader change.
     pub failures: Option<FetchFailures>,
 }
 
 impl<D> BufferMachine<D> {
-    /// The partitions with buffered or leased records, each with its first fetch that is not leased.
+    /// The partitions with buffered or leased records, each with its first fetch that is not
+    /// leased.
     pub(crate) fn next_fetches(
         &self,
     ) -> impl Iterator<Item = (PartitionId, Option<&Completed<D>>)> {
@@ -110,8 +112,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Returns the partition's last reported error, if the partition is still failing. A seek or a successful offset
-    /// lookup can resolve the error before the next Fetch response deletes it.
+    /// Returns the partition's last reported error, if the partition is still failing. A seek or a
+    /// successful offset lookup can resolve the error before the next Fetch response deletes it.
     fn unresolved_error(
         &self,
         id: PartitionId,

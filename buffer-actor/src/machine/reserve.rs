@@ -1,9 +1,9 @@
-//! Reservations. The planner offers an idle lane, and the buffer chooses a request's partitions and takes custody of
-//! them in one step.
+//! Reservations. The planner offers an idle lane, and the buffer chooses a request's partitions and
+//! takes custody of them in one step.
 //!
-//! A reservation that cannot be granted yet *stands*, which means that the buffer keeps it. Every event that could make
-//! it grantable re-examines it at once (I8). The planner therefore never has to retry, and no wake-up can be lost
-//! between the two actors.
+//! A reservation that cannot be granted yet *stands*, which means that the buffer keeps it. Every
+//! event that could make it grantable re-examines it at once (I8). The planner therefore never has
+//! to retry, and no wake-up can be lost between the two actors.
 
 use std::sync::Arc;
 
@@ -38,19 +38,22 @@ pub(super) struct Node {
 struct LaneState {
     reservation: Option<LaneReservation>,
     ticket: Option<TicketId>,
-    /// An event may have made a request possible on this idle lane, so the machine must try again to grant one.
+    /// An event may have made a request possible on this idle lane, so the machine must try again
+    /// to grant one.
     check: bool,
 }
 
 /// The planner's offer of an idle lane, which stands until the buffer grants a request for it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct LaneReservation {
-    /// The reservation's sequence number. Waiting reservations are granted in this order, oldest first.
+    /// The reservation's sequence number. Waiting reservations are granted in this order, oldest
+    /// first.
     order: u64,
-    /// The version number of the planner's partition list. The grant repeats it, so that the planner can recognize a
-    /// grant for an outdated list.
+    /// The version number of the planner's partition list. The grant repeats it, so that the
+    /// planner can recognize a grant for an outdated list.
     plan: u64,
-    /// The broker has rejected the creation of a fetch session, so lane 1's requests list every partition.
+    /// The broker has rejected the creation of a fetch session, so lane 1's requests list every
+    /// partition.
     refused: bool,
     wait: Wait,
 }
@@ -60,19 +63,20 @@ struct LaneReservation {
 pub(super) enum Wait {
     /// No partition is fetchable.
     Partitions,
-    /// A partition in lane 1's fetch session has reached its prefetch limit (its credit), so lane 1 sends nothing.
-    /// Omitting the partition from an incremental request would not help, because the broker would fetch it again at
-    /// its previous offset.
+    /// A partition in lane 1's fetch session has reached its prefetch limit (its credit), so lane 1
+    /// sends nothing. Omitting the partition from an incremental request would not help, because
+    /// the broker would fetch it again at its previous offset.
     Credit,
-    /// Lane 2 is fetching a partition that belongs to lane 1's fetch session. Lane 1 would normally park it, which
-    /// means listing it at its high watermark with a byte limit of 0. That watermark is not known yet, so lane 1 waits
-    /// for lane 2's response.
+    /// Lane 2 is fetching a partition that belongs to lane 1's fetch session. Lane 1 would normally
+    /// park it, which means listing it at its high watermark with a byte limit of 0. That watermark
+    /// is not known yet, so lane 1 waits for lane 2's response.
     Custody,
     /// The budget has too little free memory.
     Budget,
 }
 
-/// The result of [`BufferMachine::consider`]: either the reason why a lane must wait, or the request that it can send.
+/// The result of [`BufferMachine::consider`]: either the reason why a lane must wait, or the
+/// request that it can send.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Wait(Wait),
@@ -163,10 +167,10 @@ impl Node {
 }
 
 impl<D> BufferMachine<D> {
-    /// Handles the planner's offer of an idle lane, with the partitions to fetch from its node. `plan` is the version
-    /// number of that partition list, and is repeated in the grant. `refused` means that the node has rejected a fetch
-    /// session for lane 1. The offer replaces any earlier one for this lane. [`Effect::Granted`] follows, now or as
-    /// soon as a request can be granted.
+    /// Handles the planner's offer of an idle lane, with the partitions to fetch from its node.
+    /// `plan` is the version number of that partition list, and is repeated in the grant. `refused`
+    /// means that the node has rejected a fetch session for lane 1. The offer replaces any earlier
+    /// one for this lane. [`Effect::Granted`] follows, now or as soon as a request can be granted.
     pub fn reserve(
         &mut self,
         node: NodeId,
@@ -242,8 +246,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Makes the machine try again, at the end of the current event, to grant requests for the idle lanes of the
-    /// partition's node. It is called after a change that may make a request possible.
+    /// Makes the machine try again, at the end of the current event, to grant requests for the idle
+    /// lanes of the partition's node. It is called after a change that may make a request possible.
     pub(super) fn check_partition(&mut self, id: PartitionId) {
         if let Some(home) = self.partitions.get(id).and_then(|partition| partition.home) {
             self.check_node(home);
@@ -256,19 +260,21 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Does all the work that an event has made possible: it returns records to a waiting take, gives memory to waiting
-    /// Fetch responses, and grants waiting reservations. It is the last step of every event.
+    /// Does all the work that an event has made possible: it returns records to a waiting take,
+    /// gives memory to waiting Fetch responses, and grants waiting reservations. It is the last
+    /// step of every event.
     pub(super) fn settle(&mut self, effects: &mut Effects<D>) {
         self.respond_to_reader(effects);
         self.serve_waiting_replies(effects);
-        // Memory is handed out in order: first to responses that wait for it, then to the lane that has waited longest.
-        // Once one of them must wait, no later request is granted, because small requests would otherwise starve large
-        // ones.
+        // Memory is handed out in order: first to responses that wait for it, then to the lane that
+        // has waited longest. Once one of them must wait, no later request is granted, because
+        // small requests would otherwise starve large ones.
         let scarce = !self.memory_queue.is_empty()
             || self.serve_rooms(effects)
             || self.serve_passed_over(effects);
         self.propagate_changes();
-        // Under this policy, one node's records hold back all nodes, so an empty buffer must release them all.
+        // Under this policy, one node's records hold back all nodes, so an empty buffer must
+        // release them all.
         if self.config.policy == Policy::StopWhileBuffered
             && self.queued_bytes == 0
             && self.leased_bytes == 0
@@ -342,8 +348,8 @@ impl<D> BufferMachine<D> {
         if let Some(reservation) = &mut state.reservation {
             reservation.wait = wait;
         }
-        // If lane 1 waits because a partition has reached its prefetch limit, lane 2 must poll for the node's other
-        // partitions. So the machine tries again to grant lane 2 a request.
+        // If lane 1 waits because a partition has reached its prefetch limit, lane 2 must poll for
+        // the node's other partitions. So the machine tries again to grant lane 2 a request.
         if lane == Lane::Session {
             node.lane(Lane::Quick).check = true;
         }
@@ -373,24 +379,26 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Chooses the maximum wait of lane 1's next request. The wait is short if the request parks a partition for which
-    /// lane 2 is polling. The request then ends soon, and the following one can fetch that partition on lane 1 again.
+    /// Chooses the maximum wait of lane 1's next request. The wait is short if the request parks a
+    /// partition for which lane 2 is polling. The request then ends soon, and the following one can
+    /// fetch that partition on lane 1 again.
     fn session_wait(&self, node: &Node, has_parked: bool) -> MaxWait {
         let quick = self.wait_of(node, Lane::Quick);
         let polls = matches!(quick, Some(MaxWait::Short | MaxWait::Full));
         match has_parked {
             true if polls => MaxWait::Short,
-            // A parked partition can be fetched on lane 1 again only after this request has ended, so the wait is not
-            // extended beyond `fetch.max.wait.ms`.
+            // A parked partition can be fetched on lane 1 again only after this request has ended,
+            // so the wait is not extended beyond `fetch.max.wait.ms`.
             true => MaxWait::Full,
             false if self.may_extend_wait(node) => MaxWait::Patient,
             false => MaxWait::Full,
         }
     }
 
-    /// Whether lane 1's long poll may last longer than `fetch.max.wait.ms`. That saves traffic if the broker has
-    /// rejected a fetch session, because each request then lists every partition. It is allowed only if it delays no
-    /// record: `fetch.min.bytes` is at most 1, and lane 2 can serve partitions that become fetchable meanwhile.
+    /// Whether lane 1's long poll may last longer than `fetch.max.wait.ms`. That saves traffic if
+    /// the broker has rejected a fetch session, because each request then lists every partition. It
+    /// is allowed only if it delays no record: `fetch.min.bytes` is at most 1, and lane 2 can serve
+    /// partitions that become fetchable meanwhile.
     fn may_extend_wait(&self, node: &Node) -> bool {
         let reservation = &node.lanes[Lane::Session as usize].reservation;
         reservation
@@ -406,14 +414,15 @@ impl<D> BufferMachine<D> {
         Some(ticket.max_wait)
     }
 
-    /// Detects a bug (I8): lane 1 is still recorded as waiting for a partition that reached its prefetch limit,
-    /// although the partitions' current state would allow a request.
+    /// Detects a bug (I8): lane 1 is still recorded as waiting for a partition that reached its
+    /// prefetch limit, although the partitions' current state would allow a request.
     pub(super) fn missed_wake_up(&self, id: NodeId) -> bool {
         let rests = |node: &Node| node.wait(Lane::Session) == Some(Wait::Credit);
         self.nodes.get(&id).is_some_and(rests) && self.build_view(id).wait().is_none()
     }
 
-    /// Whether the other lane is in a long poll, beside which `bytes` do not fit even if the application frees all records.
+    /// Whether the other lane is in a long poll, beside which `bytes` do not fit even if the
+    /// application frees all records.
     fn waits_for_long_poll(&self, node: &Node, bytes: u64) -> bool {
         let is_polling = |lane| {
             matches!(
@@ -424,7 +433,8 @@ impl<D> BufferMachine<D> {
         self.budget.unreserved() < bytes && Lane::ALL.into_iter().any(is_polling)
     }
 
-    /// Shortens a long poll of lane 2 that leaves no room for a batch on lane 1, whose backlog would otherwise wait for its end.
+    /// Shortens a long poll of lane 2 that leaves no room for a batch on lane 1, whose backlog
+    /// would otherwise wait for its end.
     fn wait_within_budget(&self, id: NodeId, lane: Lane, wait: MaxWait, size: Size) -> MaxWait {
         let leaves_no_room = |node: &Node| {
             let least = node
@@ -443,8 +453,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Returns the request's byte limit, or `None` if it must wait for memory. It may evict records of paused
-    /// partitions.
+    /// Returns the request's byte limit, or `None` if it must wait for memory. It may evict records
+    /// of paused partitions.
     pub(super) fn size_request(&mut self, id: NodeId, lane: Lane, asks: &[Ask]) -> Option<u64> {
         let partitions = asks.len();
         let node = self.nodes.get(&id)?;
@@ -486,9 +496,9 @@ impl<D> BufferMachine<D> {
         if free >= enough {
             return Some(free.min(sizes.most));
         }
-        // The application may keep delivered records for a long time, and that must not stop fetching. So if nothing is
-        // buffered or leased and the node has no request in flight, the request is granted with whatever memory is
-        // free, or with its minimum size.
+        // The application may keep delivered records for a long time, and that must not stop
+        // fetching. So if nothing is buffered or leased and the node has no request in flight, the
+        // request is granted with whatever memory is free, or with its minimum size.
         let drained = self.queued_bytes == 0 && self.leased_bytes == 0;
         (drained && idle).then(|| free.min(sizes.most).max(sizes.floor))
     }
@@ -525,8 +535,8 @@ impl<D> BufferMachine<D> {
             Lane::Session => Custody::Session(id),
             Lane::Quick => Custody::Request(ticket),
         };
-        // Lane 1 keeps custody of its partitions from one request to the next. So for lane 1, custody is set only on
-        // the partitions that changed since its previous request.
+        // Lane 1 keeps custody of its partitions from one request to the next. So for lane 1,
+        // custody is set only on the partitions that changed since its previous request.
         let named = changes.as_ref().map_or(&*asks, |changes| &changes.asks);
         for ask in named.iter().filter(|ask| !ask.parked) {
             let found = match lane {

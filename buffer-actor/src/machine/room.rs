@@ -1,9 +1,10 @@
-//! Repeats a Fetch request whose response was discarded for lack of memory. A `Room` stores such a request and the
-//! amount of memory that it needs.
+//! Repeats a Fetch request whose response was discarded for lack of memory. A `Room` stores such a
+//! request and the amount of memory that it needs.
 //!
-//! The length of the discarded response is known, so the request is repeated only when that many bytes can be reserved,
-//! and other requests wait until then. They wait only while the request's node has an idle lane for the retry, so a
-//! broker that is down or throttling delays no other broker.
+//! The length of the discarded response is known, so the request is repeated only when that many
+//! bytes can be reserved, and other requests wait until then. They wait only while the request's
+//! node has an idle lane for the retry, so a broker that is down or throttling delays no other
+//! broker.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use super::{BufferMachine, Effects, Position, Ticket};
 use crate::ids::{Lane, TicketId};
 use crate::model::{Ask, Outcome};
 
-/// A Fetch request that must be repeated, with enough memory reserved, because its response was discarded for lack of
-/// memory.
+/// A Fetch request that must be repeated, with enough memory reserved, because its response was
+/// discarded for lack of memory.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Room {
     node: NodeId,
@@ -30,8 +31,8 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// Records that `request` must be repeated, because its response was discarded for being `more` bytes longer than
-    /// its reservation.
+    /// Records that `request` must be repeated, because its response was discarded for being `more`
+    /// bytes longer than its reservation.
     pub(super) fn new(request: &Ticket, more: u64) -> Self {
         Self {
             node: request.node,
@@ -46,20 +47,20 @@ impl Room {
         self.asks.iter().filter(|ask| !ask.parked)
     }
 
-    /// Applies the outcome of a request that was repeated because its oversized response had been discarded. Returns
-    /// true if the large batch has still not arrived, so that the request must be repeated again with the same amount
-    /// of memory.
+    /// Applies the outcome of a request that was repeated because its oversized response had been
+    /// discarded. Returns true if the large batch has still not arrived, so that the request must
+    /// be repeated again with the same amount of memory.
     fn retried<D>(&mut self, outcome: &Outcome<D>, received: u64) -> bool {
         self.retry = None;
         match outcome {
             Outcome::Abandoned => true,
-            // If the request failed but a response arrived, the broker is reachable and only rejected it, for example
-            // for a quota or an evicted fetch session. The request is then repeated again with the extra memory
-            // reserved.
+            // If the request failed but a response arrived, the broker is reachable and only
+            // rejected it, for example for a quota or an evicted fetch session. The request is then
+            // repeated again with the extra memory reserved.
             Outcome::Failed => received > 0,
-            // This response is shorter than the oversized one that was discarded, so it lacks the large batch: the
-            // broker served other partitions first. The partitions that got no whole batch must be requested again with
-            // the extra memory reserved.
+            // This response is shorter than the oversized one that was discarded, so it lacks the
+            // large batch: the broker served other partitions first. The partitions that got no
+            // whole batch must be requested again with the extra memory reserved.
             Outcome::Reply(replies) if received + framing(self.asks.len()) < self.length => {
                 let served: BTreeSet<_> = replies
                     .iter()
@@ -80,9 +81,10 @@ impl Room {
         }
     }
 
-    /// Whether a new request for the partitions `asks` counts as the retry of this request, whose response was
-    /// discarded for lack of memory. It does if it contains this request's first partition. The others need no check,
-    /// because they all became fetchable again at the same time.
+    /// Whether a new request for the partitions `asks` counts as the retry of this request, whose
+    /// response was discarded for lack of memory. It does if it contains this request's first
+    /// partition. The others need no check, because they all became fetchable again at the same
+    /// time.
     fn is_retried_by(&self, asks: &[Ask]) -> bool {
         self.asked().next().is_some_and(|first| {
             asks.iter()
@@ -92,8 +94,8 @@ impl Room {
 }
 
 impl<D> BufferMachine<D> {
-    /// Repeats the Fetch requests whose responses were discarded for lack of memory, oldest first. Returns true if one
-    /// of them must still wait for memory.
+    /// Repeats the Fetch requests whose responses were discarded for lack of memory, oldest first.
+    /// Returns true if one of them must still wait for memory.
     pub(super) fn serve_rooms(&mut self, effects: &mut Effects<D>) -> bool {
         !self.rooms.is_empty() && self.serve_each_room(effects)
     }
@@ -110,9 +112,9 @@ impl<D> BufferMachine<D> {
         waits
     }
 
-    /// Whether a request whose response was discarded must still be repeated with extra memory. The answer is no once
-    /// any of its partitions is paused, repositioned or moved to another node, because the large batch may have
-    /// belonged to that partition.
+    /// Whether a request whose response was discarded must still be repeated with extra memory. The
+    /// answer is no once any of its partitions is paused, repositioned or moved to another node,
+    /// because the large batch may have belonged to that partition.
     fn is_needed(&self, room: &Room) -> bool {
         room.asked().all(|ask| {
             self.partitions.get(ask.partition).is_some_and(|partition| {
@@ -124,13 +126,14 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Tries to grant the retry of a request whose response was discarded. Returns true if a lane is available for the
-    /// retry but memory is lacking.
+    /// Tries to grant the retry of a request whose response was discarded. Returns true if a lane
+    /// is available for the retry but memory is lacking.
     fn serve_room(&mut self, room: &mut Room, effects: &mut Effects<D>) -> bool {
         let mut lanes = Lane::ALL;
         if self.passed_over_request(room.node).is_some() {
-            // One of this node's partitions got no records in a response although the broker has some. Lane 2 can
-            // request it alone, whereas lane 1's fetch session would leave it out again, so lane 2 is tried first.
+            // One of this node's partitions got no records in a response although the broker has
+            // some. Lane 2 can request it alone, whereas lane 1's fetch session would leave it out
+            // again, so lane 2 is tried first.
             lanes.reverse();
         }
         for lane in lanes {
@@ -141,8 +144,9 @@ impl<D> BufferMachine<D> {
             self.propagate_changes();
             match self.consider(room.node, lane) {
                 Verdict::Ask { asks, max_wait } if room.is_retried_by(&asks) => {
-                    // The retry reserves the length of the discarded response, plus header bytes for every partition.
-                    // The discarded response may have been incremental, whereas the new one may list all partitions.
+                    // The retry reserves the length of the discarded response, plus header bytes
+                    // for every partition. The discarded response may have been incremental,
+                    // whereas the new one may list all partitions.
                     let reserved = room.length.saturating_add(framing(asks.len()));
                     let Some(admission) = self.admission(reserved, &mut 0) else {
                         self.wait(room.node, lane, Wait::Budget);
@@ -164,8 +168,9 @@ impl<D> BufferMachine<D> {
         false
     }
 
-    /// If the ended request `ticket` was the retry of a response that was discarded for lack of memory, decides whether
-    /// another retry is needed. If none is, later requests no longer reserve the extra memory.
+    /// If the ended request `ticket` was the retry of a response that was discarded for lack of
+    /// memory, decides whether another retry is needed. If none is, later requests no longer
+    /// reserve the extra memory.
     pub(super) fn end_retry(&mut self, ticket: TicketId, outcome: &Outcome<D>, received: u64) {
         self.rooms
             .retain_mut(|room| room.retry != Some(ticket) || room.retried(outcome, received));

@@ -13,8 +13,8 @@ use crate::model::{
 };
 
 impl<D> BufferMachine<D> {
-    /// Sets the position of an assigned partition to `offset`. Its buffered records and its request in flight become
-    /// stale.
+    /// Sets the position of an assigned partition to `offset`. Its buffered records and its request
+    /// in flight become stale.
     ///
     /// # Errors
     /// The partition is not assigned.
@@ -28,8 +28,8 @@ impl<D> BufferMachine<D> {
         self.jump(now, name, Position::At(offset), effects)
     }
 
-    /// Like [`seek`](Self::seek), for an offset that follows a record of `leader_epoch`. The position is validated
-    /// against the leader's log before any record is delivered (KIP-320).
+    /// Like [`seek`](Self::seek), for an offset that follows a record of `leader_epoch`. The
+    /// position is validated against the leader's log before any record is delivered (KIP-320).
     ///
     /// # Errors
     /// The partition is not assigned.
@@ -88,7 +88,8 @@ impl<D> BufferMachine<D> {
         Ok(())
     }
 
-    /// Like [`seek`](Self::seek), for a position that must be looked up first, such as the start or end of the log.
+    /// Like [`seek`](Self::seek), for a position that must be looked up first, such as the start or
+    /// end of the log.
     ///
     /// # Errors
     /// The partition is not assigned.
@@ -145,8 +146,8 @@ impl<D> BufferMachine<D> {
         self.begin(now, id, effects);
     }
 
-    /// Publishes a partition's new position to the shared state. If the offset is not known yet, it starts the lookup,
-    /// or reports an error if `auto.offset.reset` is `none`.
+    /// Publishes a partition's new position to the shared state. If the offset is not known yet, it
+    /// starts the lookup, or reports an error if `auto.offset.reset` is `none`.
     pub(super) fn begin(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
         let Some(partition) = self.partitions.get(id) else {
             return;
@@ -186,7 +187,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Makes a partition that loses its position resume at the log start, unless the policy is to report an error.
+    /// Makes a partition that loses its position resume at the log start, unless the policy is to
+    /// report an error.
     pub(crate) fn reset_safely(&mut self) {
         if self.config.reset != ResetPolicy::None {
             self.config.reset = ResetPolicy::Earliest;

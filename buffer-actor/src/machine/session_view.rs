@@ -1,8 +1,9 @@
 //! The contents of the next request on a node's lane 1, maintained incrementally.
 //!
-//! A session's request covers all of the node's partitions, but even among thousands only a few change between two
-//! requests. So each partition's entry is kept, and recomputed only after the partition has changed. The cost of a
-//! request then depends on the number of changes, not on the number of partitions.
+//! A session's request covers all of the node's partitions, but even among thousands only a few
+//! change between two requests. So each partition's entry is kept, and recomputed only after the
+//! partition has changed. The cost of a request then depends on the number of changes, not on the
+//! number of partitions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,45 +19,49 @@ use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Ask, Changes};
 use crate::policy::{Policy, Treatment};
 
-/// How lane 1's next Fetch request treats one partition: it lists the partition, leaves it out of the fetch session, or
-/// cannot be sent because of it.
+/// How lane 1's next Fetch request treats one partition: it lists the partition, leaves it out of
+/// the fetch session, or cannot be sent because of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
     /// The partition is left out of the session.
     Nothing,
-    /// The partition has reached its prefetch limit (its credit), so lane 1 sends nothing. Omitting the partition from
-    /// an incremental request would not help, because the broker would fetch it again at its previous offset.
+    /// The partition has reached its prefetch limit (its credit), so lane 1 sends nothing. Omitting
+    /// the partition from an incremental request would not help, because the broker would fetch it
+    /// again at its previous offset.
     AtCredit,
-    /// Lane 2 is fetching the partition, so lane 1 should park it: list it at its high watermark with a byte limit of
+    /// Lane 2 is fetching the partition, so lane 1 should park it: list it at its high watermark
+    /// with a byte limit of
     /// 0. That watermark is not known yet, so lane 1 must wait for lane 2's response.
     Unparkable,
     Ask(Ask),
 }
 
-/// The partitions and offsets of the next request on one node's lane 1, updated incrementally. See the [module's
-/// documentation](self).
+/// The partitions and offsets of the next request on one node's lane 1, updated incrementally. See
+/// the [module's documentation](self).
 #[derive(Debug, Clone)]
 pub(super) struct SessionView {
-    /// The partitions and offsets of lane 1's next request, sorted by id. The list may be outdated while lane 1 cannot
-    /// send a request, for example because a partition has reached its prefetch limit.
+    /// The partitions and offsets of lane 1's next request, sorted by id. The list may be outdated
+    /// while lane 1 cannot send a request, for example because a partition has reached its prefetch
+    /// limit.
     asks: Arc<Vec<Ask>>,
     /// The number of parked entries in `asks`.
     parked: usize,
     at_credit: BTreeSet<PartitionId>,
     unparkable: BTreeSet<PartitionId>,
-    /// The partitions that have changed since lane 1's next request was last updated. Partitions that are being retried
-    /// after an error stay in the list, so that lane 2 finds them. The list may contain duplicates, and partitions that
-    /// have left the node.
+    /// The partitions that have changed since lane 1's next request was last updated. Partitions
+    /// that are being retried after an error stay in the list, so that lane 2 finds them. The list
+    /// may contain duplicates, and partitions that have left the node.
     stale: Vec<PartitionId>,
     /// The length of `stale` when its duplicates were last removed.
     distinct_stale: usize,
-    /// The partitions to add to `asks` or to remove from it once no partition is at its prefetch limit.
+    /// The partitions to add to `asks` or to remove from it once no partition is at its prefetch
+    /// limit.
     postponed: BTreeSet<PartitionId>,
-    /// Lane 1's next Fetch request must be rebuilt from scratch, because the planner has sent a new partition list for
-    /// the node.
+    /// Lane 1's next Fetch request must be rebuilt from scratch, because the planner has sent a new
+    /// partition list for the node.
     is_invalid: bool,
-    /// The partitions whose offset, limit or presence in lane 1's next request may differ from its previous request.
-    /// `None` means that any partition may differ.
+    /// The partitions whose offset, limit or presence in lane 1's next request may differ from its
+    /// previous request. `None` means that any partition may differ.
     visited: Option<Vec<PartitionId>>,
     last_grant: Option<TicketId>,
     pub(super) quick: QuickView,
@@ -88,13 +93,15 @@ struct EntryChanges {
 }
 
 impl SessionView {
-    /// Records that a partition has changed or left the node, so that lane 1's next Fetch request is updated for it.
+    /// Records that a partition has changed or left the node, so that lane 1's next Fetch request
+    /// is updated for it.
     pub(super) fn mark_stale(&mut self, id: PartitionId) {
         self.stale.push(id);
         self.quick.changed(id);
     }
 
-    /// Removes the duplicates of `stale` whenever it has doubled. A partition is listed again after lane 2 has examined it.
+    /// Removes the duplicates of `stale` whenever it has doubled. A partition is listed again after
+    /// lane 2 has examined it.
     pub(super) fn bound_stale(&mut self) {
         if self.stale.len() > 2 * self.distinct_stale.max(32) {
             self.stale = in_order(std::mem::take(&mut self.stale));
@@ -102,15 +109,15 @@ impl SessionView {
         }
     }
 
-    /// Records that lane 1's next Fetch request must be rebuilt from scratch, because the planner has sent a new
-    /// partition list for the node.
+    /// Records that lane 1's next Fetch request must be rebuilt from scratch, because the planner
+    /// has sent a new partition list for the node.
     pub(super) const fn invalidate(&mut self) {
         self.is_invalid = true;
         self.quick.invalidate();
     }
 
-    /// The partitions that have changed since the lane's last grant or are recovering from an error. `None` if
-    /// any partition may have changed.
+    /// The partitions that have changed since the lane's last grant or are recovering from an
+    /// error. `None` if any partition may have changed.
     pub(super) fn stale(&self) -> Option<&[PartitionId]> {
         (!self.is_invalid).then_some(&self.stale)
     }
@@ -140,8 +147,8 @@ impl SessionView {
         self.asks.binary_search_by_key(&id, |ask| ask.partition)
     }
 
-    /// Updates how lane 1's next request treats one partition. An addition or removal is only collected in `pending`,
-    /// so that [`apply`](Self::apply) can perform them all in one pass.
+    /// Updates how lane 1's next request treats one partition. An addition or removal is only
+    /// collected in `pending`, so that [`apply`](Self::apply) can perform them all in one pass.
     fn set(&mut self, id: PartitionId, part: Part, pending: &mut EntryChanges) {
         if let Some(visited) = &mut self.visited {
             visited.push(id);
@@ -151,8 +158,8 @@ impl SessionView {
             self.unparkable.remove(&id);
         }
         match (part, self.place(id)) {
-            // The partition's old offset may stay in `asks`. It is never sent, because lane 1 gets no request while a
-            // partition is at its prefetch limit.
+            // The partition's old offset may stay in `asks`. It is never sent, because lane 1 gets
+            // no request while a partition is at its prefetch limit.
             (Part::AtCredit, _) => {
                 self.at_credit.insert(id);
             }
@@ -171,20 +178,23 @@ impl SessionView {
         }
     }
 
-    /// Limits the memory used to track which partitions changed since lane 1's last request. If that list grows longer
-    /// than the request itself, it is discarded and all partitions count as changed. It would otherwise grow without
-    /// bound while lane 1 is waiting, because it gains an entry for every change.
+    /// Limits the memory used to track which partitions changed since lane 1's last request. If
+    /// that list grows longer than the request itself, it is discarded and all partitions count as
+    /// changed. It would otherwise grow without bound while lane 1 is waiting, because it gains an
+    /// entry for every change.
     fn bound_visited(&mut self) {
         let most = self.asks.len().max(64);
         self.visited.take_if(|visited| visited.len() > most);
     }
 
-    /// Adds partitions to lane 1's next request and removes others in one pass, because thousands may change together.
+    /// Adds partitions to lane 1's next request and removes others in one pass, because thousands
+    /// may change together.
     fn apply(&mut self, EntryChanges { added, removed }: EntryChanges) {
         if added.is_empty() && removed.is_empty() {
             return;
         }
-        // Lane 1 sends nothing now, so each of many single pauses would repeat this pass needlessly.
+        // Lane 1 sends nothing now, so each of many single pauses would repeat this pass
+        // needlessly.
         if !self.at_credit.is_empty() {
             self.postponed.extend(added.iter().map(|ask| ask.partition));
             self.postponed.extend(removed);
@@ -200,8 +210,8 @@ impl SessionView {
         self.parked = asks.iter().filter(|ask| ask.parked).count();
     }
 
-    /// Records that lane 1 was granted the request `ticket`. Returns how its partitions differ from those of the
-    /// previous request, if that is known.
+    /// Records that lane 1 was granted the request `ticket`. Returns how its partitions differ from
+    /// those of the previous request, if that is known.
     #[inline]
     pub(super) fn grant(&mut self, ticket: TicketId, spare: &mut Spare<Ask>) -> Option<Changes> {
         self.quick.invalidate();
@@ -227,8 +237,8 @@ impl SessionView {
 }
 
 impl<D> BufferMachine<D> {
-    /// Moves each modified partition from the machine-wide list to its node's list, so that the node updates its next
-    /// Fetch request on lane 1 for that partition.
+    /// Moves each modified partition from the machine-wide list to its node's list, so that the
+    /// node updates its next Fetch request on lane 1 for that partition.
     #[inline]
     pub(super) fn propagate_changes(&mut self) {
         if self.partitions.has_changed() {
@@ -256,31 +266,31 @@ impl<D> BufferMachine<D> {
         };
         let former = std::mem::replace(&mut partition.home, home);
         if former != home {
-            // `get_mut` adds the partition to the list of modified partitions only if `changed` is false. It must be
-            // added again, so that the new node includes it in its next request.
+            // `get_mut` adds the partition to the list of modified partitions only if `changed` is
+            // false. It must be added again, so that the new node includes it in its next request.
             *partition.changed = false;
             self.partitions.get_mut(id);
             self.leave(former, id);
         }
     }
 
-    /// Records that a partition is no longer fetched from `node`, so that lane 1's next request to that node removes
-    /// it.
+    /// Records that a partition is no longer fetched from `node`, so that lane 1's next request to
+    /// that node removes it.
     pub(super) fn leave(&mut self, node: Option<NodeId>, id: PartitionId) {
         if let Some(node) = node.and_then(|node| self.nodes.get_mut(&node)) {
             node.view.mark_stale(id);
         }
     }
 
-    /// Updates the next Fetch request of the node's lane 1 for the partitions that have changed. That lane must be
-    /// idle.
+    /// Updates the next Fetch request of the node's lane 1 for the partitions that have changed.
+    /// That lane must be idle.
     pub(super) fn refresh_view(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
-        // The request is rebuilt from scratch if the planner has sent a new partition list. It is also rebuilt under
-        // the benchmark policies (all but `ReadAhead`), where one partition's buffered records can affect how the
-        // others are requested.
+        // The request is rebuilt from scratch if the planner has sent a new partition list. It is
+        // also rebuilt under the benchmark policies (all but `ReadAhead`), where one partition's
+        // buffered records can affect how the others are requested.
         if node.view.is_invalid || self.config.policy != Policy::ReadAhead {
             let former = std::mem::take(&mut node.view.0);
             self.rebuild_view(id, &former);
@@ -310,7 +320,8 @@ impl<D> BufferMachine<D> {
         *self.view_mut(id) = view;
     }
 
-    /// Updates the entries of the `stale` partitions in place, and returns the list to the view with those that are recovering.
+    /// Updates the entries of the `stale` partitions in place, and returns the list to the view
+    /// with those that are recovering.
     fn update_view(&mut self, id: NodeId, mut stale: Vec<PartitionId>) {
         let mut pending = EntryChanges::default();
         stale.retain(|&partition| {
@@ -346,8 +357,9 @@ impl<D> BufferMachine<D> {
         &mut node.expect("`refresh_view` has found the node").view
     }
 
-    /// Sets the partition's `changed` flag, which is true while the partition is in a list of modified partitions and
-    /// prevents adding it twice. It does nothing if the partition is no longer fetched from `node`.
+    /// Sets the partition's `changed` flag, which is true while the partition is in a list of
+    /// modified partitions and prevents adding it twice. It does nothing if the partition is no
+    /// longer fetched from `node`.
     pub(super) fn set_changed(&mut self, node: NodeId, id: PartitionId, changed: bool) {
         if let Some(partition) = self.partitions.get_mut_untracked(id)
             && partition.home == Some(node)
@@ -356,7 +368,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Computes the next request of the node's lane 1 from all of its partitions, without using earlier results.
+    /// Computes the next request of the node's lane 1 from all of its partitions, without using
+    /// earlier results.
     pub(super) fn build_view(&self, id: NodeId) -> SessionView {
         let mut view = SessionView {
             is_invalid: false,
@@ -376,8 +389,8 @@ impl<D> BufferMachine<D> {
         view
     }
 
-    /// After a request of lane 1 has ended, ends its custody of the partitions that have moved to other nodes, so that
-    /// those nodes can fetch them.
+    /// After a request of lane 1 has ended, ends its custody of the partitions that have moved to
+    /// other nodes, so that those nodes can fetch them.
     pub(super) fn release_moved(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get(&id) else {
             return;
@@ -397,8 +410,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Ends lane 1's custody of a partition, which otherwise lasts from one request to the next. Lane 1 of `node` is
-    /// idle, and either lane may then fetch the partition.
+    /// Ends lane 1's custody of a partition, which otherwise lasts from one request to the next.
+    /// Lane 1 of `node` is idle, and either lane may then fetch the partition.
     fn take_custody_back(&mut self, id: PartitionId, node: NodeId) {
         if let Some(partition) = self.partitions.get_mut_untracked(id)
             && partition.custody == Custody::Session(node)
@@ -417,9 +430,10 @@ impl<D> BufferMachine<D> {
             .is_some_and(|found| found.is_recovering)
     }
 
-    /// Decides how lane 1's next request treats one partition. In an incremental fetch, the broker fetches an unlisted
-    /// session partition again at the offset last sent for it (measured on Kafka 4.4). So each partition must be
-    /// requested at a valid offset, parked or removed from the session; otherwise the lane sends no request (I5).
+    /// Decides how lane 1's next request treats one partition. In an incremental fetch, the broker
+    /// fetches an unlisted session partition again at the offset last sent for it (measured on
+    /// Kafka 4.4). So each partition must be requested at a valid offset, parked or removed from
+    /// the session; otherwise the lane sends no request (I5).
     fn part_of(&self, id: NodeId, partition_id: PartitionId) -> Part {
         let policy = self.config.policy;
         let Some(node) = self.nodes.get(&id) else {
@@ -445,8 +459,8 @@ impl<D> BufferMachine<D> {
                     ..self.ask(partition_id, partition, partition.high_watermark)
                 })
             }
-            // The partition's former node still has a request for it in flight. The new node fetches the partition only
-            // after that request has ended.
+            // The partition's former node still has a request for it in flight. The new node
+            // fetches the partition only after that request has ended.
             Readiness::Held(_) => Part::Nothing,
             Readiness::Ready(offset) => {
                 let any_buffered = self.queued_bytes > 0 || self.leased_bytes > 0;
@@ -476,7 +490,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Asserts that the incrementally updated next request of lane 1 equals one computed from scratch.
+    /// Asserts that the incrementally updated next request of lane 1 equals one computed from
+    /// scratch.
     #[cfg(debug_assertions)]
     fn assert_up_to_date(&self, id: NodeId, view: &SessionView) {
         let rebuilt = self.build_view(id);

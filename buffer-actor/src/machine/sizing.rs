@@ -1,4 +1,5 @@
-//! Reports the buffer's events to [`FetchSizes`], and finds the partitions and nodes to which its decisions apply.
+//! Reports the buffer's events to [`FetchSizes`], and finds the partitions and nodes to which its
+//! decisions apply.
 
 use std::time::Instant;
 
@@ -20,13 +21,15 @@ fn has_backlog<D>(reply: &PartitionReply<D>) -> bool {
 }
 
 impl<D> BufferMachine<D> {
-    /// Makes `max.partition.fetch.bytes` a starting size instead of a limit. Call it before the first assignment.
+    /// Makes `max.partition.fetch.bytes` a starting size instead of a limit. Call it before the
+    /// first assignment.
     #[doc(hidden)]
     pub fn size_fetches_automatically(&mut self) {
         self.sizes.size_automatically();
     }
 
-    /// Describes the measurements that size the next fetches. The machine's hash omits them, so the explorer adds them.
+    /// Describes the measurements that size the next fetches. The machine's hash omits them, so the
+    /// explorer adds them.
     #[cfg(feature = "mutants")]
     #[doc(hidden)]
     pub fn describe_sizes(&self) -> String {
@@ -61,7 +64,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Sizes the next fetches by a request without a response. Call it just before the request ends.
+    /// Sizes the next fetches by a request without a response. Call it just before the request
+    /// ends.
     #[cold]
     pub(crate) fn transfer_failed(&mut self, ticket: TicketId, transfer: Transfer) {
         let live = self.tickets.get(&ticket);
@@ -143,8 +147,9 @@ impl<D> BufferMachine<D> {
         Some(())
     }
 
-    /// Resets the partition's window, and keeps a backlog out of requests during the throttle. A broker empties each response that
-    /// exceeds the quota, so a quiet partition receives its records only on lane 2, without the backlog's.
+    /// Resets the partition's window, and keeps a backlog out of requests during the throttle. A
+    /// broker empties each response that exceeds the quota, so a quiet partition receives its
+    /// records only on lane 2, without the backlog's.
     #[cold]
     fn yield_quota(&mut self, id: PartitionId, until: Instant) {
         let Some(partition) = self.partitions.get_mut(id) else {
@@ -175,14 +180,16 @@ impl<D> BufferMachine<D> {
         self.sizes.timeout(now, waiting.map(|node| &mut node.size));
     }
 
-    /// Records the truncated batches in the response to `ticket`. They take effect in [`done`](Self::done).
+    /// Records the truncated batches in the response to `ticket`. They take effect in
+    /// [`done`](Self::done).
     pub fn truncated(&mut self, ticket: TicketId, batches: Vec<TruncatedBatch>) {
         if let Some(live) = self.tickets.get_mut(&ticket) {
             live.truncated = batches;
         }
     }
 
-    /// Sizes the next fetch of each partition that has a truncated batch in a response of `received` bytes.
+    /// Sizes the next fetch of each partition that has a truncated batch in a response of
+    /// `received` bytes.
     #[cold]
     pub(super) fn limit_truncated(&mut self, batches: &[TruncatedBatch], received: u64) {
         let is_wasteful = FetchSizes::is_wasteful(batches, received);
@@ -196,7 +203,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Reduces the fetch size of every paused partition, after an eviction. Returns whether all partitions then fit.
+    /// Reduces the fetch size of every paused partition, after an eviction. Returns whether all
+    /// partitions then fit.
     pub(super) fn limit_paused(&mut self) -> bool {
         let batches = self.nodes.values().map(|node| node.largest_batch);
         let reduction = self
@@ -210,14 +218,16 @@ impl<D> BufferMachine<D> {
         reduction.fits()
     }
 
-    /// The partition's fetch size in bytes, unless its window has grown. Its credit is twice this size.
+    /// The partition's fetch size in bytes, unless its window has grown. Its credit is twice this
+    /// size.
     pub fn fetch_bytes(&self, id: PartitionId) -> Option<u64> {
         Some(self.partitions.get(id)?.size.base())
     }
 
     /// Whether the end of a lease may allow a request, because its partition is fetched on demand.
     pub(super) fn waits_for_lease(&self) -> bool {
-        // Only an eviction ends prefetching, so a consumer with enough memory examines no partition.
+        // Only an eviction ends prefetching, so a consumer with enough memory examines no
+        // partition.
         self.counters.dropped_paused > 0 && self.reader.held().any(|id| self.is_on_demand(id))
     }
 

@@ -1,11 +1,12 @@
-//! A seek to an offset that is already buffered keeps the records from there on, and the request in flight.
+//! A seek to an offset that is already buffered keeps the records from there on, and the request in
+//! flight.
 //!
-//! Like any seek, such a seek raises the data epoch, so that the reader drops its lease. The records from the target
-//! offset on are queued again under the new data epoch. The fetch position does not move, so the fetch epoch is
-//! unchanged.
+//! Like any seek, such a seek raises the data epoch, so that the reader drops its lease. The
+//! records from the target offset on are queued again under the new data epoch. The fetch position
+//! does not move, so the fetch epoch is unchanged.
 //!
-//! The new epoch keeps a concurrent poll from delivering the skipped records. If the reader skipped them itself, that
-//! race would need a second mechanism.
+//! The new epoch keeps a concurrent poll from delivering the skipped records. If the reader skipped
+//! them itself, that race would need a second mechanism.
 
 use kafka_types::TopicPartition;
 
@@ -14,8 +15,9 @@ use super::{BufferMachine, Effects, completed_bytes};
 use crate::model::{Completed, Effect, Item};
 
 impl<D> Partition<D> {
-    /// The range of offsets in the partition's queue, which ends at the fetch position. Returns `None` if a seek cannot
-    /// reuse the queue: the partition has an error, no position, or a position that is not validated.
+    /// The range of offsets in the partition's queue, which ends at the fetch position. Returns
+    /// `None` if a seek cannot reuse the queue: the partition has an error, no position, or a
+    /// position that is not validated.
     fn queued_offsets(&self) -> Option<std::ops::Range<i64>> {
         let Position::At(end) = self.position else {
             return None;
@@ -37,9 +39,9 @@ impl<D> Partition<D> {
 }
 
 impl<D> BufferMachine<D> {
-    /// Seeks to `offset` without fetching again, if that offset is in the partition's queue or in `leased`, a copy of
-    /// the records that the reader holds. Otherwise it changes nothing and returns false, and the caller must use
-    /// [`seek`](Self::seek).
+    /// Seeks to `offset` without fetching again, if that offset is in the partition's queue or in
+    /// `leased`, a copy of the records that the reader holds. Otherwise it changes nothing and
+    /// returns false, and the caller must use [`seek`](Self::seek).
     pub fn skip_to(
         &mut self,
         name: &TopicPartition,
@@ -95,8 +97,9 @@ impl<D> BufferMachine<D> {
             offset: Some(offset),
             leader_epoch: None,
         });
-        // After any seek, end-of-partition detection waits for new watermarks. This seek causes no new request, and an
-        // incremental Fetch response omits unchanged partitions, so the known watermarks are published again.
+        // After any seek, end-of-partition detection waits for new watermarks. This seek causes no
+        // new request, and an incremental Fetch response omits unchanged partitions, so the known
+        // watermarks are published again.
         effects.push(partition.watermarks(id));
         self.reader.forget(id);
         self.list(id);

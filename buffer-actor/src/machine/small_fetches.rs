@@ -1,15 +1,17 @@
 //! Leases a partition's small fetches together.
 //!
-//! At the log end, each fetch returns a few records. With one fetch per lease, a loop that polls less often than records arrive would
-//! fall behind until its partition has used up its credit, although each poll has room for hundreds of records.
+//! At the log end, each fetch returns a few records. With one fetch per lease, a loop that polls
+//! less often than records arrive would fall behind until its partition has used up its credit,
+//! although each poll has room for hundreds of records.
 //!
-//! Merging copies them. A limit on the number of queued fetches would need no copy, but would stop the fetch session
-//! whenever the application is busy.
+//! Merging copies them. A limit on the number of queued fetches would need no copy, but would stop
+//! the fetch session whenever the application is busy.
 
 use super::BufferMachine;
 use crate::model::{Completed, Item};
 
-/// The actor copies the fetches of one lease into one buffer, which is not worth it for larger ones.
+/// The actor copies the fetches of one lease into one buffer, which is not worth it for larger
+/// ones.
 const SMALL_FETCH: u32 = 64 << 10;
 
 impl<D> BufferMachine<D> {
@@ -18,7 +20,8 @@ impl<D> BufferMachine<D> {
         self.reader.small_fetch = SMALL_FETCH;
     }
 
-    /// Adds to a new lease the small fetches that are queued after its own, as far as the free memory has room for their copies.
+    /// Adds to a new lease the small fetches that are queued after its own, as far as the free
+    /// memory has room for their copies.
     pub(super) fn add_small_fetches(&mut self, items: &mut Vec<Item<D>>) {
         let mut free = self.budget.free();
         if !items

@@ -1,6 +1,7 @@
 //! Keeps a partition from being fetched until the position that a reset has chosen is committed.
 //!
-//! After a crash, the next owner would otherwise reset again, and skip the records that were delivered or written meanwhile.
+//! After a crash, the next owner would otherwise reset again, and skip the records that were
+//! delivered or written meanwhile.
 
 use super::partition::Position;
 use super::{BufferMachine, Effects};
@@ -29,7 +30,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Holds a partition whose position was invalid, unless the next owner would reset it to the same offset.
+    /// Holds a partition whose position was invalid, unless the next owner would reset it to the
+    /// same offset.
     pub(super) fn hold_reset(&mut self, id: PartitionId) {
         if self.config.reset != ResetPolicy::Earliest {
             self.hold_start(id);
@@ -67,7 +69,8 @@ impl<D> BufferMachine<D> {
             .is_some_and(|partition| partition.awaits_commit.0)
     }
 
-    /// Lets these partitions be fetched, except those whose position has jumped since the data epoch.
+    /// Lets these partitions be fetched, except those whose position has jumped since the data
+    /// epoch.
     pub(crate) fn release_starts(
         &mut self,
         starts: impl Iterator<Item = (PartitionId, FetchEpoch)>,

@@ -1,5 +1,5 @@
-//! The reader's side of the buffer: waiting takes, leases, and the notifications that make the reader check for
-//! changes.
+//! The reader's side of the buffer: waiting takes, leases, and the notifications that make the
+//! reader check for changes.
 
 use std::time::{Duration, Instant};
 
@@ -10,35 +10,40 @@ use super::{BufferMachine, Effects};
 use crate::ids::{PartitionId, TakeId};
 use crate::model::{Completed, Effect, Item, Lease, TakeRequest};
 
-/// A lease reserves room for its ready partitions at once, up to this many, since some of them may be paused.
+/// A lease reserves room for its ready partitions at once, up to this many, since some of them may
+/// be paused.
 const MAX_RESERVED_ITEMS: usize = 1024;
 
-/// The minimum time between two notifications to the reader that further partitions have records ready.
+/// The minimum time between two notifications to the reader that further partitions have records
+/// ready.
 const DATA_NOTICE_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The machine's state for the reader.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Reader {
     waiting_take: Option<WaitingTake>,
-    /// The partitions of which the reader has unread records. Each is stored with the sequence number of the buffer's
-    /// response that leased those records, so that the buffer can tell whether the reader has received that response
-    /// yet.
+    /// The partitions of which the reader has unread records. Each is stored with the sequence
+    /// number of the buffer's response that leased those records, so that the buffer can tell
+    /// whether the reader has received that response yet.
     holding: Vec<(PartitionId, u64)>,
     still_held: Derived<StillHeld>,
     /// The number of takes that the buffer has responded to, with or without records.
     answers: u64,
-    /// Records may have become deliverable, so a waiting take must be re-examined at the end of the event.
+    /// Records may have become deliverable, so a waiting take must be re-examined at the end of the
+    /// event.
     due: bool,
-    /// The buffer has signalled the reader to check for changes, and the reader has not sent a take since. New records
-    /// then need no further signal, because the reader's next take will collect them.
+    /// The buffer has signalled the reader to check for changes, and the reader has not sent a take
+    /// since. New records then need no further signal, because the reader's next take will collect
+    /// them.
     is_notified: bool,
-    /// `wake_reader` was called, for example for a rebalance, while no take was waiting. The next take must return at
-    /// once, because the reader may have sent it just before that event and would otherwise not notice the event.
+    /// `wake_reader` was called, for example for a rebalance, while no take was waiting. The next
+    /// take must return at once, because the reader may have sent it just before that event and
+    /// would otherwise not notice the event.
     woken: bool,
     /// When the reader was last notified of new records.
     last_data_notice: Option<Instant>,
-    /// When to notify the reader of new records, if that was postponed because such notifications are limited to one
-    /// per millisecond.
+    /// When to notify the reader of new records, if that was postponed because such notifications
+    /// are limited to one per millisecond.
     data_notice_due: Option<Instant>,
     /// Fetches below this size are [leased together](super::small_fetches).
     pub(super) small_fetch: u32,
@@ -51,7 +56,8 @@ struct WaitingTake {
     until: Instant,
 }
 
-/// The leases that the latest take has listed, by slot. Marking the partitions themselves would count as a change of each.
+/// The leases that the latest take has listed, by slot. Marking the partitions themselves would
+/// count as a change of each.
 #[derive(Debug, Clone, Default)]
 struct StillHeld {
     takes: u64,
@@ -64,7 +70,8 @@ impl StillHeld {
         self.takes += 1;
         self.marks.resize(slots, (0, 0));
         for id in ids {
-            // The reader may also have a stale lease of the slot's former partition, whose generation is lower.
+            // The reader may also have a stale lease of the slot's former partition, whose
+            // generation is lower.
             if let Some(mark) = self.marks.get_mut(id.slot()) {
                 *mark = (self.takes, id.generation()).max(*mark);
             }
@@ -95,8 +102,9 @@ impl Reader {
         self.holding.retain(|&(held, _)| held != id);
     }
 
-    /// Makes the reader aware of new records or a new error of `partition`. A waiting take receives them at the end of
-    /// the event, and a reader that is busy with other partitions gets a notification.
+    /// Makes the reader aware of new records or a new error of `partition`. A waiting take receives
+    /// them at the end of the event, and a reader that is busy with other partitions gets a
+    /// notification.
     #[inline]
     pub(super) fn notice_data<D>(
         &mut self,
@@ -134,8 +142,9 @@ impl Reader {
 }
 
 impl<D> BufferMachine<D> {
-    /// Handles the reader's request for records. The take returns at once if records are ready; otherwise it returns
-    /// when some arrive, or empty at its deadline. If an earlier take is still waiting, that take returns empty first.
+    /// Handles the reader's request for records. The take returns at once if records are ready;
+    /// otherwise it returns when some arrive, or empty at its deadline. If an earlier take is still
+    /// waiting, that take returns empty first.
     pub fn take(&mut self, now: Instant, request: TakeRequest<D>, effects: &mut Effects<D>) {
         self.end_waiting_take(effects);
         self.reader.is_notified = false;
@@ -159,9 +168,10 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Whether a take that arrived now would have no effect other than to wait, so that the reader need not wake the
-    /// actor for it. A take also ends the reader's leases. So the result is false if records are ready, and also if a
-    /// request or a log truncation is waiting for those leases to end.
+    /// Whether a take that arrived now would have no effect other than to wait, so that the reader
+    /// need not wake the actor for it. A take also ends the reader's leases. So the result is false
+    /// if records are ready, and also if a request or a log truncation is waiting for those leases
+    /// to end.
     pub fn take_would_wait(&self) -> bool {
         let has_nothing = self.ready.is_empty() || mutated!(self, TakesWaitThoughReady);
         let is_short = self.waits_for_memory() && !mutated!(self, TakesWaitThoughMemoryIsShort);
@@ -182,7 +192,8 @@ impl<D> BufferMachine<D> {
         effects.push(Effect::Answer(id, Lease { items }));
     }
 
-    /// Returns an empty result to the waiting take, if there is one. Returns true if a take was waiting.
+    /// Returns an empty result to the waiting take, if there is one. Returns true if a take was
+    /// waiting.
     fn end_waiting_take(&mut self, effects: &mut Effects<D>) -> bool {
         let Some(take) = self.reader.waiting_take.take() else {
             return false;
@@ -191,8 +202,8 @@ impl<D> BufferMachine<D> {
         true
     }
 
-    /// Makes the reader's waiting or next take return empty, so that the reader notices an event outside the buffer,
-    /// such as a rebalance.
+    /// Makes the reader's waiting or next take return empty, so that the reader notices an event
+    /// outside the buffer, such as a rebalance.
     pub fn wake_reader(&mut self, effects: &mut Effects<D>) {
         if !self.end_waiting_take(effects) {
             self.reader.woken = true;
@@ -208,8 +219,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Removes unassigned partitions from the queue of partitions that have records for the reader, and from the list
-    /// of leases.
+    /// Removes unassigned partitions from the queue of partitions that have records for the reader,
+    /// and from the list of leases.
     pub(super) fn forget_unassigned(&mut self) {
         let partitions = &self.partitions;
         self.ready.retain(|&id| partitions.get(id).is_some());
@@ -246,7 +257,8 @@ impl<D> BufferMachine<D> {
         self.reader.holding = held;
     }
 
-    /// Puts unread records of a paused partition back at the front of its queue, unless they are stale.
+    /// Puts unread records of a paused partition back at the front of its queue, unless they are
+    /// stale.
     fn requeue(&mut self, completed: Completed<D>) {
         let id = completed.partition;
         let Some(partition) = self.partitions.get_mut(id) else {
@@ -267,8 +279,9 @@ impl<D> BufferMachine<D> {
         self.check_partition(id);
     }
 
-    /// Leases the next completed fetch or error of each partition, the least recently served partition first. It skips
-    /// partitions that are paused, or of which the reader still has unread records.
+    /// Leases the next completed fetch or error of each partition, the least recently served
+    /// partition first. It skips partitions that are paused, or of which the reader still has
+    /// unread records.
     fn lease(&mut self) -> Vec<Item<D>> {
         let mut items = Vec::new();
         for _ in 0..self.ready.len() {
@@ -328,24 +341,24 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Notifies the reader that its leased records may be stale, so that it checks them before it delivers another.
-    /// Every change gets its own notification, because the reader may already have finished the check for the previous
-    /// one.
+    /// Notifies the reader that its leased records may be stale, so that it checks them before it
+    /// delivers another. Every change gets its own notification, because the reader may already
+    /// have finished the check for the previous one.
     pub(super) fn notice_change(&mut self, effects: &mut Effects<D>) {
         self.notice_withdrawal(effects);
         self.reader.due = true;
     }
 
-    /// Like [`notice_change`](Self::notice_change), for a change that makes nothing deliverable. A waiting take is not
-    /// examined again, because that visits every paused partition with records.
+    /// Like [`notice_change`](Self::notice_change), for a change that makes nothing deliverable. A
+    /// waiting take is not examined again, because that visits every paused partition with records.
     pub(super) fn notice_withdrawal(&mut self, effects: &mut Effects<D>) {
         if !(self.reader.is_notified && mutated!(self, TellsOfOneChange)) {
             self.reader.notify(effects);
         }
     }
 
-    /// Completes the waiting take if records or errors are ready. It runs at the end of an event, so that the reader
-    /// gets all records of a Fetch response in one lease.
+    /// Completes the waiting take if records or errors are ready. It runs at the end of an event,
+    /// so that the reader gets all records of a Fetch response in one lease.
     pub(super) fn respond_to_reader(&mut self, effects: &mut Effects<D>) {
         if !std::mem::take(&mut self.reader.due) || !self.reader.is_waiting() {
             return;

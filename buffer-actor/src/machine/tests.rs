@@ -63,15 +63,16 @@ impl World {
         self.run(|machine, now, out| machine.seek(now, &tp(partition), offset, out).unwrap())
     }
 
-    /// Creates a test machine with the default configuration, and returns it with its first granted request.
+    /// Creates a test machine with the default configuration, and returns it with its first granted
+    /// request.
     fn fetching(partitions: i32) -> (Self, Grant) {
         let mut world = Self::new(config(), partitions);
         let first = world.reserve(Lane::Session).unwrap();
         (world, first)
     }
 
-    /// Creates a test machine with `partitions` partitions at offset 0. It then sends one take, as the reader does
-    /// after an assignment, so that no notification is outstanding.
+    /// Creates a test machine with `partitions` partitions at offset 0. It then sends one take, as
+    /// the reader does after an assignment, so that no notification is outstanding.
     pub(super) fn new(config: BufferConfig, partitions: i32) -> Self {
         let mut world = Self::empty(config);
         world.assign(partitions);
@@ -139,8 +140,8 @@ impl World {
         self.reserve_of(lane, false)
     }
 
-    /// Offers a lane of the node and returns the immediate grant, if any. `refused` says whether the node has rejected
-    /// a fetch session.
+    /// Offers a lane of the node and returns the immediate grant, if any. `refused` says whether
+    /// the node has rejected a fetch session.
     pub(super) fn reserve_of(&mut self, lane: Lane, refused: bool) -> Option<Grant> {
         let candidates = self.candidates();
         grant(self.run(|machine, _, effects| {
@@ -160,8 +161,8 @@ impl World {
         })
     }
 
-    /// Reports a leader change for all partitions. None of them is fetched until the test offers a lane of their new
-    /// leader.
+    /// Reports a leader change for all partitions. None of them is fetched until the test offers a
+    /// lane of their new leader.
     pub(super) fn move_leaders(&mut self) -> Effects<u32> {
         let moved = self.ids.clone();
         self.run(|machine, _, effects| machine.leaders_changed(moved, effects))
@@ -253,8 +254,8 @@ pub(super) fn answer(effects: Effects<u32>) -> Option<Vec<Item<u32>>> {
     })
 }
 
-/// Builds a partition's Fetch response with `records` records of `bytes` bytes in total, starting at the offset
-/// requested in `ask`.
+/// Builds a partition's Fetch response with `records` records of `bytes` bytes in total, starting
+/// at the offset requested in `ask`.
 pub(super) fn data(ask: &Ask, records: i64, bytes: u32) -> PartitionReply<u32> {
     PartitionReply {
         partition: ask.partition,

@@ -1,5 +1,5 @@
-//! Finds partitions that could be fetched but are in no request. Invariant I8 allows that state only briefly, so the
-//! watchdog warns if it lasts.
+//! Finds partitions that could be fetched but are in no request. Invariant I8 allows that state
+//! only briefly, so the watchdog warns if it lasts.
 
 use std::collections::BTreeMap;
 
@@ -31,18 +31,19 @@ pub struct Unasked {
 struct Home<'a> {
     id: NodeId,
     node: &'a Node,
-    /// The node's lane 1 is still recorded as waiting for a partition at its prefetch limit, although it could send a
-    /// request. That is a bug in the buffer.
+    /// The node's lane 1 is still recorded as waiting for a partition at its prefetch limit,
+    /// although it could send a request. That is a bug in the buffer.
     missed_wake_up: bool,
 }
 
 impl<D> BufferMachine<D> {
-    /// Returns the partitions that are fetchable and have been in no request since the previous call.
+    /// Returns the partitions that are fetchable and have been in no request since the previous
+    /// call.
     ///
-    /// Partitions that may legitimately wait for a long time are omitted: those that are paused or backing off, or lack
-    /// a position, credit, memory or a leader. A partition is returned in three cases: it waits for its node's next
-    /// request, the planner does not offer the node's lanes, or lane 1 still waits because of a prefetch limit that no
-    /// partition is at now.
+    /// Partitions that may legitimately wait for a long time are omitted: those that are paused or
+    /// backing off, or lack a position, credit, memory or a leader. A partition is returned in
+    /// three cases: it waits for its node's next request, the planner does not offer the node's
+    /// lanes, or lane 1 still waits because of a prefetch limit that no partition is at now.
     pub fn look_for_unasked(&mut self) -> Vec<Unasked> {
         let found = self.find_unasked();
         self.partitions.clear_asked();
@@ -70,8 +71,8 @@ impl<D> BufferMachine<D> {
             .peekable();
         let mut found = Vec::new();
         if suspects.peek().is_some() {
-            // Each node's state is computed once, not per partition, because that is expensive and all partitions of a
-            // node may be without a request.
+            // Each node's state is computed once, not per partition, because that is expensive and
+            // all partitions of a node may be without a request.
             let nodes = self.nodes.iter();
             let homes: BTreeMap<NodeId, Home> =
                 nodes.map(|(&id, node)| (id, self.home(id, node))).collect();
@@ -91,8 +92,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Returns the details for the watchdog about a fetchable partition that was in no request since the last check.
-    /// Returns `None` if it has a legitimate reason to wait, such as a full budget.
+    /// Returns the details for the watchdog about a fetchable partition that was in no request
+    /// since the last check. Returns `None` if it has a legitimate reason to wait, such as a full
+    /// budget.
     fn unasked(
         &self,
         id: PartitionId,

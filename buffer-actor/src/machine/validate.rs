@@ -1,8 +1,8 @@
 //! Validates positions against the log of each new leader before fetching continues (KIP-320).
 //!
-//! A leader elected without the whole log (`unclean.leader.election.enable`) has lost records that may already have
-//! been read, and may have other records at their offsets. To detect that, the buffer requests the end offset of the
-//! leader epoch of the last fetched record.
+//! A leader elected without the whole log (`unclean.leader.election.enable`) has lost records that
+//! may already have been read, and may have other records at their offsets. To detect that, the
+//! buffer requests the end offset of the leader epoch of the last fetched record.
 //!
 //! The partition's [`Validity`] is the only record of a truncation until the position jumps. That
 //! jump reports it. If the position becomes valid without a jump, no removed record was delivered,
@@ -17,8 +17,8 @@ use crate::ids::{FetchEpoch, PartitionId};
 use crate::model::{Effect, EpochAnswer, EpochEnd, Lookup, ResetPolicy, Sought};
 
 impl<D> BufferMachine<D> {
-    /// Handles a change of the partition's leader epoch: the partition returns from any follower to its leader, and its
-    /// position is validated if possible.
+    /// Handles a change of the partition's leader epoch: the partition returns from any follower to
+    /// its leader, and its position is validated if possible.
     pub(super) fn leader_epoch_learned(
         &mut self,
         id: PartitionId,
@@ -33,8 +33,8 @@ impl<D> BufferMachine<D> {
         if self.validate(id, effects) {
             return;
         }
-        // Any running backoff was caused by an error under the previous leader epoch, so the partition may be fetched
-        // at once.
+        // Any running backoff was caused by an error under the previous leader epoch, so the
+        // partition may be fetched at once.
         if let Some(partition) = self.partitions.get_mut(id)
             && partition.backoff_until.is_some()
             && matches!(partition.position, Position::At(_))
@@ -45,9 +45,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Starts validating the position against the leader's log, if the necessary epochs are known. The request in
-    /// flight becomes stale, and the partition is not fetched until the leader responds. Returns whether a validation
-    /// was started.
+    /// Starts validating the position against the leader's log, if the necessary epochs are known.
+    /// The request in flight becomes stale, and the partition is not fetched until the leader
+    /// responds. Returns whether a validation was started.
     pub(super) fn validate(&mut self, id: PartitionId, effects: &mut Effects<D>) -> bool {
         let Some(partition) = self.partitions.get_mut(id) else {
             return false;
@@ -78,8 +78,8 @@ impl<D> BufferMachine<D> {
         true
     }
 
-    /// Applies OffsetForLeaderEpoch responses. A response is ignored unless its partition still waits for it, so a
-    /// later seek takes precedence.
+    /// Applies OffsetForLeaderEpoch responses. A response is ignored unless its partition still
+    /// waits for it, so a later seek takes precedence.
     pub fn validated(
         &mut self,
         now: Instant,
@@ -116,8 +116,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Handles a leader whose log lacks records that were fetched before the position. `end` is the divergence offset,
-    /// if known.
+    /// Handles a leader whose log lacks records that were fetched before the position. `end` is the
+    /// divergence offset, if known.
     pub(super) fn diverged(
         &mut self,
         now: Instant,
@@ -148,8 +148,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Resumes each truncated partition whose buffered records have all been delivered. It continues at the divergence
-    /// offset or, if that is unknown, by the reset policy.
+    /// Resumes each truncated partition whose buffered records have all been delivered. It
+    /// continues at the divergence offset or, if that is unknown, by the reset policy.
     pub(super) fn resume_after_divergence(&mut self, now: Instant, effects: &mut Effects<D>) {
         if self.diverged.is_empty() {
             return;
@@ -161,8 +161,9 @@ impl<D> BufferMachine<D> {
             let Validity::Diverged(end) = partition.validity else {
                 continue;
             };
-            // The position is at or before the divergence offset, because an eviction of buffered records has rewound
-            // it. The position is therefore valid, and fetching continues from it.
+            // The position is at or before the divergence offset, because an eviction of buffered
+            // records has rewound it. The position is therefore valid, and fetching continues from
+            // it.
             if let (Position::At(offset), Some(end)) = (partition.position, end)
                 && offset <= end.offset
             {

@@ -1,5 +1,5 @@
-//! Measures the memory that the application holds: bytes that are still allocated although the consumer is done with
-//! them.
+//! Measures the memory that the application holds: bytes that are still allocated although the
+//! consumer is done with them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,9 +9,9 @@ use bytes::Bytes;
 use super::{Memory, Shared};
 use crate::shared::PartitionState;
 
-/// A guard that counts bytes as still needed by the consumer, because their records are buffered or not fully
-/// delivered. After its last clone is dropped, any of those bytes that remain allocated count as held by the
-/// application.
+/// A guard that counts bytes as still needed by the consumer, because their records are buffered or
+/// not fully delivered. After its last clone is dropped, any of those bytes that remain allocated
+/// count as held by the application.
 #[derive(Debug)]
 pub struct Claim(Arc<Claimed>);
 
@@ -59,7 +59,8 @@ impl Drop for Claim {
     }
 }
 
-/// Creates the claims on successive responses. A claim reuses the allocation of the previous one if that has ended.
+/// Creates the claims on successive responses. A claim reuses the allocation of the previous one if
+/// that has ended.
 #[derive(Debug)]
 pub(crate) struct Claims(Arc<Claimed>);
 
@@ -89,14 +90,14 @@ impl Shared {
 }
 
 impl Memory {
-    /// Counts `bytes` of the memory in use as needed by the consumer, rather than as held by the application, until the
-    /// returned guard is dropped.
+    /// Counts `bytes` of the memory in use as needed by the consumer, rather than as held by the
+    /// application, until the returned guard is dropped.
     pub fn claim(&self, bytes: u64) -> Claim {
         self.0.unclaimed(bytes).begin()
     }
 
-    /// The bytes that the application holds. A single record keeps its whole response or batch, because they are one
-    /// allocation.
+    /// The bytes that the application holds. A single record keeps its whole response or batch,
+    /// because they are one allocation.
     pub fn kept(&self) -> u64 {
         let alive = self.0.alive.load(Ordering::Relaxed);
         alive.saturating_sub(self.0.claimed.load(Ordering::Relaxed))
@@ -107,16 +108,17 @@ impl Memory {
         self.0.limit as u64
     }
 
-    /// Whether the application holds more than a quarter of `buffer.memory`. Further records should then be copied, so
-    /// that they do not keep a whole response in memory. The threshold is that low because a single response may take
-    /// half of the budget.
+    /// Whether the application holds more than a quarter of `buffer.memory`. Further records should
+    /// then be copied, so that they do not keep a whole response in memory. The threshold is that
+    /// low because a single response may take half of the budget.
     pub fn is_much_kept(&self) -> bool {
         self.kept() > self.limit() / 4
     }
 }
 
-/// Wraps a partition's bytes for delivery. While any slice of the result exists, they are included in
-/// [`lent`](PartitionState::lent), the partition's count of bytes that the reader or the application holds.
+/// Wraps a partition's bytes for delivery. While any slice of the result exists, they are included
+/// in [`lent`](PartitionState::lent), the partition's count of bytes that the reader or the
+/// application holds.
 pub fn lend(bytes: Bytes, state: &Arc<PartitionState>) -> Bytes {
     state.lend(bytes.len() as u64);
     Bytes::from_owner(Lent {

@@ -1,4 +1,5 @@
-//! Buffers for the batches that the reader decompresses or copies. They are charged to the budget once filled (KIP-81).
+//! Buffers for the batches that the reader decompresses or copies. They are charged to the budget
+//! once filled (KIP-81).
 
 use std::sync::Arc;
 
@@ -8,7 +9,8 @@ use record_batch::Buffers;
 use super::{Claim, GRAIN, Memory};
 use crate::shared::PartitionState;
 
-/// Provides the pooled buffers into which the reader decompresses or copies one partition's batches.
+/// Provides the pooled buffers into which the reader decompresses or copies one partition's
+/// batches.
 #[derive(Debug)]
 pub struct BatchBuffers<'a> {
     memory: &'a Memory,
@@ -19,7 +21,8 @@ pub struct BatchBuffers<'a> {
 }
 
 impl<'a> BatchBuffers<'a> {
-    /// Creates a source of batch buffers that charges them to `memory` and to the partition of `state`.
+    /// Creates a source of batch buffers that charges them to `memory` and to the partition of
+    /// `state`.
     pub const fn new(memory: &'a Memory, state: &'a Arc<PartitionState>) -> Self {
         Self {
             memory,
@@ -29,16 +32,16 @@ impl<'a> BatchBuffers<'a> {
         }
     }
 
-    /// Copies `bytes` into a buffer of exactly their size, so that they do not retain the larger buffer that they came
-    /// from.
+    /// Copies `bytes` into a buffer of exactly their size, so that they do not retain the larger
+    /// buffer that they came from.
     pub fn copy(&mut self, bytes: &[u8]) -> Bytes {
         self.taken = 0;
         self.seal(bytes.to_vec())
     }
 
-    /// Returns a guard that counts the buffers filled so far as still needed by the consumer, rather than as held by
-    /// the application. The reader keeps the guard until it has delivered their records. Returns `None` if no buffer
-    /// was filled.
+    /// Returns a guard that counts the buffers filled so far as still needed by the consumer,
+    /// rather than as held by the application. The reader keeps the guard until it has delivered
+    /// their records. Returns `None` if no buffer was filled.
     pub fn claim(&self) -> Option<Claim> {
         (self.sealed > 0).then(|| self.memory.claim(self.sealed))
     }
@@ -56,7 +59,8 @@ impl Buffers for BatchBuffers<'_> {
             // Shrinking returns the buffer's tail to the system without copying.
             filled.shrink_to_fit();
         }
-        // The capacity is charged, not the length, because that is the memory that the buffer occupies.
+        // The capacity is charged, not the length, because that is the memory that the buffer
+        // occupies.
         let counted = filled.capacity() as u64;
         self.memory.0.resized(self.taken, filled.capacity());
         self.sealed += counted;
@@ -114,8 +118,9 @@ mod tests {
         assert!(!is_waiting());
     }
 
-    /// A buffer is sized by an estimate of the batch's decompressed size. If the estimate was far too high, the buffer
-    /// is shrunk, so that a batch held by the application does not keep the unused memory.
+    /// A buffer is sized by an estimate of the batch's decompressed size. If the estimate was far
+    /// too high, the buffer is shrunk, so that a batch held by the application does not keep the
+    /// unused memory.
     #[test]
     fn allocation_much_larger_than_the_batch_in_it_is_shrunk() {
         let memory = Memory::new(64 << 20);
@@ -128,7 +133,8 @@ mod tests {
         assert!(memory.kept() <= 40_000, "{}", memory.kept());
         assert_eq!(memory.0.allocated() as u64, memory.kept());
         drop(bytes);
-        // A slightly larger buffer is not shrunk, because shrinking takes time and the buffer will be reused.
+        // A slightly larger buffer is not shrunk, because shrinking takes time and the buffer will
+        // be reused.
         let mut buffer = buffers.take(20_000);
         buffer.clear();
         buffer.extend_from_slice(&[1; 18_000]);

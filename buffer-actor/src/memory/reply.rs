@@ -1,4 +1,5 @@
-//! The pooled buffer that a Fetch response is read into. It returns to the pool even if the read is cancelled or fails.
+//! The pooled buffer that a Fetch response is read into. It returns to the pool even if the read is
+//! cancelled or fails.
 
 use std::mem;
 use std::ops::{Deref, DerefMut};
@@ -12,8 +13,8 @@ use super::Memory;
 pub struct ReplyBuffer {
     memory: Memory,
     buffer: Vec<u8>,
-    /// The capacity with which this buffer is included in the pool's total. The real capacity becomes larger if the
-    /// response is longer than expected.
+    /// The capacity with which this buffer is included in the pool's total. The real capacity
+    /// becomes larger if the response is longer than expected.
     counted: usize,
 }
 
@@ -31,8 +32,9 @@ impl Memory {
 }
 
 impl ReplyBuffer {
-    /// Converts the filled buffer into `Bytes`, which count against the budget until their last slice is dropped. This
-    /// call adds nothing to the budget's usage, because the Fetch request has already reserved memory for the response.
+    /// Converts the filled buffer into `Bytes`, which count against the budget until their last
+    /// slice is dropped. This call adds nothing to the budget's usage, because the Fetch request
+    /// has already reserved memory for the response.
     pub fn seal(mut self) -> Bytes {
         let filled = self.take();
         self.memory.seal_reply(filled)

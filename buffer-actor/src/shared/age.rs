@@ -29,7 +29,8 @@ pub(super) struct RecordTimestamps {
     waiting: Option<(i64, i64)>,
     /// The target of a seek back and its timestamp, which serve until the record is fetched again.
     sought: Option<(i64, i64)>,
-    /// The highest position before a seek back. The records below it exist, although they may not be fetched again yet.
+    /// The highest position before a seek back. The records below it exist, although they may not
+    /// be fetched again yet.
     reached: i64,
 }
 
@@ -139,17 +140,18 @@ impl PartitionState {
         progress.note_position_timestamp(next.and_then(|fetch| fetch.timestamp_at(position)));
     }
 
-    /// The offset of the next record that the application has not processed or, if it stores offsets, not stored.
+    /// The offset of the next record that the application has not processed or, if it stores
+    /// offsets, not stored.
     #[doc(hidden)]
     pub fn next_unprocessed(&self) -> Option<i64> {
         self.lock().next_unprocessed()
     }
 
-    /// The age at `now` of the record that waits at `offset`. The caller may know its `timestamp`. Both times are in
-    /// milliseconds since 1970.
+    /// The age at `now` of the record that waits at `offset`. The caller may know its `timestamp`.
+    /// Both times are in milliseconds since 1970.
     ///
-    /// The age is at least the time since the first call for this offset, so it also grows for a record that is not
-    /// fetched yet, or whose timestamp is missing or in the future.
+    /// The age is at least the time since the first call for this offset, so it also grows for a
+    /// record that is not fetched yet, or whose timestamp is missing or in the future.
     #[doc(hidden)]
     pub fn age_at(&self, offset: i64, timestamp: Option<i64>, now: i64) -> Duration {
         let progress = &mut *self.lock();

@@ -24,7 +24,8 @@ impl<V: Clone> ByPartition<V> {
         self.0.get(name).map(|entry| entry.value().clone())
     }
 
-    /// The values, in no order. An entry that another thread adds or removes meanwhile may be missing.
+    /// The values, in no order. An entry that another thread adds or removes meanwhile may be
+    /// missing.
     pub(super) fn values(&self) -> Vec<V> {
         let count = self.0.len();
         let mut values = Vec::with_capacity(count);

@@ -34,7 +34,8 @@ pub struct InputClaim {
 }
 
 impl InputClaim {
-    /// Claims the records from `first` on, which were delivered under `epoch`. A rewind may have superseded them already.
+    /// Claims the records from `first` on, which were delivered under `epoch`. A rewind may have
+    /// superseded them already.
     pub fn new(state: &Arc<PartitionState>, epoch: FetchEpoch, first: i64) -> Self {
         let mut claims = state.claims();
         let key = ClaimKey {

@@ -1,8 +1,8 @@
 //! Detects that the position of a partition has reached the end of its log.
 //!
-//! A partition reaches its end when the reader advances the position, or when the buffer records the watermarks of a
-//! Fetch response. The two run on different threads. Each calls [`EndWatch::check`] after its own update, so at least
-//! one of them sees both updates.
+//! A partition reaches its end when the reader advances the position, or when the buffer records
+//! the watermarks of a Fetch response. The two run on different threads. Each calls
+//! [`EndWatch::check`] after its own update, so at least one of them sees both updates.
 //!
 //! The *position*, `offsets.given`, is the next offset to deliver.
 
@@ -34,17 +34,21 @@ pub struct PartitionEof {
     pub offset: i64,
 }
 
-/// Tracks whether a partition's end-of-partition signal is due, queued or already reported. To avoid a deadlock, code
-/// that also needs the lock on the partition's offsets must take that lock first.
+/// Tracks whether a partition's end-of-partition signal is due, queued or already reported. To
+/// avoid a deadlock, code that also needs the lock on the partition's offsets must take that lock
+/// first.
 #[derive(Debug, Default)]
 pub(super) struct EndState {
     /// The watermarks come from a Fetch request that was sent after the last seek or reset.
     is_current: bool,
-    /// The partition's end-of-partition signal is queued in the [`EndWatch`], and the reader has not collected it yet.
+    /// The partition's end-of-partition signal is queued in the [`EndWatch`], and the reader has
+    /// not collected it yet.
     is_queued: bool,
-    /// The position at which the last end-of-partition signal was reported, so that it is not reported twice.
+    /// The position at which the last end-of-partition signal was reported, so that it is not
+    /// reported twice.
     reported: Option<i64>,
-    /// A Fetch response has reported the watermarks since the last call of [`PartitionState::take_fetched`].
+    /// A Fetch response has reported the watermarks since the last call of
+    /// [`PartitionState::take_fetched`].
     was_fetched: bool,
     /// The high watermark when the watch began, and the list to which its next change is reported.
     pub(super) watch: Option<(i64, MovedEnds)>,
@@ -68,7 +72,8 @@ impl PartitionState {
         self.report_end(&mut state);
     }
 
-    /// Whether the position has reached `limit`; `None` until a Fetch response follows the last assignment, seek or reset.
+    /// Whether the position has reached `limit`; `None` until a Fetch response follows the last
+    /// assignment, seek or reset.
     pub fn is_at_end(&self, limit: ReadLimit) -> Option<bool> {
         let progress = self.lock();
         let position = progress.offsets.given?;
@@ -76,7 +81,8 @@ impl PartitionState {
         Some(position >= end)
     }
 
-    /// The end of the log for `limit`, from the latest Fetch response or [lookup](Self::refresh_end).
+    /// The end of the log for `limit`, from the latest Fetch response or
+    /// [lookup](Self::refresh_end).
     #[doc(hidden)]
     pub fn known_end(&self, limit: ReadLimit) -> Option<i64> {
         let end = match limit {
@@ -86,8 +92,8 @@ impl PartitionState {
         (end >= 0).then_some(end)
     }
 
-    /// The offsets from `offset` to the known end that retention has not deleted; never negative. Read `offset`
-    /// first, so that a concurrent update can only move the end further ahead of it.
+    /// The offsets from `offset` to the known end that retention has not deleted; never negative.
+    /// Read `offset` first, so that a concurrent update can only move the end further ahead of it.
     #[doc(hidden)]
     pub fn lag_from(&self, offset: i64, limit: ReadLimit) -> Option<i64> {
         let start = offset.max(self.log_start_offset()).max(0);
@@ -100,8 +106,9 @@ impl PartitionState {
         std::mem::take(&mut self.end_state().was_fetched)
     }
 
-    /// Applies the end that a ListOffsets request found, unless a Fetch response, which may be newer, has arrived since
-    /// [`take_fetched`](Self::take_fetched). Call it on the buffer's thread.
+    /// Applies the end that a ListOffsets request found, unless a Fetch response, which may be
+    /// newer, has arrived since [`take_fetched`](Self::take_fetched). Call it on the buffer's
+    /// thread.
     #[doc(hidden)]
     pub fn refresh_end(&self, limit: ReadLimit, end: i64) {
         let mut state = self.end_state();
@@ -151,8 +158,8 @@ impl PartitionState {
     }
 }
 
-/// Queues an end-of-partition signal for each partition whose position has reached the end of its log, until the reader
-/// collects it. A partition is queued at most once at a time. Cheap to clone.
+/// Queues an end-of-partition signal for each partition whose position has reached the end of its
+/// log, until the reader collects it. A partition is queued at most once at a time. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct EndWatch {
     limit: ReadLimit,
@@ -160,7 +167,8 @@ pub struct EndWatch {
 }
 
 impl EndWatch {
-    /// Creates an end-of-partition detector that compares positions with `limit`. Its queue starts empty.
+    /// Creates an end-of-partition detector that compares positions with `limit`. Its queue starts
+    /// empty.
     pub fn new(limit: ReadLimit) -> Self {
         Self {
             limit,
@@ -168,8 +176,8 @@ impl EndWatch {
         }
     }
 
-    /// Queues an end-of-partition signal if the partition's position is at the end of its log, and no signal was
-    /// reported for that position. Returns whether this call queued one.
+    /// Queues an end-of-partition signal if the partition's position is at the end of its log, and
+    /// no signal was reported for that position. Returns whether this call queued one.
     pub fn check(&self, partition: &Arc<PartitionState>) -> bool {
         let (end, mut state) = partition.unreported_end(self.limit);
         let is_new = end.is_some() && !state.is_queued;
@@ -180,8 +188,8 @@ impl EndWatch {
         is_new
     }
 
-    /// Removes and returns the queued end-of-partition signals, and marks them as reported. A signal is omitted if a
-    /// seek, a pause, a revocation or new records have made it stale.
+    /// Removes and returns the queued end-of-partition signals, and marks them as reported. A
+    /// signal is omitted if a seek, a pause, a revocation or new records have made it stale.
     pub fn take(&self) -> Vec<PartitionEof> {
         let queued = std::mem::take(&mut *self.queue());
         queued
@@ -193,7 +201,8 @@ impl EndWatch {
     /// Like [`take`](Self::take), for the oldest signal. The others stay queued.
     #[doc(hidden)]
     pub fn take_first(&self) -> Option<PartitionEof> {
-        // The queue is unlocked during each report, because `check` takes the two locks in the other order.
+        // The queue is unlocked during each report, because `check` takes the two locks in the
+        // other order.
         std::iter::from_fn(|| self.queue().pop_front())
             .find_map(|partition| self.report(&partition))
     }

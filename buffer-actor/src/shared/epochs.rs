@@ -1,4 +1,5 @@
-//! The leader epochs of the records that a partition has delivered, so that every commit has one (KIP-320).
+//! The leader epochs of the records that a partition has delivered, so that every commit has one
+//! (KIP-320).
 //!
 //! An offset gets the epoch in which its delivery ended. If that delivery spans a leader change,
 //! the epoch is later than the record's own. The later epoch validates just as well: a leader that

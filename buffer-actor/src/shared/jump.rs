@@ -1,4 +1,5 @@
-//! Reports jumps, such as seeks and resets, to code that tracks delivered offsets itself, such as the processor.
+//! Reports jumps, such as seeks and resets, to code that tracks delivered offsets itself, such as
+//! the processor.
 //!
 //! The *position* is the next offset to deliver. A *jump* moves it other than by a delivery.
 
@@ -22,19 +23,21 @@ pub(crate) struct NewPosition {
     pub(crate) divergence: Option<EpochEnd>,
 }
 
-/// Why a partition's position jumped. If several jumps occur before the caller checks, only one cause is reported: the
-/// one that is declared last in this enum.
+/// Why a partition's position jumped. If several jumps occur before the caller checks, only one
+/// cause is reported: the one that is declared last in this enum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum JumpCause {
-    /// The consumer looked the position up: it is a committed offset, the result of a reset, or the divergence offset
-    /// of a truncated log.
+    /// The consumer looked the position up: it is a committed offset, the result of a reset, or the
+    /// divergence offset of a truncated log.
     Lookup,
-    /// The topic's id changed, and the position was kept, as for a standby cluster with the same offsets.
+    /// The topic's id changed, and the position was kept, as for a standby cluster with the same
+    /// offsets.
     TopicIdChange,
     /// The application called a seek method.
     Seek,
-    /// The topic's id changed, and the position was reset. Earlier offsets name records of another topic.
+    /// The topic's id changed, and the position was reset. Earlier offsets name records of another
+    /// topic.
     NewTopic,
 }
 
@@ -49,11 +52,12 @@ pub struct Jump {
 }
 
 impl PartitionState {
-    /// Returns the partition's jump since the previous call, if any. While the new position is still being looked up,
-    /// every call returns the same jump.
+    /// Returns the partition's jump since the previous call, if any. While the new position is
+    /// still being looked up, every call returns the same jump.
     ///
-    /// Call this before each [`deliver`](Self::deliver). The caller then cannot receive records from after a jump
-    /// without having seen the jump: if one happens between the two calls, `deliver` rejects the records.
+    /// Call this before each [`deliver`](Self::deliver). The caller then cannot receive records
+    /// from after a jump without having seen the jump: if one happens between the two calls,
+    /// `deliver` rejects the records.
     #[doc(hidden)]
     pub fn take_jump(&self) -> Option<Jump> {
         let mut progress = self.lock();
@@ -65,16 +69,17 @@ impl PartitionState {
         Some(Jump { cause, to })
     }
 
-    /// Records that the coming change of the position is caused by a seek, so that it is reported as a seek and not as
-    /// an offset lookup. It must be called before the position moves.
+    /// Records that the coming change of the position is caused by a seek, so that it is reported
+    /// as a seek and not as an offset lookup. It must be called before the position moves.
     pub(crate) fn begin_seek(&self, to: SeekTo) {
         self.lock().begin_seek(to);
     }
 }
 
 impl SharedState {
-    /// A counter that rises after a partition has jumped or its topic id has changed. While it stays the same, a caller that has
-    /// read it before [`take_jump`](PartitionState::take_jump) need not check the partitions again.
+    /// A counter that rises after a partition has jumped or its topic id has changed. While it
+    /// stays the same, a caller that has read it before [`take_jump`](PartitionState::take_jump)
+    /// need not check the partitions again.
     #[doc(hidden)]
     pub fn jumps(&self) -> u64 {
         self.0.jumps.load(Ordering::Acquire)

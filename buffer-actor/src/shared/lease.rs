@@ -1,5 +1,5 @@
-//! Shares the reader's leased records with the buffer, so that the buffer can serve a forward seek into those records
-//! without fetching them again or waiting for a poll.
+//! Shares the reader's leased records with the buffer, so that the buffer can serve a forward seek
+//! into those records without fetching them again or waiting for a poll.
 //!
 //! A *lease* is the records of one partition from one Fetch response, which the buffer has handed
 //! to the reader for delivery. A *ticket* identifies the request that fetched them.
@@ -12,8 +12,8 @@ use crate::ids::{FetchEpoch, TicketId};
 use crate::model::Completed;
 use crate::records::FetchedRecords;
 
-/// A guard that keeps the reader's leased records available to the buffer for forward seeks. Dropping it removes the
-/// buffer's reference, so that the records' memory can be freed.
+/// A guard that keeps the reader's leased records available to the buffer for forward seeks.
+/// Dropping it removes the buffer's reference, so that the records' memory can be freed.
 #[derive(Debug)]
 pub struct SharedLease {
     state: Arc<PartitionState>,
@@ -22,7 +22,8 @@ pub struct SharedLease {
     from: i64,
 }
 
-/// How many bytes of the partition's latest completed fetch the reader has consumed. Only the reader uses this value.
+/// How many bytes of the partition's latest completed fetch the reader has consumed. Only the
+/// reader uses this value.
 #[derive(Debug, Default)]
 pub(super) struct ReadMark {
     ticket: AtomicU64,
@@ -30,8 +31,8 @@ pub(super) struct ReadMark {
 }
 
 impl PartitionState {
-    /// Records that the reader has consumed the first `bytes` bytes of this partition's records from the request
-    /// `ticket`.
+    /// Records that the reader has consumed the first `bytes` bytes of this partition's records
+    /// from the request `ticket`.
     #[doc(hidden)]
     #[inline]
     pub fn mark_read(&self, ticket: TicketId, bytes: usize) {
@@ -39,8 +40,9 @@ impl PartitionState {
         self.read_mark.bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// How many bytes of this partition's records from the request `ticket` were [marked](Self::mark_read) as consumed.
-    /// It is nonzero when partly read records are leased again, for example after a pause.
+    /// How many bytes of this partition's records from the request `ticket` were
+    /// [marked](Self::mark_read) as consumed. It is nonzero when partly read records are leased
+    /// again, for example after a pause.
     #[doc(hidden)]
     #[inline]
     pub fn already_read(&self, ticket: TicketId) -> usize {
@@ -51,8 +53,8 @@ impl PartitionState {
         }
     }
 
-    /// Lets the buffer serve forward seeks from the leased records `completed`, until the returned guard is dropped.
-    /// The records' bytes are shared, not copied.
+    /// Lets the buffer serve forward seeks from the leased records `completed`, until the returned
+    /// guard is dropped. The records' bytes are shared, not copied.
     #[doc(hidden)]
     pub fn share_lease(self: &Arc<Self>, completed: &Completed<FetchedRecords>) -> SharedLease {
         *self.lease() = Some(completed.clone());
@@ -75,7 +77,8 @@ impl PartitionState {
 
 impl Drop for SharedLease {
     fn drop(&mut self) {
-        // The shared records are removed only if they are this guard's, because a later lease may have replaced them.
+        // The shared records are removed only if they are this guard's, because a later lease may
+        // have replaced them.
         self.state
             .lease()
             .take_if(|lease| (lease.epoch, lease.from) == (self.epoch, self.from));

@@ -1,4 +1,5 @@
-//! Lists the partitions whose log end has moved, so that a caller that follows many ends need not read the others.
+//! Lists the partitions whose log end has moved, so that a caller that follows many ends need not
+//! read the others.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,7 +14,8 @@ use super::end::EndState;
 pub struct MovedEnds(Arc<Mutex<Vec<TopicPartition>>>);
 
 impl MovedEnds {
-    /// Lists the partition once, when its high watermark next changes. Read the watermark after this call, to miss no change.
+    /// Lists the partition once, when its high watermark next changes. Read the watermark after
+    /// this call, to miss no change.
     pub fn watch(&self, partition: &PartitionState) {
         let mut state = partition.end_state();
         state.watch = Some((partition.high_watermark(), self.clone()));

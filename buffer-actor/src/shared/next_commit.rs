@@ -46,7 +46,8 @@ impl NextCommit {
         match *self {
             Self::Read(next) if next.offset == offset => *self = Self::Acknowledged(next),
             Self::Overruled(next) if next.offset == offset => *self = Self::None,
-            // Of three overlapping commits, the first had the same offset as the last, which may still fail.
+            // Of three overlapping commits, the first had the same offset as the last, which may
+            // still fail.
             Self::Acknowledged(next) if next.offset != offset => {
                 *self = Self::Read(next);
                 return true;
@@ -69,7 +70,8 @@ impl NextCommit {
         };
     }
 
-    /// Keeps the offset from exceeding the position. `None` is a position that may turn out to be any offset.
+    /// Keeps the offset from exceeding the position. `None` is a position that may turn out to be
+    /// any offset.
     pub(super) fn limit(&mut self, position: Option<CommittedOffset>) {
         let Some(position) = position else {
             *self = Self::None;

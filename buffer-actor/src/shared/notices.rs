@@ -1,4 +1,5 @@
-//! Errors that `poll` returns exactly once, even if their partition is paused, repositioned or revoked meanwhile.
+//! Errors that `poll` returns exactly once, even if their partition is paused, repositioned or
+//! revoked meanwhile.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +14,8 @@ use crate::error::PartitionError;
 pub(super) struct Notices {
     /// The errors that `poll` has yet to return. Only the oldest one is kept for each partition.
     pending: Mutex<BTreeMap<TopicPartition, PartitionError>>,
-    /// Whether any error is pending. A poll reads this flag first, so that it takes no lock in the usual case.
+    /// Whether any error is pending. A poll reads this flag first, so that it takes no lock in the
+    /// usual case.
     is_pending: AtomicBool,
 }
 
@@ -43,8 +45,8 @@ impl SharedState {
         self.0.notices.is_pending.store(true, Ordering::Release);
     }
 
-    /// Removes and returns the next error that `poll` must return exactly once before it delivers more records, such as
-    /// a change of the topic id.
+    /// Removes and returns the next error that `poll` must return exactly once before it delivers
+    /// more records, such as a change of the topic id.
     #[inline]
     pub fn take_notice(&self) -> Option<PartitionError> {
         let notices = &self.0.notices;

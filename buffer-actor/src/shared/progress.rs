@@ -1,4 +1,5 @@
-//! The application's progress in a partition, from which commits, readiness and the lag are derived.
+//! The application's progress in a partition, from which commits, readiness and the lag are
+//! derived.
 //!
 //! A partition's offsets lie in this order, and neighbours are often equal:
 //!
@@ -48,13 +49,15 @@ use crate::ids::FetchEpoch;
 use crate::messages::SeekTo;
 use crate::model::{CommittedOffset, ResetTo};
 
-/// A partition's delivered, processed and committed offsets. One lock guards them together with the revocation flag, so
-/// that a concurrent seek or revocation cannot let a record be delivered without being counted.
+/// A partition's delivered, processed and committed offsets. One lock guards them together with the
+/// revocation flag, so that a concurrent seek or revocation cannot let a record be delivered
+/// without being counted.
 #[derive(Debug)]
 pub(super) struct Progress {
     pub(super) offsets: Offsets,
-    /// The data epoch of the last seek or reset. Unassigning the partition sets `offsets.data_epoch` to the maximum but
-    /// leaves this copy, so that a batch which proves corrupt afterwards can still lower the offset to commit.
+    /// The data epoch of the last seek or reset. Unassigning the partition sets
+    /// `offsets.data_epoch` to the maximum but leaves this copy, so that a batch which proves
+    /// corrupt afterwards can still lower the offset to commit.
     epoch: FetchEpoch,
     /// The leader epochs of the offsets before the position.
     leader_epochs: Epochs,
@@ -70,10 +73,12 @@ pub(super) struct Progress {
     uncommitted: Range<i64>,
     store: Store,
     pub(super) rules: CommitRules,
-    /// The offset that the application stored last, or with automatic stores the one after the latest delivery. A seek can
-    /// lower it, but not raise it. Automatic stores under Java's rules commit the position instead.
+    /// The offset that the application stored last, or with automatic stores the one after the
+    /// latest delivery. A seek can lower it, but not raise it. Automatic stores under Java's rules
+    /// commit the position instead.
     next_commit: NextCommit,
-    /// Whether a store has followed the application's latest explicit commit, which reaches the coordinator later.
+    /// Whether a store has followed the application's latest explicit commit, which reaches the
+    /// coordinator later.
     has_later_store: bool,
     /// Whether the coming jump is a seek to the end of the log.
     seeks_end: bool,
@@ -83,18 +88,18 @@ pub(super) struct Progress {
     pub(super) unstored: Unstored,
     /// The timestamps from which the age of the next unprocessed record is derived.
     pub(super) timestamps: RecordTimestamps,
-    /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
-    /// commits do not pass them, because such a batch may still prove corrupt.
+    /// The first offsets of batches that the application received undecoded and has not finished
+    /// decoding. Automatic commits do not pass them, because such a batch may still prove corrupt.
     undecoded: Vec<i64>,
     /// A delivered batch proved corrupt: nothing after it is delivered before a seek.
     is_blocked: bool,
-    /// The topic id has changed since the last seek or reset, so the position's leader epoch may belong to the old
-    /// topic.
+    /// The topic id has changed since the last seek or reset, so the position's leader epoch may
+    /// belong to the old topic.
     pub(super) has_foreign_epochs: bool,
     pub(super) group_offset: GroupOffset,
     pub(super) topic_ids: TopicIds,
-    /// Why the position last jumped, for example by a seek or a reset. It is `None` once [`PartitionState::take_jump`]
-    /// has reported the jump with its new position.
+    /// Why the position last jumped, for example by a seek or a reset. It is `None` once
+    /// [`PartitionState::take_jump`] has reported the jump with its new position.
     pub(super) unreported_jump: Option<JumpCause>,
     /// The partition's entry in the index of partitions that a commit must read. Report to it each
     /// change of the offset that a manual commit would send, or commits omit the partition.
@@ -112,7 +117,8 @@ enum Store {
 /// Which client's rules decide what a commit carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CommitRules {
-    /// A commit carries the position, and a stored offset passes the transaction markers and aborted records after it.
+    /// A commit carries the position, and a stored offset passes the transaction markers and
+    /// aborted records after it.
     Java,
     /// A commit carries only an offset that was consumed or stored since the last one.
     Librdkafka,
@@ -152,7 +158,8 @@ impl Progress {
         }
     }
 
-    /// Marks the partition as revoked, which stops its deliveries. Returns false if it was already revoked.
+    /// Marks the partition as revoked, which stops its deliveries. Returns false if it was already
+    /// revoked.
     pub(super) const fn revoke(&mut self) -> bool {
         let was_revoked = self.is_revoked;
         self.is_revoked = true;
@@ -286,9 +293,10 @@ impl Progress {
         self.unreported_jump = self.unreported_jump.max(Some(cause));
     }
 
-    /// Called after the position has jumped or was rewound. If the offset stored for the next commit, or the end of the
-    /// delivered but uncommitted range, is beyond the position, it is lowered to the position. The records from there
-    /// on will be delivered again, so no commit may cover them.
+    /// Called after the position has jumped or was rewound. If the offset stored for the next
+    /// commit, or the end of the delivered but uncommitted range, is beyond the position, it is
+    /// lowered to the position. The records from there on will be delivered again, so no commit may
+    /// cover them.
     pub(super) fn rewind(&mut self) {
         self.entry.change();
         let position = self.offsets.given.map(|given| self.with_epoch(given));
@@ -372,9 +380,10 @@ impl Progress {
 }
 
 impl PartitionState {
-    /// Advances the consumed position to `next` after the reader has delivered records fetched under `epoch`.
-    /// `records_end` is the offset after the last delivered record, or `None` if the reader passed only transaction
-    /// markers or gaps. Returns false, and changes nothing, after a seek, a revocation or a corrupt batch.
+    /// Advances the consumed position to `next` after the reader has delivered records fetched
+    /// under `epoch`. `records_end` is the offset after the last delivered record, or `None` if the
+    /// reader passed only transaction markers or gaps. Returns false, and changes nothing, after a
+    /// seek, a revocation or a corrupt batch.
     pub fn deliver(
         &self,
         epoch: FetchEpoch,
@@ -385,7 +394,8 @@ impl PartitionState {
         self.deliver_dated(epoch, next, leader_epoch, records_end, [None; 2])
     }
 
-    /// Like [`deliver`](Self::deliver), with the timestamps of the first delivered record and of the one that follows.
+    /// Like [`deliver`](Self::deliver), with the timestamps of the first delivered record and of
+    /// the one that follows.
     #[doc(hidden)]
     pub fn deliver_dated(
         &self,
@@ -431,20 +441,20 @@ impl PartitionState {
         true
     }
 
-    /// Advances the consumed position to `next`, like [`deliver`](Self::deliver), when the last delivered record has
-    /// the offset `next - 1`.
+    /// Advances the consumed position to `next`, like [`deliver`](Self::deliver), when the last
+    /// delivered record has the offset `next - 1`.
     pub fn give(&self, epoch: FetchEpoch, next: i64, leader_epoch: Option<i32>) -> bool {
         self.deliver(epoch, next, leader_epoch, Some(next))
     }
 
-    /// Rewinds the consumed position to `position`, because batches that were delivered undecoded from that offset on
-    /// proved corrupt. They then count neither as delivered nor as processed. The call has no effect if a seek has made
-    /// `epoch` stale.
+    /// Rewinds the consumed position to `position`, because batches that were delivered undecoded
+    /// from that offset on proved corrupt. They then count neither as delivered nor as processed.
+    /// The call has no effect if a seek has made `epoch` stale.
     pub fn take_back_from(&self, epoch: FetchEpoch, position: i64) {
         let mut progress = self.lock();
         if epoch >= progress.epoch {
-            // The offsets only move backwards here, because another thread that found an earlier corrupt batch may have
-            // rewound them further already.
+            // The offsets only move backwards here, because another thread that found an earlier
+            // corrupt batch may have rewound them further already.
             let back = |offset: i64| offset.min(position);
             let rewound = progress
                 .offsets
@@ -460,8 +470,9 @@ impl PartitionState {
         }
     }
 
-    /// Records that the batches from offset `from` on were delivered undecoded and may still prove corrupt. Automatic
-    /// commits do not pass `from` until [`end_decode`](Self::end_decode) is called.
+    /// Records that the batches from offset `from` on were delivered undecoded and may still prove
+    /// corrupt. Automatic commits do not pass `from` until [`end_decode`](Self::end_decode) is
+    /// called.
     pub fn begin_decode(&self, epoch: FetchEpoch, from: i64) {
         let mut progress = self.lock();
         if epoch >= progress.epoch {
@@ -478,7 +489,8 @@ impl PartitionState {
         }
     }
 
-    /// Marks all delivered records as processed, because their receiver requests more. Returns the updated offsets.
+    /// Marks all delivered records as processed, because their receiver requests more. Returns the
+    /// updated offsets.
     pub fn process(&self) -> Offsets {
         let mut progress = self.lock();
         progress.process();
@@ -559,14 +571,16 @@ impl PartitionState {
         self.lock().group_offset.may_be(offset)
     }
 
-    /// The group's committed offset: the [last commit](Self::last_committed), or else the one that the assignment found.
+    /// The group's committed offset: the [last commit](Self::last_committed), or else the one that
+    /// the assignment found.
     #[doc(hidden)]
     pub fn group_offset(&self) -> Option<i64> {
         self.lock().group_offset.get()
     }
 
-    /// The offset from which the committed lag counts. It is the [group's offset](Self::group_offset), unless there is
-    /// none yet or the position has moved back since; then it is the first record that is uncommitted or unprocessed.
+    /// The offset from which the committed lag counts. It is the [group's
+    /// offset](Self::group_offset), unless there is none yet or the position has moved back since;
+    /// then it is the first record that is uncommitted or unprocessed.
     #[doc(hidden)]
     pub fn backlog_start(&self) -> Option<i64> {
         let progress = self.lock();
@@ -576,14 +590,15 @@ impl PartitionState {
         starts.into_iter().flatten().min()
     }
 
-    /// The offset before which every record is processed. Unlike [`Offsets::processed`], it includes the transaction
-    /// markers and gaps after the last processed record.
+    /// The offset before which every record is processed. Unlike [`Offsets::processed`], it
+    /// includes the transaction markers and gaps after the last processed record.
     #[doc(hidden)]
     pub fn processed_end(&self) -> Option<i64> {
         self.lock().processed_end()
     }
 
-    /// Whether a record before the current position has been delivered since the partition was assigned.
+    /// Whether a record before the current position has been delivered since the partition was
+    /// assigned.
     pub fn has_delivered(&self) -> bool {
         self.lock().uncommitted.end > 0
     }
@@ -593,8 +608,9 @@ impl PartitionState {
         !self.lock().uncommitted.is_empty()
     }
 
-    /// Forgets the records that were delivered but not committed, and returns true if there were any. With
-    /// `enable.auto.offset.store=false`, it returns true only if a stored offset is also waiting to be committed.
+    /// Forgets the records that were delivered but not committed, and returns true if there were
+    /// any. With `enable.auto.offset.store=false`, it returns true only if a stored offset is also
+    /// waiting to be committed.
     pub fn abandon_uncommitted(&self) -> bool {
         let mut progress = self.lock();
         let uncommitted = std::mem::take(&mut progress.uncommitted);
@@ -603,8 +619,9 @@ impl PartitionState {
         !uncommitted.is_empty() && has_offset
     }
 
-    /// Whether the position's leader epoch may belong to the previous topic, after a change of the topic id. A commit
-    /// must then omit the epoch, because the partition's next owner could not validate it.
+    /// Whether the position's leader epoch may belong to the previous topic, after a change of the
+    /// topic id. A commit must then omit the epoch, because the partition's next owner could not
+    /// validate it.
     pub fn has_foreign_epochs(&self) -> bool {
         self.lock().has_foreign_epochs
     }

@@ -1,7 +1,9 @@
-//! The partitions that a commit must read, so that its cost follows their number and not that of all assigned partitions.
+//! The partitions that a commit must read, so that its cost follows their number and not that of
+//! all assigned partitions.
 //!
-//! A partition is *settled* while the group has the offset that a commit would send for it. Only the coordinator settles one, with a
-//! [`Stamp`] that it took before it read the offset. Any change of that offset unsettles the partition, and makes its stamps stale.
+//! A partition is *settled* while the group has the offset that a commit would send for it. Only
+//! the coordinator settles one, with a [`Stamp`] that it took before it read the offset. Any change
+//! of that offset unsettles the partition, and makes its stamps stale.
 //!
 //! A partition's lock is taken before the index's. A delivery locks the index only if it is the
 //! partition's first since a commit.

@@ -57,13 +57,15 @@ pub(super) struct TopicIds {
     current: Option<Uuid>,
     /// The epoch of the partition's latest known leader.
     leader_epoch: Option<i32>,
-    /// How far the partition was read in a deleted topic, or under an earlier assignment of a topic that may be deleted.
+    /// How far the partition was read in a deleted topic, or under an earlier assignment of a topic
+    /// that may be deleted.
     predecessor: Option<ReadExtent>,
     /// The data epoch under which the committed offset is looked up again, after a change of the
     /// id, and the rule for which results belong to the new topic. A seek or a reset changes that
     /// epoch.
     second_lookup: Option<(FetchEpoch, Trust)>,
-    /// The high watermark in the assignment's first Fetch response, and the leader epoch at that time.
+    /// The high watermark in the assignment's first Fetch response, and the leader epoch at that
+    /// time.
     first_log_end: Option<CommittedOffset>,
 }
 
@@ -90,19 +92,21 @@ impl TopicIds {
 }
 
 impl PartitionState {
-    /// The id of the topic that the position belongs to; `None` before the first metadata, or if the brokers have no topic ids.
+    /// The id of the topic that the position belongs to; `None` before the first metadata, or if
+    /// the brokers have no topic ids.
     ///
-    /// After a topic is recreated, the id is updated only once the position has been reset. A caller that needs both
-    /// must read the id first: an offset read afterwards may belong to a newer topic than the id, but never to an older
-    /// one.
+    /// After a topic is recreated, the id is updated only once the position has been reset. A
+    /// caller that needs both must read the id first: an offset read afterwards may belong to a
+    /// newer topic than the id, but never to an older one.
     pub fn topic_id(&self) -> Option<Uuid> {
         self.lock().topic_ids.current
     }
 
-    /// Returns the id of the topic that `offset`, supplied by the application, belongs to. That is normally the current
-    /// topic. After a topic was recreated, the application may still pass an offset that it read from the deleted
-    /// topic. An offset is treated as such if it is beyond the current position, but not beyond the last position in
-    /// the deleted topic, under this assignment or a recent one.
+    /// Returns the id of the topic that `offset`, supplied by the application, belongs to. That is
+    /// normally the current topic. After a topic was recreated, the application may still pass an
+    /// offset that it read from the deleted topic. An offset is treated as such if it is beyond the
+    /// current position, but not beyond the last position in the deleted topic, under this
+    /// assignment or a recent one.
     pub fn topic_id_of(&self, offset: i64) -> Option<Uuid> {
         let progress = self.lock();
         match progress.topic_ids.predecessor {
@@ -122,14 +126,15 @@ impl PartitionState {
         (ids.current, ids.leader_epoch)
     }
 
-    /// The high watermark in the assignment's first Fetch response, and the leader epoch at that time.
+    /// The high watermark in the assignment's first Fetch response, and the leader epoch at that
+    /// time.
     #[doc(hidden)]
     pub fn first_log_end(&self) -> Option<CommittedOffset> {
         self.lock().topic_ids.first_log_end
     }
 
-    /// Updates the partition's topic id and leader epoch from the cluster metadata. If the metadata lacks one, the
-    /// previous value is kept.
+    /// Updates the partition's topic id and leader epoch from the cluster metadata. If the metadata
+    /// lacks one, the previous value is kept.
     pub(crate) fn identify(&self, topics: &mut Cursor<'_, TopicMetadata>) {
         let Some(known) = topics.get(self.name.topic()) else {
             return;
@@ -176,7 +181,8 @@ impl PartitionState {
         let found = found.filter(|found| trust.accepts(found.offset, seen));
         // A negative offset means that the group has none.
         if found.is_some_and(|found| found.offset >= 0) {
-            // The assignment began with this commit, so what its metadata lists as finished is true of the new topic.
+            // The assignment began with this commit, so what its metadata lists as finished is true
+            // of the new topic.
             progress.unreported_jump = Some(JumpCause::Lookup);
         }
         found.or(Some(CommittedOffset::MISSING))
@@ -210,7 +216,8 @@ impl PartitionState {
         }
     }
 
-    /// The predecessor of the partition's next assignment: the topic from which the application may hold the highest offset.
+    /// The predecessor of the partition's next assignment: the topic from which the application may
+    /// hold the highest offset.
     fn read_extent(&self) -> Option<ReadExtent> {
         let progress = self.lock();
         let own = match (progress.topic_ids.current, progress.offsets.given) {
@@ -258,13 +265,15 @@ impl SharedState {
         remember(&mut evidence.positions, positions, now);
     }
 
-    /// Lets a new assignment recognize the offsets that the application has kept from the previous one.
+    /// Lets a new assignment recognize the offsets that the application has kept from the previous
+    /// one.
     pub(crate) fn inherit_position(&self, state: &PartitionState) {
         let earlier = self.last_read_extent(&state.name);
         state.lock().topic_ids.predecessor = earlier;
     }
 
-    /// Like [`PartitionState::topic_id_of`], for a partition whose assignment has not reached the buffer yet.
+    /// Like [`PartitionState::topic_id_of`], for a partition whose assignment has not reached the
+    /// buffer yet.
     #[doc(hidden)]
     pub fn earlier_topic_id_of(&self, name: &TopicPartition, offset: i64) -> Option<Uuid> {
         let extent = self.last_read_extent(name)?;
@@ -278,8 +287,8 @@ impl SharedState {
             .map(|(extent, _)| *extent)
     }
 
-    /// Marks the offset that the partition had at its last unassignment as stale, because a coordinator deletes it only
-    /// some time after the topic.
+    /// Marks the offset that the partition had at its last unassignment as stale, because a
+    /// coordinator deletes it only some time after the topic.
     pub(crate) fn distrust_released_commit(&self, name: &TopicPartition) {
         let released = self.evidence().released.remove(name);
         if let Some((offset, _)) = released {
@@ -287,7 +296,8 @@ impl SharedState {
         }
     }
 
-    /// Records that the group may have `offset` for the partition, although it belongs to a deleted topic.
+    /// Records that the group may have `offset` for the partition, although it belongs to a deleted
+    /// topic.
     #[doc(hidden)]
     pub fn mark_stale_commit(&self, name: &TopicPartition, offset: i64) {
         self.0.has_had_stale_commits.store(true, Ordering::Release);

@@ -1,4 +1,5 @@
-//! The delivered records that a truncation has removed from the log, and whose offsets the application may still store.
+//! The delivered records that a truncation has removed from the log, and whose offsets the
+//! application may still store.
 //!
 //! The position cannot identify the removed records, because the new leader's records soon move it
 //! past their offsets again. Their leader epochs can: every new record after the divergence offset
@@ -81,7 +82,8 @@ impl TruncatedDeliveries {
         }
     }
 
-    /// Notes that the application stores `offset`. Returns the divergence offset if the record before it may have been removed.
+    /// Notes that the application stores `offset`. Returns the divergence offset if the record
+    /// before it may have been removed.
     #[inline]
     pub(super) fn store(&mut self, offset: i64) -> Option<i64> {
         loop {
@@ -104,7 +106,8 @@ impl TruncatedDeliveries {
         }
     }
 
-    /// Forgets the truncations that a delivery up to `position` contradicts, as in a recreated topic, whose epochs begin again.
+    /// Forgets the truncations that a delivery up to `position` contradicts, as in a recreated
+    /// topic, whose epochs begin again.
     #[inline]
     pub(super) fn deliver(&mut self, position: CommittedOffset) {
         if !self.truncations.is_empty() {

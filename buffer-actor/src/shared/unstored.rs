@@ -1,17 +1,18 @@
 //! Which of a partition's delivered records the application has not stored yet.
 //!
-//! Each delivery and each jump is applied as it happens, under the partition's lock. Samples of the position could not
-//! distinguish a truncation from a reset that moves forward.
+//! Each delivery and each jump is applied as it happens, under the partition's lock. Samples of the
+//! position could not distinguish a truncation from a reset that moves forward.
 //!
 //! The *position* is the next offset to deliver. A *jump* moves it other than by a delivery.
 
-/// The unstored records lie in `start..records_end`. From `records_end` to the position, there are only transaction
-/// markers, aborted records and gaps.
+/// The unstored records lie in `start..records_end`. From `records_end` to the position, there are
+/// only transaction markers, aborted records and gaps.
 #[derive(Debug)]
 pub(super) struct Unstored {
     start: i64,
     records_end: i64,
-    /// The target of the last seek or forward reset. A late store of an earlier record must not undo that jump.
+    /// The target of the last seek or forward reset. A late store of an earlier record must not
+    /// undo that jump.
     floor: i64,
     next_jump: NextJump,
     /// A seek has moved forward, and nothing after its target is stored. Passing a transaction

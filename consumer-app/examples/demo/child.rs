@@ -1,4 +1,5 @@
-//! Runs an example as a child process, as a container runtime would. A real service needs none of this.
+//! Runs an example as a child process, as a container runtime would. A real service needs none of
+//! this.
 
 use std::io::{BufRead, BufReader, Lines};
 use std::path::Path;
@@ -35,7 +36,8 @@ pub(crate) async fn until(condition: impl Fn() -> bool) -> Result<()> {
     result.context("the child process made no progress")
 }
 
-/// This program, in a directory whose configuration file names the broker. It is killed when dropped.
+/// This program, in a directory whose configuration file names the broker. It is killed when
+/// dropped.
 pub(crate) struct Child {
     process: process::Child,
     output: Lines<BufReader<ChildStdout>>,
@@ -66,8 +68,8 @@ impl Child {
         Ok(self.output.next().context("the child process ended")??)
     }
 
-    /// Sends SIGTERM, checks that the process ends cleanly, and returns the numbers in the rest of its output. Windows has no
-    /// such signal, so there the process is killed.
+    /// Sends SIGTERM, checks that the process ends cleanly, and returns the numbers in the rest of
+    /// its output. Windows has no such signal, so there the process is killed.
     pub(crate) fn terminate(mut self) -> Result<Vec<i64>> {
         #[cfg(unix)]
         nix::sys::signal::kill(

@@ -18,7 +18,8 @@ pub(crate) fn simulate<T>(measurement: impl Future<Output = T>) -> T {
     testing::run(measurement)
 }
 
-/// Starts a consumer of a topic's first `partitions`. Its actors run on this thread, and so on the simulated clock.
+/// Starts a consumer of a topic's first `partitions`. Its actors run on this thread, and so on the
+/// simulated clock.
 pub(crate) async fn start_consumer(
     builder: ConsumerBuilder,
     topic: &str,

@@ -1,7 +1,8 @@
 //! The Fetch requests that a compacted log takes, with small and large polls.
 //!
-//! A consumer that mistakes a gap between two offsets for a change of position discards its buffer, and fetches the same
-//! records again. Small polls make that worse, because more of them end at a gap.
+//! A consumer that mistakes a gap between two offsets for a change of position discards its buffer,
+//! and fetches the same records again. Small polls make that worse, because more of them end at a
+//! gap.
 
 use std::time::Duration;
 

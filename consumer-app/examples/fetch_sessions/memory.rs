@@ -22,7 +22,8 @@ struct Measured {
     budget: u64,
     /// The most bytes that were buffered or reserved, as the consumer counts them.
     peak: u64,
-    /// The bytes of records that the brokers sent, which do not depend on the consumer's accounting.
+    /// The bytes of records that the brokers sent, which do not depend on the consumer's
+    /// accounting.
     sent: u64,
 }
 

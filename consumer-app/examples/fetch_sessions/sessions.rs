@@ -1,8 +1,9 @@
 //! Compares the default fetch policy with the four options of KAFKA-17182.
 //!
-//! The options run in this client, and differ from Java in two ways. Under every policy, the client keeps an unused
-//! session alive. And a partition counts as buffered until the reader next requests records from the buffer, whereas Java
-//! can fetch it in the poll that returns its last record. `docs/benchmarks.md` measures Java itself.
+//! The options run in this client, and differ from Java in two ways. Under every policy, the client
+//! keeps an unused session alive. And a partition counts as buffered until the reader next requests
+//! records from the buffer, whereas Java can fetch it in the poll that returns its last record.
+//! `docs/benchmarks.md` measures Java itself.
 
 mod load;
 mod run;

@@ -1,5 +1,5 @@
-//! Runs `sink.rs`. With a `consumer.properties` in the working directory, it is that sink. Without one, it starts the sink as a
-//! child process against an embedded broker, and checks it.
+//! Runs `sink.rs`. With a `consumer.properties` in the working directory, it is that sink. Without
+//! one, it starts the sink as a child process against an embedded broker, and checks it.
 
 #[path = "../demo/child.rs"]
 mod child;
@@ -13,7 +13,8 @@ use consumer_app::{Consumer, ConsumerConfig};
 
 use self::child::Child;
 
-/// Stands in for your database's bulk insert, which one bad row fails as a whole. It prints the sum of each write.
+/// Stands in for your database's bulk insert, which one bad row fails as a whole. It prints the sum
+/// of each write.
 async fn insert(rows: Vec<Delivery>) -> Result<()> {
     let mut sum = 0;
     for row in &rows {

@@ -18,7 +18,8 @@ use crate::{ConsumerBuilder, Error, Result};
 
 /// # Start an admin client
 impl ConsumerBuilder {
-    /// Starts an [`Admin`] on a thread of its own. It connects at its first call, so this needs no runtime.
+    /// Starts an [`Admin`] on a thread of its own. It connects at its first call, so this needs no
+    /// runtime.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) -> consumer_app::Result<()> {
@@ -55,7 +56,8 @@ impl ConsumerBuilder {
         Ok(Admin { calls })
     }
 
-    /// Like [`build_admin`](Self::build_admin), in the current `LocalSet`. Tests on a paused clock use it.
+    /// Like [`build_admin`](Self::build_admin), in the current `LocalSet`. Tests on a paused clock
+    /// use it.
     ///
     /// # Errors
     /// The configuration is invalid, or there is no `LocalSet`.

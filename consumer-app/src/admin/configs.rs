@@ -66,7 +66,8 @@ pub(super) async fn describe(
 }
 
 fn entry(config: &DescribeConfigsResourceResult) -> (String, ConfigEntry) {
-    // Kafka withholds a secret itself, but a compatible service might not, and applications log these entries.
+    // Kafka withholds a secret itself, but a compatible service might not, and applications log
+    // these entries.
     let value = if config.is_sensitive {
         None
     } else {
@@ -87,7 +88,8 @@ fn entry(config: &DescribeConfigsResourceResult) -> (String, ConfigEntry) {
     (config.name.to_string(), entry)
 }
 
-/// There is no fallback to AlterConfigs for older brokers, because that request resets every setting that it does not list.
+/// There is no fallback to AlterConfigs for older brokers, because that request resets every
+/// setting that it does not list.
 pub(super) async fn set(
     client: &ClusterClient,
     topic: &str,

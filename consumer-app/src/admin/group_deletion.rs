@@ -1,7 +1,7 @@
 //! Deletes a group, but not its successor.
 //!
-//! Any commit recreates a deleted group, and nothing like a topic id distinguishes the two. After a request that may have been
-//! applied, another is therefore never sent.
+//! Any commit recreates a deleted group, and nothing like a topic id distinguishes the two. After a
+//! request that may have been applied, another is therefore never sent.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,8 @@ pub(super) async fn delete(client: &ClusterClient, group: &str) -> AdminResult<(
         }
         in_doubt = true;
         let result = request_deletion(&coordinator, &id).await;
-        // This precedes the deletion. NOT_COORDINATOR need not, since a coordinator can resign while its write replicates.
+        // This precedes the deletion. NOT_COORDINATOR need not, since a coordinator can resign
+        // while its write replicates.
         if let Err(error) = &result
             && error.code() == Some(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
         {

@@ -1,4 +1,5 @@
-//! Lists and describes groups. Each type of group has its own request, and the others report it as missing.
+//! Lists and describes groups. Each type of group has its own request, and the others report it as
+//! missing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ pub struct GroupListing {
     pub state: GroupState,
     /// The protocol by which its members join.
     pub protocol: GroupProtocol,
-    /// What its members are, such as `consumer`, `share` or `connect`. It is empty if the group only stores offsets.
+    /// What its members are, such as `consumer`, `share` or `connect`. It is empty if the group
+    /// only stores offsets.
     pub protocol_type: String,
 }
 
@@ -39,11 +41,13 @@ pub struct GroupListing {
 pub struct GroupDescription {
     /// The state.
     pub state: GroupState,
-    /// The protocol by which its members join. A group that is migrating between the two protocols is `Consumer`.
+    /// The protocol by which its members join. A group that is migrating between the two protocols
+    /// is `Consumer`.
     pub protocol: GroupProtocol,
     /// See [`GroupListing::protocol_type`].
     pub protocol_type: String,
-    /// The assignor's name, such as `range`; rdkafka's `protocol`. A classic group has one only while it is stable.
+    /// The assignor's name, such as `range`; rdkafka's `protocol`. A classic group has one only
+    /// while it is stable.
     pub assignor: Option<String>,
     /// The members, sorted by id.
     pub members: Vec<GroupMember>,
@@ -61,7 +65,8 @@ pub struct GroupMember {
     pub client_id: String,
     /// Its address as the coordinator reports it, such as `/10.0.0.7`.
     pub host: String,
-    /// Its current partitions, sorted. A member that is no consumer, such as a Kafka Connect worker, has none.
+    /// Its current partitions, sorted. A member that is no consumer, such as a Kafka Connect
+    /// worker, has none.
     pub partitions: Vec<TopicPartition>,
 }
 

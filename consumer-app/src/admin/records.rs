@@ -30,14 +30,16 @@ const LATEST: i64 = -1;
 /// The replica id of a client.
 const CLIENT: BrokerId = BrokerId(-1);
 
-/// Where a partition starts after [`delete_records`](super::Admin::delete_records). An `i64` converts to `Offset`.
+/// Where a partition starts after [`delete_records`](super::Admin::delete_records). An `i64`
+/// converts to `Offset`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum DeleteBefore {
     /// The first offset to keep, from 0 to the high watermark.
     Offset(i64),
-    /// The high watermark. The call looks up all ends in its first 10 s, and keeps the records that are written after that
-    /// lookup. If an end is still unknown by then, it deletes nothing and fails with [`RequestError::EndUnknown`].
+    /// The high watermark. The call looks up all ends in its first 10 s, and keeps the records that
+    /// are written after that lookup. If an end is still unknown by then, it deletes nothing and
+    /// fails with [`RequestError::EndUnknown`].
     End,
 }
 

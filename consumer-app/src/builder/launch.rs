@@ -36,8 +36,8 @@ impl Launch {
         let _ = all_ended.await;
     }
 
-    /// Starts the actors. `ended` is dropped when the last one has stopped; the caller must then drop the sender of
-    /// `ending`.
+    /// Starts the actors. `ended` is dropped when the last one has stopped; the caller must then
+    /// drop the sender of `ending`.
     pub(super) fn start(
         self,
         ended: oneshot::Sender<()>,

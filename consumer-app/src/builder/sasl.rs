@@ -7,8 +7,9 @@ use crate::config::SaslMechanism;
 
 /// # SASL
 ///
-/// Each of these methods replaces the mechanism and credentials set before it, including `sasl.jaas.config`. It sets
-/// `security.protocol` to `SASL_SSL` unless that is `SASL_PLAINTEXT`. Secrets are used verbatim and need no escaping.
+/// Each of these methods replaces the mechanism and credentials set before it, including
+/// `sasl.jaas.config`. It sets `security.protocol` to `SASL_SSL` unless that is `SASL_PLAINTEXT`.
+/// Secrets are used verbatim and need no escaping.
 impl ConsumerBuilder {
     /// Authenticates with SASL/PLAIN.
     ///
@@ -51,8 +52,8 @@ impl ConsumerBuilder {
         self.sasl_login(SaslMechanism::ScramSha512, username, password)
     }
 
-    /// Authenticates with tokens from an OIDC provider, using the client credentials grant. Set `sasl.oauthbearer.scope` if the
-    /// provider requires a scope.
+    /// Authenticates with tokens from an OIDC provider, using the client credentials grant. Set
+    /// `sasl.oauthbearer.scope` if the provider requires a scope.
     ///
     /// Requires the feature `oidc`.
     ///
@@ -92,7 +93,8 @@ impl ConsumerBuilder {
         self.sasl(SaslMechanism::AwsMskIam)
     }
 
-    /// Authenticates to Google Cloud Managed Service for Apache Kafka with Application Default Credentials.
+    /// Authenticates to Google Cloud Managed Service for Apache Kafka with Application Default
+    /// Credentials.
     ///
     /// Requires the feature `google`.
     ///

@@ -27,7 +27,8 @@ impl ConsumerBuilder {
     /// ```
     ///
     /// # Errors
-    /// As [`build`](Self::build). `auto.offset.reset`, `isolation.level` and `enable.auto.commit` are configuration errors.
+    /// As [`build`](Self::build). `auto.offset.reset`, `isolation.level` and `enable.auto.commit`
+    /// are configuration errors.
     pub async fn build_share(mut self) -> Result<ShareConsumer> {
         let events = self.join_share_group();
         Ok(ShareConsumer::new(self.build().await?, events))
@@ -51,8 +52,9 @@ impl ConsumerBuilder {
         Ok(ShareConsumer::new(self.spawn_local()?, events))
     }
 
-    /// Makes a share consumer renew its locks in the background, until the records are acknowledged or the application exceeds
-    /// `max.poll.interval.ms`. A record that is never acknowledged then stays locked, and eventually stops its partition.
+    /// Makes a share consumer renew its locks in the background, until the records are acknowledged
+    /// or the application exceeds `max.poll.interval.ms`. A record that is never acknowledged then
+    /// stays locked, and eventually stops its partition.
     ///
     /// ```
     /// # use consumer_app::Consumer;

@@ -19,7 +19,8 @@ type Task = Box<dyn FnOnce() -> LocalBoxFuture<'static, oneshot::Sender<Infallib
 pub(crate) struct ActorThread(oneshot::Sender<Task>);
 
 impl ActorThread {
-    /// Runs the future that `task` returns. The thread lasts until that has completed, so the task may close the consumer.
+    /// Runs the future that `task` returns. The thread lasts until that has completed, so the task
+    /// may close the consumer.
     pub(crate) fn spawn<F>(self, task: impl FnOnce() -> F + Send + 'static) -> Result<()>
     where
         F: Future<Output = oneshot::Sender<Infallible>> + 'static,
@@ -31,8 +32,9 @@ impl ActorThread {
 
 /// # Start a consumer outside async code
 impl ConsumerBuilder {
-    /// Like [`build`](Self::build), for a function that is not `async`. It waits only for the new thread to start, never
-    /// for the network. You can call it inside any runtime, or on a thread without one.
+    /// Like [`build`](Self::build), for a function that is not `async`. It waits only for the new
+    /// thread to start, never for the network. You can call it inside any runtime, or on a thread
+    /// without one.
     ///
     /// ```
     /// # use consumer_app::Consumer;

@@ -11,8 +11,8 @@ use crate::config::ConfigError;
 
 /// # TLS
 ///
-/// Each method enables TLS. A trust store or client certificate replaces one that was configured earlier, under any key. Renewed
-/// files apply to the next connection.
+/// Each method enables TLS. A trust store or client certificate replaces one that was configured
+/// earlier, under any key. Renewed files apply to the next connection.
 ///
 /// ```no_run
 /// # async fn example(password: &str) -> consumer_app::Result<()> {
@@ -26,7 +26,8 @@ use crate::config::ConfigError;
 /// # }
 /// ```
 impl ConsumerBuilder {
-    /// Sets `security.protocol` to `SSL`, or to `SASL_SSL` if it uses SASL. The system trust store is the default.
+    /// Sets `security.protocol` to `SSL`, or to `SASL_SSL` if it uses SASL. The system trust store
+    /// is the default.
     ///
     /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     ///
@@ -147,10 +148,12 @@ impl ConsumerBuilder {
         self.tls_path("ssl.crl.location", path.as_ref())
     }
 
-    /// Takes the cryptography of TLS from a rustls 0.23 provider, such as a FIPS-validated one. It applies to brokers, to the OIDC
-    /// token endpoint, and to a schema registry that is configured from [`config`](crate::ConsumerHandle::config).
+    /// Takes the cryptography of TLS from a rustls 0.23 provider, such as a FIPS-validated one. It
+    /// applies to brokers, to the OIDC token endpoint, and to a schema registry that is configured
+    /// from [`config`](crate::ConsumerHandle::config).
     ///
-    /// The default is the provider that is installed for the process, or else aws-lc-rs, which the feature `tls-core` lacks.
+    /// The default is the provider that is installed for the process, or else aws-lc-rs, which the
+    /// feature `tls-core` lacks.
     ///
     /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     ///

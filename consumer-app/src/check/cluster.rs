@@ -1,4 +1,5 @@
-//! The sequence of a check. Everything that can run concurrently does, so that timeouts do not add up.
+//! The sequence of a check. Everything that can run concurrently does, so that timeouts do not add
+//! up.
 
 use std::collections::BTreeSet;
 

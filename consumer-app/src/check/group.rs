@@ -1,8 +1,9 @@
 //! Group access, without joining.
 //!
-//! Every broker receives a Heartbeat for a member that does not exist. A broker checks the READ ACL first, and then responds with
-//! NOT_COORDINATOR or, if it is the coordinator, UNKNOWN_MEMBER_ID, whichever protocol the group uses. Starting with FindCoordinator
-//! would verify only DESCRIBE, and would create `__consumer_offsets` on a new cluster.
+//! Every broker receives a Heartbeat for a member that does not exist. A broker checks the READ ACL
+//! first, and then responds with NOT_COORDINATOR or, if it is the coordinator, UNKNOWN_MEMBER_ID,
+//! whichever protocol the group uses. Starting with FindCoordinator would verify only DESCRIBE, and
+//! would create `__consumer_offsets` on a new cluster.
 
 use kafka_protocol::messages::{FindCoordinatorRequest, GroupId, HeartbeatRequest};
 use kafka_protocol::protocol::StrBytes;

@@ -17,7 +17,8 @@ use super::trace::{self, Progress, TracedStack};
 use super::{Finding, Step, Subject};
 use crate::config::{ConsumerConfig, GroupProtocol, unmapped};
 
-/// After a disconnect, the connector tries the host's next address and an older version of ApiVersions, as it does for a consumer.
+/// After a disconnect, the connector tries the host's next address and an older version of
+/// ApiVersions, as it does for a consumer.
 const ATTEMPTS: usize = 3;
 
 pub(super) struct Prober {

@@ -4,7 +4,8 @@ use std::fmt::{self, Display};
 
 use kafka_types::Peer;
 
-/// All findings, in this order: configuration, bootstrap servers, brokers, topics, group, transactions, registry. Steps that a failure prevented are omitted.
+/// All findings, in this order: configuration, bootstrap servers, brokers, topics, group,
+/// transactions, registry. Steps that a failure prevented are omitted.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Report {
@@ -40,7 +41,8 @@ pub struct Finding {
     pub step: Step,
     /// Whether the step succeeded.
     pub status: Status,
-    /// The details of the result; for a problem, the cause and the remedy. Control characters are escaped.
+    /// The details of the result; for a problem, the cause and the remedy. Control characters are
+    /// escaped.
     pub detail: String,
 }
 
@@ -128,7 +130,8 @@ pub enum Step {
     Sasl,
     /// The broker returns the cluster's metadata.
     Metadata,
-    /// The topic, group or registry is available, and the ACLs allow reading it, or writing to an output topic.
+    /// The topic, group or registry is available, and the ACLs allow reading it, or writing to an
+    /// output topic.
     Access,
 }
 
@@ -169,7 +172,8 @@ impl Display for Status {
     }
 }
 
-/// Escapes control and formatting characters: host names, cluster ids and certificates come from the network.
+/// Escapes control and formatting characters: host names, cluster ids and certificates come from
+/// the network.
 fn printable(text: &str) -> String {
     let mut escaped = String::new();
     for character in text.chars() {

@@ -14,7 +14,8 @@ use super::{Finding, Status, Step, Subject};
 const AUTO_CREATION_FLAG_SINCE: i16 = 4;
 const OPERATIONS_SINCE: i16 = 8;
 
-/// The bit of `topic_authorized_operations` for DESCRIBE. Each bit's position is an `AclOperation` code.
+/// The bit of `topic_authorized_operations` for DESCRIBE. Each bit's position is an `AclOperation`
+/// code.
 const DESCRIBE: i32 = 1 << 8;
 
 /// The operation that a topic must allow.

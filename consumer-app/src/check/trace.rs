@@ -1,6 +1,7 @@
 //! Records how far a connection gets through the consumer's own connector stack.
 //!
-//! All brokers share that stack, with its token cache, so the progress of each connection is task-local.
+//! All brokers share that stack, with its token cache, so the progress of each connection is
+//! task-local.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

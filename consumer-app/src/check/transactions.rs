@@ -1,7 +1,8 @@
 //! What an exactly-once processor needs, without starting a transaction.
 //!
-//! A broker receives EndTxn for a producer id that cannot exist. It checks the WRITE ACL first, and then rejects the id or responds
-//! with NOT_COORDINATOR. InitProducerId would fence a running static member.
+//! A broker receives EndTxn for a producer id that cannot exist. It checks the WRITE ACL first, and
+//! then rejects the id or responds with NOT_COORDINATOR. InitProducerId would fence a running
+//! static member.
 
 use kafka_protocol::messages::{
     EndTxnRequest, InitProducerIdRequest, TransactionalId, TxnOffsetCommitRequest,

@@ -29,7 +29,8 @@ pub struct PollMetrics {
     pub since_last: Option<Duration>,
     /// Milliseconds between the starts of consecutive polls.
     pub time_between: Sampled,
-    /// The fraction of that time spent in `poll`: near 1 when waiting for records, near 0 when processing is the bottleneck.
+    /// The fraction of that time spent in `poll`: near 1 when waiting for records, near 0 when
+    /// processing is the bottleneck.
     pub idle_ratio: Sampled,
 }
 

@@ -12,8 +12,8 @@ use kafka_wire::{ApiVersionsMap, Peer};
 
 use super::telemetry::Receivers;
 
-/// The connections and the traffic to one broker, or to all of them. It covers every kind of request. Sizes are those of
-/// Kafka's frames, without the overhead of TLS.
+/// The connections and the traffic to one broker, or to all of them. It covers every kind of
+/// request. Sizes are those of Kafka's frames, without the overhead of TLS.
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct NetworkMetrics {
@@ -37,7 +37,8 @@ pub struct NetworkMetrics {
     pub request_size: Sampled,
     /// The sizes of recent responses.
     pub response_size: Sampled,
-    /// The milliseconds from recent requests to the start of their responses, including any wait at the broker.
+    /// The milliseconds from recent requests to the start of their responses, including any wait at
+    /// the broker.
     pub latency: Sampled,
     pub(crate) recently_opened: Sampled,
     pub(crate) recently_closed: Sampled,
@@ -68,7 +69,8 @@ impl NetworkMetrics {
     }
 }
 
-/// Combines two samples. Their windows began at different times, so the period is chosen such that their rates add up.
+/// Combines two samples. Their windows began at different times, so the period is chosen such that
+/// their rates add up.
 fn merge(one: Sampled, other: Sampled) -> Sampled {
     let sum = one.sum + other.sum;
     let rate = one.rate() + other.rate();

@@ -19,7 +19,8 @@ pub(crate) struct Telemetry {
 pub(crate) struct Receivers(watch::Sender<BTreeMap<i32, Peer>>);
 
 impl Receivers {
-    /// Applies the API versions of a new connection. A bootstrap address is ignored, because a whole fleet shares it.
+    /// Applies the API versions of a new connection. A bootstrap address is ignored, because a
+    /// whole fleet shares it.
     pub(crate) fn update(&self, peer: &Peer, versions: &ApiVersionsMap) {
         let Some(node) = peer.node else { return };
         let apis = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
@@ -34,8 +35,8 @@ impl Receivers {
         });
     }
 
-    /// Forgets a broker that cannot be reached, until another connection to it succeeds. The last one is kept, because its
-    /// other connections may last.
+    /// Forgets a broker that cannot be reached, until another connection to it succeeds. The last
+    /// one is kept, because its other connections may last.
     pub(crate) fn unreachable(&self, peer: &Peer) {
         self.0.send_if_modified(|receivers| {
             if receivers.len() > 1

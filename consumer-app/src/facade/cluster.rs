@@ -1,4 +1,5 @@
-//! Queries about the whole cluster. They use the latest metadata and connections of their own, so they delay no actor.
+//! Queries about the whole cluster. They use the latest metadata and connections of their own, so
+//! they delay no actor.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +41,8 @@ impl Handler<GetBroker> for FacadeActor {
     }
 }
 
-/// Lists the groups, with retries. It runs on the consumer's thread, because the caller's executor may have no timers.
+/// Lists the groups, with retries. It runs on the consumer's thread, because the caller's executor
+/// may have no timers.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<GroupOffsets, Error>")]
 pub(crate) struct ListGroupOffsets;
@@ -72,7 +74,8 @@ impl Handler<ListGroupOffsets> for FacadeActor {
     }
 }
 
-/// A broker lists the groups that it coordinates, so it also has their offsets. The requests for those share one round trip.
+/// A broker lists the groups that it coordinates, so it also has their offsets. The requests for
+/// those share one round trip.
 async fn offsets_at(
     listing: impl Future<Output = Result<(Connection, Vec<ListedGroup>), RequestError>>,
 ) -> Result<GroupOffsets, RequestError> {

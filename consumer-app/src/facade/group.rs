@@ -1,5 +1,5 @@
-//! What the coordinator starts with: its configuration, from the group keys and the builder's settings, and its connection to
-//! the reader.
+//! What the coordinator starts with: its configuration, from the group keys and the builder's
+//! settings, and its connection to the reader.
 
 use std::sync::Arc;
 use std::time::Duration;

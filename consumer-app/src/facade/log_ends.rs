@@ -1,7 +1,9 @@
-//! Looks up the log ends of the partitions that are not being fetched, so that their lag keeps growing (`lag.refresh.interval.ms`).
+//! Looks up the log ends of the partitions that are not being fetched, so that their lag keeps
+//! growing (`lag.refresh.interval.ms`).
 //!
-//! Fetching them with a limit of 0 bytes would also return the ends, but a broker may send a first batch regardless
-//! (KIP-74). Looking them up during a scrape would make the scrape wait for a broker, above all during an outage.
+//! Fetching them with a limit of 0 bytes would also return the ends, but a broker may send a first
+//! batch regardless (KIP-74). Looking them up during a scrape would make the scrape wait for a
+//! broker, above all during an outage.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,8 +66,9 @@ impl FacadeActor {
     }
 }
 
-/// Whether the consumer itself keeps a partition from being fetched. A response omits an idle partition, whose end is then
-/// unchanged, and a broker that fails Fetch requests should not get further ones.
+/// Whether the consumer itself keeps a partition from being fetched. A response omits an idle
+/// partition, whose end is then unchanged, and a broker that fails Fetch requests should not get
+/// further ones.
 const fn is_held_back(reason: Reason) -> bool {
     matches!(
         reason,

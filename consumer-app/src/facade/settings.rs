@@ -51,7 +51,8 @@ pub(super) fn buffer(config: &ConsumerConfig, policy: Policy) -> BufferConfig {
     }
 }
 
-/// The longest normal gap between fetches of a partition: two long polls, plus a request timeout or two reconnect backoffs.
+/// The longest normal gap between fetches of a partition: two long polls, plus a request timeout or
+/// two reconnect backoffs.
 fn unasked_limit(config: &ConsumerConfig) -> Duration {
     let backoffs = config.reconnect_backoff_max().saturating_mul(2);
     let long_polls = config.fetch_max_wait().saturating_mul(2);

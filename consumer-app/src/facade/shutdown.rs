@@ -1,4 +1,5 @@
-//! The actor that keeps the other actors alive, reports their failures and stops them in order. It is not on the data path.
+//! The actor that keeps the other actors alive, reports their failures and stops them in order. It
+//! is not on the data path.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -45,7 +46,8 @@ impl Actor for FacadeActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Context<Self>) {
-        // Actix also starts an actor that is dropped before its first poll, which can happen outside the runtime.
+        // Actix also starts an actor that is dropped before its first poll, which can happen
+        // outside the runtime.
         if tokio::runtime::Handle::try_current().is_ok() {
             self.watch_log_ends(ctx);
         }
@@ -53,7 +55,8 @@ impl Actor for FacadeActor {
 }
 
 impl Drop for FacadeActor {
-    /// A stopped arbiter sends no heartbeats, so polls must not deliver the records that the reader still holds.
+    /// A stopped arbiter sends no heartbeats, so polls must not deliver the records that the reader
+    /// still holds.
     fn drop(&mut self) {
         if !self.ports.status.is_closed() {
             self.ports.status.fail();
@@ -92,7 +95,8 @@ impl Handler<ActorFailed> for FacadeActor {
     }
 }
 
-/// Handle -> Facade: commit and leave the group, close the fetch sessions, then stop the remaining actors.
+/// Handle -> Facade: commit and leave the group, close the fetch sessions, then stop the remaining
+/// actors.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "()")]
 pub(crate) struct Close {
@@ -144,7 +148,8 @@ impl Handler<Close> for FacadeActor {
                 let _ = closed.await;
             }
             if let Some((coordinator, left)) = left {
-                // The coordinator must outlive its timeout to report lost partitions to the listener.
+                // The coordinator must outlive its timeout to report lost partitions to the
+                // listener.
                 let _ = left.await;
                 coordinator.do_send(Stop);
             }

@@ -12,7 +12,8 @@ pub(crate) struct TelemetryTask {
 }
 
 impl TelemetryTask {
-    /// Starts the task in the current `LocalSet`. A panic in it ends only the telemetry. `run` receives the request for the last push.
+    /// Starts the task in the current `LocalSet`. A panic in it ends only the telemetry. `run`
+    /// receives the request for the last push.
     pub(crate) fn spawn<F>(run: impl FnOnce(oneshot::Receiver<oneshot::Sender<()>>) -> F) -> Self
     where
         F: Future<Output = ()> + 'static,
@@ -24,8 +25,8 @@ impl TelemetryTask {
         }
     }
 
-    /// Requests the last push. The future completes once that is queued on its connection. It waits for the other actors'
-    /// metrics, but never for a broker.
+    /// Requests the last push. The future completes once that is queued on its connection. It waits
+    /// for the other actors' metrics, but never for a broker.
     pub(super) fn close(&mut self) -> impl Future<Output = ()> + use<> {
         let (queued, is_queued) = oneshot::channel();
         if let Some(close) = self.close.take() {

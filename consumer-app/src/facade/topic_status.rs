@@ -1,4 +1,5 @@
-//! Finds out whether a topic exists, without creating it. A connection of its own keeps the query from delaying an actor.
+//! Finds out whether a topic exists, without creating it. A connection of its own keeps the query
+//! from delaying an actor.
 
 use std::rc::Rc;
 use std::sync::Arc;

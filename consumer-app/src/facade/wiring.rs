@@ -20,7 +20,8 @@ use crate::producer_keys::Writes;
 
 /// Selects the recipient of messages addressed to an actor. Test harnesses substitute a probe.
 pub(crate) trait Route {
-    /// Whether a lane connects before its first request. An actor in a harness acts only on the messages of its test.
+    /// Whether a lane connects before its first request. An actor in a harness acts only on the
+    /// messages of its test.
     const CONNECTS_EARLY: bool = false;
 
     fn to<A, M>(&self, actor: &Addr<A>) -> Recipient<M>

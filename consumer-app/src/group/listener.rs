@@ -12,11 +12,13 @@ use metadata_actor::ListedOffset;
 use crate::error::Result;
 use crate::handle::ConsumerHandle;
 
-/// Callbacks for assignment changes; see [`ConsumerBuilder::rebalance_listener`](crate::ConsumerBuilder::rebalance_listener).
+/// Callbacks for assignment changes; see
+/// [`ConsumerBuilder::rebalance_listener`](crate::ConsumerBuilder::rebalance_listener).
 ///
-/// They run inside [`poll`](crate::Consumer::poll) and [`close`](crate::Consumer::close), between the last record of the old
-/// assignment and the first of the new one. As in Java, the poll waits for them beyond its timeout, and a call that exceeds
-/// `max.poll.interval.ms` removes the member from the group. If the poll is dropped, the next one continues the same call.
+/// They run inside [`poll`](crate::Consumer::poll) and [`close`](crate::Consumer::close), between
+/// the last record of the old assignment and the first of the new one. As in Java, the poll waits
+/// for them beyond its timeout, and a call that exceeds `max.poll.interval.ms` removes the member
+/// from the group. If the poll is dropped, the next one continues the same call.
 ///
 /// ```
 /// use consumer_app::{RebalanceContext, RebalanceListener, TopicPartition};
@@ -43,10 +45,12 @@ pub trait RebalanceListener: Send + Sync + 'static {
         async {}
     }
 
-    /// Called before these partitions are released. No more of their records are delivered, but you can still commit.
+    /// Called before these partitions are released. No more of their records are delivered, but you
+    /// can still commit.
     ///
-    /// `close` calls it too. A [`commit`](RebalanceContext::commit) then covers **the whole last batch, even if its processing
-    /// failed**. To avoid that, [store offsets](ConsumerHandle::store_offset) or seek back before closing.
+    /// `close` calls it too. A [`commit`](RebalanceContext::commit) then covers **the whole last
+    /// batch, even if its processing failed**. To avoid that, [store
+    /// offsets](ConsumerHandle::store_offset) or seek back before closing.
     fn revoked(
         &self,
         context: &RebalanceContext,
@@ -56,8 +60,8 @@ pub trait RebalanceListener: Send + Sync + 'static {
         async {}
     }
 
-    /// Called after removal from the group. Another member may already own these partitions, so commits fail. Calls
-    /// [`revoked`](Self::revoked) by default.
+    /// Called after removal from the group. Another member may already own these partitions, so
+    /// commits fail. Calls [`revoked`](Self::revoked) by default.
     fn lost(
         &self,
         context: &RebalanceContext,
@@ -281,11 +285,12 @@ pub(crate) type Callback = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// A type-erased [`RebalanceListener`].
 pub(crate) trait Callbacks: Send + Sync {
-    /// Returns the work that must precede [`call`](Self::call), such as the drain of revoked partitions. Unlike the call, it runs
-    /// while polls deliver records, so the partitions that stay are not delayed. The event is confirmed only after both.
+    /// Returns the work that must precede [`call`](Self::call), such as the drain of revoked
+    /// partitions. Unlike the call, it runs while polls deliver records, so the partitions that
+    /// stay are not delayed. The event is confirmed only after both.
     ///
-    /// No record is delivered between its end and the call. For an `Assigned` event, the poll's receiver must decline the records
-    /// of the new partitions until then.
+    /// No record is delivered between its end and the call. For an `Assigned` event, the poll's
+    /// receiver must decline the records of the new partitions until then.
     fn prepare(self: Arc<Self>, _event: &RebalanceEvent) -> Option<Callback> {
         None
     }

@@ -1,4 +1,5 @@
-//! Drives the result of [`Callbacks::prepare`](super::Callbacks::prepare) from polls that do not await it.
+//! Drives the result of [`Callbacks::prepare`](super::Callbacks::prepare) from polls that do not
+//! await it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -6,7 +6,8 @@ use tracing::{debug, warn};
 
 use super::listener::{RebalanceContext, RebalanceListener};
 
-/// A change of the assignment, as a message. A `Recipient<Rebalanced>` is a [`RebalanceListener`] that awaits each reply.
+/// A change of the assignment, as a message. A `Recipient<Rebalanced>` is a [`RebalanceListener`]
+/// that awaits each reply.
 ///
 /// Each change is sent once: if the actor has stopped or drops its reply, the rebalance continues.
 ///

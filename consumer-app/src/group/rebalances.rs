@@ -1,7 +1,8 @@
-//! The reader's side of a group membership: it receives rebalance events, calls the listener, and confirms each event.
+//! The reader's side of a group membership: it receives rebalance events, calls the listener, and
+//! confirms each event.
 //!
-//! Events are handled one at a time, in up to two steps. Polls deliver records during an event's *preparation*, and wait for the
-//! listener's call that follows it.
+//! Events are handled one at a time, in up to two steps. Polls deliver records during an event's
+//! *preparation*, and wait for the listener's call that follows it.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -119,7 +120,8 @@ impl Rebalances {
         has_ended
     }
 
-    /// Returns whether it has warned. A member without partitions sends no heartbeats while it waits for a rebalance.
+    /// Returns whether it has warned. A member without partitions sends no heartbeats while it
+    /// waits for a rebalance.
     #[cold]
     fn warn_of_session_end(&self) -> bool {
         let has_partitions = !self.handle.assignment().is_empty();
@@ -142,12 +144,14 @@ impl Rebalances {
         self.port.failure.take_retried()
     }
 
-    /// Receives the queued events. Returns whether the poll must handle an event before it delivers records.
+    /// Receives the queued events. Returns whether the poll must handle an event before it delivers
+    /// records.
     ///
-    /// The coordinator notifies the buffer before it sends an event. The caller must complete a round trip to the
-    /// buffer after this call and before [`handle_events`](Self::handle_events). That ensures that no record of a
-    /// revoked partition is delivered after the confirmation, which commits the partition. Each event counts as a
-    /// change of `shared`, so that the reader begins that round trip.
+    /// The coordinator notifies the buffer before it sends an event. The caller must complete a
+    /// round trip to the buffer after this call and before [`handle_events`](Self::handle_events).
+    /// That ensures that no record of a revoked partition is delivered after the confirmation,
+    /// which commits the partition. Each event counts as a change of `shared`, so that the reader
+    /// begins that round trip.
     pub(crate) fn receive_events(&mut self, shared: &SharedState) -> bool {
         while let Ok(rebalance) = self.port.events.try_recv() {
             self.received.push_back(rebalance);
@@ -156,8 +160,8 @@ impl Rebalances {
         !self.received.is_empty() || (self.running.is_some() && !self.prepare_beside_polls())
     }
 
-    /// Calls the listener for each received event, and confirms it. It leaves the last event's preparation to later polls, if
-    /// they may deliver records meanwhile. Cancel-safe.
+    /// Calls the listener for each received event, and confirms it. It leaves the last event's
+    /// preparation to later polls, if they may deliver records meanwhile. Cancel-safe.
     pub(crate) async fn handle_events(&mut self) {
         while !self.prepare_beside_polls() {
             self.finish_call().await;
@@ -171,8 +175,9 @@ impl Rebalances {
     /// Advances a preparation that polls need not await. Returns whether one is still in progress.
     fn prepare_beside_polls(&mut self) -> bool {
         let status = &self.handle.ports.status;
-        // A later event or a manual assignment may concern the same partitions, whose records must follow the listener's call.
-        // Without a membership no partition stays, and an application that stops at the poll's error would skip the preparation.
+        // A later event or a manual assignment may concern the same partitions, whose records must
+        // follow the listener's call. Without a membership no partition stays, and an application
+        // that stops at the poll's error would skip the preparation.
         let may_deliver = |running: &mut Running| {
             matches!(running.step, Step::Preparing(..))
                 && self.received.is_empty()
@@ -189,7 +194,8 @@ impl Rebalances {
         is_pending
     }
 
-    /// Handles events until the coordinator has stopped. It does not wait for a listener call that outlasts the actors.
+    /// Handles events until the coordinator has stopped. It does not wait for a listener call that
+    /// outlasts the actors.
     pub(crate) async fn finish(&mut self) {
         let ended = self.handle.ended();
         tokio::select! {

@@ -7,7 +7,8 @@ use super::Callback;
 
 /// A [`Callback`] that is `Sync`, so that a spawned task can borrow its consumer across an `await`.
 ///
-/// A listener's future need only be `Send`. The mutex is never locked, because each access is exclusive.
+/// A listener's future need only be `Send`. The mutex is never locked, because each access is
+/// exclusive.
 pub(super) struct StoredCallback(Mutex<Callback>);
 
 impl StoredCallback {

@@ -9,9 +9,9 @@ use super::ConsumerHandle;
 use crate::error::{Error, Result};
 
 impl ConsumerHandle {
-    /// Replaces the manual assignment; an empty list clears it. Retained partitions keep their position, pause state and buffered
-    /// records. Unless you [`seek`](Self::seek), new ones start at the committed offset of `group.id`, or else by
-    /// `auto.offset.reset`.
+    /// Replaces the manual assignment; an empty list clears it. Retained partitions keep their
+    /// position, pause state and buffered records. Unless you [`seek`](Self::seek), new ones start
+    /// at the committed offset of `group.id`, or else by `auto.offset.reset`.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -38,8 +38,9 @@ impl ConsumerHandle {
         self.assign_from(partitions.map(|partition| (partition, start)).collect())
     }
 
-    /// Like [`assign`](Self::assign), with a start offset for each partition, which saves the offset lookup. A
-    /// partition that is already assigned moves to its offset as by [`seek`](Self::seek), and keeps its pause state.
+    /// Like [`assign`](Self::assign), with a start offset for each partition, which saves the
+    /// offset lookup. A partition that is already assigned moves to its offset as by
+    /// [`seek`](Self::seek), and keeps its pause state.
     ///
     /// ```
     /// # use consumer_app::TopicPartition;
@@ -111,8 +112,8 @@ impl ConsumerHandle {
         states.iter().map(|state| state.name().clone()).collect()
     }
 
-    /// Stops fetching and delivering these partitions. Their buffered records are kept while memory allows, and delivered after
-    /// [`resume`](Self::resume) without another fetch.
+    /// Stops fetching and delivering these partitions. Their buffered records are kept while memory
+    /// allows, and delivered after [`resume`](Self::resume) without another fetch.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {

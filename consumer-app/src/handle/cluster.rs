@@ -9,8 +9,8 @@ use crate::error::Error;
 use crate::facade::{GetBroker, GetTopicStatus, GroupOffsets, ListGroupOffsets};
 
 impl ConsumerHandle {
-    /// The id of the broker that serves an assigned partition: its read replica (KIP-392), or else its leader in the cached
-    /// metadata. Sends no request.
+    /// The id of the broker that serves an assigned partition: its read replica (KIP-392), or else
+    /// its leader in the cached metadata. Sends no request.
     ///
     /// ```
     /// # use consumer_app::TopicPartition;
@@ -33,8 +33,8 @@ impl ConsumerHandle {
         async move { broker.await.map_err(|_| status.gone()) }
     }
 
-    /// Requests the committed offsets of every group that the client may describe, by group id. Needs no `group.id`, and retries
-    /// for `default.api.timeout.ms`.
+    /// Requests the committed offsets of every group that the client may describe, by group id.
+    /// Needs no `group.id`, and retries for `default.api.timeout.ms`.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -47,7 +47,8 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Unreachable`]; [`Error::GroupsUnknown`] if any broker fails, since each knows only the groups it coordinates.
+    /// [`Error::Unreachable`]; [`Error::GroupsUnknown`] if any broker fails, since each knows only
+    /// the groups it coordinates.
     pub fn list_group_offsets(
         &self,
     ) -> impl Future<Output = Result<GroupOffsets, Error>> + Send + 'static + use<> {
@@ -60,8 +61,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// The topic's error code in one Metadata response; `None` if no broker is known yet, or the request failed. Successive
-    /// attempts go to different brokers.
+    /// The topic's error code in one Metadata response; `None` if no broker is known yet, or the
+    /// request failed. Successive attempts go to different brokers.
     pub(crate) async fn topic_status(&self, topic: Arc<str>, attempt: u32) -> Option<ErrorCode> {
         let query = GetTopicStatus { topic, attempt };
         self.ports.facade.send(query).await.ok()?

@@ -6,8 +6,8 @@ use super::ConsumerHandle;
 use crate::metrics::MetricsExporter;
 
 impl ConsumerHandle {
-    /// Exports a snapshot now and at the interval `every`, until the consumer closes. Spawn it on a tokio runtime with timers
-    /// enabled. See [`MetricsExporter`].
+    /// Exports a snapshot now and at the interval `every`, until the consumer closes. Spawn it on a
+    /// tokio runtime with timers enabled. See [`MetricsExporter`].
     ///
     /// Requires the feature `metrics`.
     ///

@@ -30,8 +30,9 @@ use crate::status::{Inputs, Mode};
 use crate::topic_name::check_subscribed_name;
 
 impl ConsumerHandle {
-    /// Subscribes to these topics as a group member, replacing any earlier subscription; an empty list unsubscribes. The
-    /// rebalance proceeds as you poll. Each partition starts at its committed offset, or else by `auto.offset.reset`.
+    /// Subscribes to these topics as a group member, replacing any earlier subscription; an empty
+    /// list unsubscribes. The rebalance proceeds as you poll. Each partition starts at its
+    /// committed offset, or else by `auto.offset.reset`.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -40,8 +41,8 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Group`] without `group.id`; [`Error::BlankTopic`]; [`Error::InvalidTopicName`]; [`Error::MixedUse`] if there is a
-    /// manual assignment.
+    /// [`Error::Group`] without `group.id`; [`Error::BlankTopic`]; [`Error::InvalidTopicName`];
+    /// [`Error::MixedUse`] if there is a manual assignment.
     pub fn subscribe<I>(
         &self,
         topics: I,
@@ -70,9 +71,9 @@ impl ConsumerHandle {
         async move { sent?.await }
     }
 
-    /// Like [`subscribe`](Self::subscribe), for all current and future topics whose whole name matches. With
-    /// `group.protocol=consumer` the broker evaluates the pattern (RE2 syntax); otherwise the client does, every
-    /// `metadata.max.age.ms`.
+    /// Like [`subscribe`](Self::subscribe), for all current and future topics whose whole name
+    /// matches. With `group.protocol=consumer` the broker evaluates the pattern (RE2 syntax);
+    /// otherwise the client does, every `metadata.max.age.ms`.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -81,7 +82,8 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// As [`subscribe`](Self::subscribe); [`Error::Group`] for an invalid pattern (from `poll`, if the broker evaluates it).
+    /// As [`subscribe`](Self::subscribe); [`Error::Group`] for an invalid pattern (from `poll`, if
+    /// the broker evaluates it).
     #[doc(alias = "regex")]
     pub fn subscribe_pattern(
         &self,
@@ -90,7 +92,8 @@ impl ConsumerHandle {
         self.subscribe_covering(pattern, BTreeSet::new())
     }
 
-    /// Subscribes to a pattern that also matches the `named` topics, which keep the errors and the health of a subscription by name.
+    /// Subscribes to a pattern that also matches the `named` topics, which keep the errors and the
+    /// health of a subscription by name.
     pub(crate) fn subscribe_covering(
         &self,
         pattern: &str,
@@ -132,8 +135,9 @@ impl ConsumerHandle {
         Ok(async move { Ok(response.await??) })
     }
 
-    /// Clears the subscription or assignment. A member commits processed records if `enable.auto.commit` is on, then leaves the
-    /// group. It waits up to 5 s for the next poll to call the [`RebalanceListener`](crate::RebalanceListener).
+    /// Clears the subscription or assignment. A member commits processed records if
+    /// `enable.auto.commit` is on, then leaves the group. It waits up to 5 s for the next poll to
+    /// call the [`RebalanceListener`](crate::RebalanceListener).
     ///
     /// ```
     /// # use consumer_app::TopicPartition;
@@ -166,21 +170,25 @@ impl ConsumerHandle {
         self.ports.status.subscription()
     }
 
-    /// Commits all records delivered before this call: the [position](Self::position) of each partition or, with
-    /// `enable.auto.offset.store=false`, its [stored offset](Self::store_offset). With [partition streams](crate::PartitionStream) it
-    /// covers only processed items. Later polls and seeks do not affect it. Commits take
-    /// effect in the order of the calls; those that wait are sent as one request, with the newest offset of each partition.
+    /// Commits all records delivered before this call: the [position](Self::position) of each
+    /// partition or, with `enable.auto.offset.store=false`, its [stored
+    /// offset](Self::store_offset). With [partition streams](crate::PartitionStream) it covers only
+    /// processed items. Later polls and seeks do not affect it. Commits take effect in the order of
+    /// the calls; those that wait are sent as one request, with the newest offset of each
+    /// partition.
     ///
-    /// In a rebalance the member keeps partitions with uncommitted records until they are committed or the next poll begins, and the
-    /// commit is retried. So a loop that commits before each poll processes no record twice.
+    /// In a rebalance the member keeps partitions with uncommitted records until they are committed
+    /// or the next poll begins, and the commit is retried. So a loop that commits before each poll
+    /// processes no record twice.
     ///
-    /// A group member omits the offsets that it has already committed successfully under its current assignment, except to renew them,
-    /// so the cost follows the partitions that have changed. A commit without changes still fails if the member has been removed.
-    /// No offset is omitted after [`assign`](Self::assign) or [`group_metadata`](Self::group_metadata), since another client may then
-    /// commit.
+    /// A group member omits the offsets that it has already committed successfully under its
+    /// current assignment, except to renew them, so the cost follows the partitions that have
+    /// changed. A commit without changes still fails if the member has been removed. No offset is
+    /// omitted after [`assign`](Self::assign) or [`group_metadata`](Self::group_metadata), since
+    /// another client may then commit.
     ///
-    /// A position in a topic that has been deleted and recreated is left out. One partition's error does not keep the others from
-    /// being committed.
+    /// A position in a topic that has been deleted and recreated is left out. One partition's error
+    /// does not keep the others from being committed.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -193,15 +201,17 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Group`] with [`GroupError::PartitionsRevoked`] if partitions were released before their records were committed;
-    /// [`GroupError::CommitFailed`] if the member has been removed from the group; [`GroupError::TimedOut`] after
-    /// `default.api.timeout.ms`; [`GroupError::NoGroup`].
+    /// [`Error::Group`] with [`GroupError::PartitionsRevoked`] if partitions were released before
+    /// their records were committed; [`GroupError::CommitFailed`] if the member has been removed
+    /// from the group; [`GroupError::TimedOut`] after `default.api.timeout.ms`;
+    /// [`GroupError::NoGroup`].
     pub fn commit(&self) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
         let sent = self.send_commit(None, None);
         async move { Ok(sent.await?.result()?) }
     }
 
-    /// Commits these offsets, each the next one to read, as an `i64` or anything else that converts to [`OffsetAndMetadata`].
+    /// Commits these offsets, each the next one to read, as an `i64` or anything else that converts
+    /// to [`OffsetAndMetadata`].
     ///
     /// ```
     /// # use consumer_app::TopicPartition;
@@ -212,9 +222,9 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// As [`commit`](Self::commit); [`Error::NegativeOffset`]; [`GroupError::NotAssigned`] for a released partition;
-    /// [`GroupError::TopicRecreated`] for an offset of a deleted topic; [`GroupError::OffsetRefused`] for a partition that
-    /// does not exist.
+    /// As [`commit`](Self::commit); [`Error::NegativeOffset`]; [`GroupError::NotAssigned`] for a
+    /// released partition; [`GroupError::TopicRecreated`] for an offset of a deleted topic;
+    /// [`GroupError::OffsetRefused`] for a partition that does not exist.
     pub fn commit_offsets<I, O>(
         &self,
         offsets: I,
@@ -240,8 +250,9 @@ impl ConsumerHandle {
         async move { Ok(sent?.await?.result()?) }
     }
 
-    /// Sends a commit that takes effect after all earlier calls. If none is pending, the offsets are already known, so
-    /// the commit is usually not a [`Command`](buffer_actor::Command), and no poll waits for it.
+    /// Sends a commit that takes effect after all earlier calls. If none is pending, the offsets
+    /// are already known, so the commit is usually not a [`Command`](buffer_actor::Command), and no
+    /// poll waits for it.
     pub(crate) fn send_commit(
         &self,
         offsets: Option<BoundOffsets>,
@@ -303,7 +314,8 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Group`] without `group.id`, if the coordinator rejects the request, or after `default.api.timeout.ms`.
+    /// [`Error::Group`] without `group.id`, if the coordinator rejects the request, or after
+    /// `default.api.timeout.ms`.
     pub fn committed<'a, I>(
         &self,
         partitions: I,
@@ -353,8 +365,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// The member's identity, for transactional producers that commit its offsets (KIP-447). It dates from the last poll, so
-    /// brokers reject commits for partitions reassigned since.
+    /// The member's identity, for transactional producers that commit its offsets (KIP-447). It
+    /// dates from the last poll, so brokers reject commits for partitions reassigned since.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -374,7 +386,8 @@ impl ConsumerHandle {
         async move { request?.await }
     }
 
-    /// Triggers a rebalance; the broker logs `reason` (KIP-568, KIP-800). Has no effect with `group.protocol=consumer`.
+    /// Triggers a rebalance; the broker logs `reason` (KIP-568, KIP-800). Has no effect with
+    /// `group.protocol=consumer`.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {

@@ -6,7 +6,8 @@ use crate::health::{ErrorText, Health, Snapshot};
 use crate::metrics::Metrics;
 
 impl ConsumerHandle {
-    /// Returns the consumer's liveness and readiness, with the problems behind them. It does not take errors away from `poll`.
+    /// Returns the consumer's liveness and readiness, with the problems behind them. It does not
+    /// take errors away from `poll`.
     ///
     /// ```
     /// # async fn example(consumer: consumer_app::ConsumerHandle) {
@@ -26,8 +27,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// Returns the state of each partition and broker, the memory budget and the group. It costs one message per actor, and time
-    /// proportional to the number of assigned partitions.
+    /// Returns the state of each partition and broker, the memory budget and the group. It costs
+    /// one message per actor, and time proportional to the number of assigned partitions.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -68,12 +69,13 @@ impl ConsumerHandle {
         self.ports.metrics(&self.config)
     }
 
-    /// The id under which the brokers know this consumer's telemetry (KIP-714), in the form that Kafka's tools take;
-    /// Java's `clientInstanceId`. It is `None` until a broker has assigned one, and always with
-    /// `enable.metrics.push=false` or in a cluster without a telemetry plugin.
+    /// The id under which the brokers know this consumer's telemetry (KIP-714), in the form that
+    /// Kafka's tools take; Java's `clientInstanceId`. It is `None` until a broker has assigned one,
+    /// and always with `enable.metrics.push=false` or in a cluster without a telemetry plugin.
     ///
-    /// A push that would exceed the broker's `telemetry.max.bytes` omits the metrics of partitions first, with a
-    /// warning. `close` sends a last push without waiting for the response, so that push can be lost.
+    /// A push that would exceed the broker's `telemetry.max.bytes` omits the metrics of partitions
+    /// first, with a warning. `close` sends a last push without waiting for the response, so that
+    /// push can be lost.
     ///
     /// ```
     /// # fn example(consumer: &consumer_app::Consumer) {

@@ -10,9 +10,10 @@ use super::ConsumerHandle;
 use crate::error::{Error, Result};
 
 impl ConsumerHandle {
-    /// Looks up offsets of any partitions, without changing positions. `None` means no such offset: no record that recent, an
-    /// empty log, or nothing in tiered storage. Uses a separate connection, so it never waits for a fetch. Retries moved or
-    /// unavailable leaders for up to `default.api.timeout.ms`.
+    /// Looks up offsets of any partitions, without changing positions. `None` means no such offset:
+    /// no record that recent, an empty log, or nothing in tiered storage. Uses a separate
+    /// connection, so it never waits for a fetch. Retries moved or unavailable leaders for up to
+    /// `default.api.timeout.ms`.
     ///
     /// ```no_run
     /// # async fn example(consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -28,7 +29,8 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`Error::OffsetsUnknown`] with the partitions and the broker's error; [`Error::Unreachable`]; [`Error::BlankTopic`].
+    /// [`Error::OffsetsUnknown`] with the partitions and the broker's error;
+    /// [`Error::Unreachable`]; [`Error::BlankTopic`].
     pub fn list_offsets<I>(
         &self,
         wanted: I,
@@ -58,7 +60,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// Looks up one offset of each partition. The result omits partitions that take much longer than the first.
+    /// Looks up one offset of each partition. The result omits partitions that take much longer
+    /// than the first.
     pub(crate) async fn available_offsets(
         &self,
         partitions: &[TopicPartition],
@@ -74,7 +77,8 @@ impl ConsumerHandle {
             .collect())
     }
 
-    /// Like [`list_offsets`](Self::list_offsets), but may omit partitions, so that one without a leader does not delay the others.
+    /// Like [`list_offsets`](Self::list_offsets), but may omit partitions, so that one without a
+    /// leader does not delay the others.
     pub(crate) async fn list_available_offsets(
         &self,
         wanted: BTreeMap<TopicPartition, OffsetSpec>,
@@ -106,7 +110,8 @@ impl ConsumerHandle {
         self.ends(partitions, OffsetSpec::Earliest)
     }
 
-    /// Each partition's high watermark, or last stable offset with `isolation.level=read_committed`; Java's `endOffsets`.
+    /// Each partition's high watermark, or last stable offset with
+    /// `isolation.level=read_committed`; Java's `endOffsets`.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -151,7 +156,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// Finds each partition's first record, if any, at or after a Unix time in milliseconds; Java's `offsetsForTimes`.
+    /// Finds each partition's first record, if any, at or after a Unix time in milliseconds; Java's
+    /// `offsetsForTimes`.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -179,7 +185,8 @@ impl ConsumerHandle {
         I: IntoIterator<Item = (TopicPartition, i64)>,
     {
         let times: Vec<_> = times.into_iter().collect();
-        // A broker would interpret a negative timestamp as a special lookup, such as the start or the end of the log.
+        // A broker would interpret a negative timestamp as a special lookup, such as the start or
+        // the end of the log.
         let negative = times.iter().find(|(_, timestamp)| *timestamp < 0).cloned();
         let sent = match negative {
             Some((partition, timestamp)) => Err(Error::NegativeTimestamp {

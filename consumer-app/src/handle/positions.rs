@@ -12,8 +12,8 @@ use crate::error::{Error, Result};
 use crate::facade::read_limit;
 
 impl ConsumerHandle {
-    /// The next offset to deliver; `None` if the consumer does not own the partition or is looking up its position. Reads local
-    /// state.
+    /// The next offset to deliver; `None` if the consumer does not own the partition or is looking
+    /// up its position. Reads local state.
     ///
     /// ```
     /// # use consumer_app::TopicPartition;
@@ -27,18 +27,20 @@ impl ConsumerHandle {
         self.ports.shared.owned(partition)?.offsets().given
     }
 
-    /// The high watermark in the latest Fetch response, or the last stable offset with `isolation.level=read_committed`. While
-    /// the partition is paused or waits for memory, it is looked up every `lag.refresh.interval.ms`. `None` until the first of
-    /// those after the assignment. Reads local state.
+    /// The high watermark in the latest Fetch response, or the last stable offset with
+    /// `isolation.level=read_committed`. While the partition is paused or waits for memory, it is
+    /// looked up every `lag.refresh.interval.ms`. `None` until the first of those after the
+    /// assignment. Reads local state.
     pub fn known_end(&self, partition: &TopicPartition) -> Option<i64> {
         let state = self.ports.shared.get(partition)?;
         state.known_end(read_limit(&self.config))
     }
 
-    /// Whether the position has reached the [`known_end`](Self::known_end). `None` if the partition is not assigned, or until a Fetch
-    /// response reports its end after the last assignment, reset or seek (except a forward seek within the buffered records).
-    /// Does not wait, and does not need `enable.partition.eof`;
-    /// [`Records::partition_eofs`](crate::Records::partition_eofs) reports the same condition as an event.
+    /// Whether the position has reached the [`known_end`](Self::known_end). `None` if the partition
+    /// is not assigned, or until a Fetch response reports its end after the last assignment, reset
+    /// or seek (except a forward seek within the buffered records). Does not wait, and does not
+    /// need `enable.partition.eof`; [`Records::partition_eofs`](crate::Records::partition_eofs)
+    /// reports the same condition as an event.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -54,8 +56,8 @@ impl ConsumerHandle {
             .is_at_end(read_limit(&self.config))
     }
 
-    /// Offsets from the position to the [`known_end`](Self::known_end); Java's `currentLag`. `None` while either is unknown.
-    /// Reads local state.
+    /// Offsets from the position to the [`known_end`](Self::known_end); Java's `currentLag`. `None`
+    /// while either is unknown. Reads local state.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -69,7 +71,8 @@ impl ConsumerHandle {
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<u64> {
         let end = self.known_end(partition)?;
         let position = self.position(partition)?;
-        // The position can exceed the known end, for example the last stable offset, so the lag is clamped to 0.
+        // The position can exceed the known end, for example the last stable offset, so the lag is
+        // clamped to 0.
         Some(u64::try_from(end.saturating_sub(position)).unwrap_or(0))
     }
 
@@ -123,9 +126,11 @@ impl ConsumerHandle {
         self.seek_offset(partition, offset, SeekTo::Offset(offset))
     }
 
-    /// Like [`seek`](Self::seek), for externally stored offsets. Pass the [`leader_epoch`](crate::Record::leader_epoch) of the
-    /// record before `offset`. If an unclean leader election has truncated the log below `offset`, the consumer detects it before
-    /// delivering a record (KIP-320). It continues at the divergence offset or, with `auto.offset.reset=none`, `poll` returns
+    /// Like [`seek`](Self::seek), for externally stored offsets. Pass the
+    /// [`leader_epoch`](crate::Record::leader_epoch) of the record before `offset`. If an unclean
+    /// leader election has truncated the log below `offset`, the consumer detects it before
+    /// delivering a record (KIP-320). It continues at the divergence offset or, with
+    /// `auto.offset.reset=none`, `poll` returns
     /// [`PartitionError::LogTruncated`](crate::PartitionError::LogTruncated).
     ///
     /// ```
@@ -149,8 +154,9 @@ impl ConsumerHandle {
         self.seek_offset(partition, offset, to)
     }
 
-    /// Like [`seek_with_epoch`](Self::seek_with_epoch), for an offset from [`committed`](Self::committed) or your own store;
-    /// without a leader epoch, like [`seek`](Self::seek). As in Java, the metadata is ignored, and a later
+    /// Like [`seek_with_epoch`](Self::seek_with_epoch), for an offset from
+    /// [`committed`](Self::committed) or your own store; without a leader epoch, like
+    /// [`seek`](Self::seek). As in Java, the metadata is ignored, and a later
     /// [`commit`](Self::commit) does not include it.
     ///
     /// ```no_run
@@ -210,7 +216,8 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`Error::NoPosition`] if the partition is not assigned or the offset was not found within `default.api.timeout.ms`.
+    /// [`Error::NoPosition`] if the partition is not assigned or the offset was not found within
+    /// `default.api.timeout.ms`.
     pub fn seek_to_beginning(
         &self,
         partition: &TopicPartition,
@@ -218,7 +225,8 @@ impl ConsumerHandle {
         self.seek_to(partition, ResetTo::Earliest)
     }
 
-    /// Seeks to the current end offset and returns it. Records produced after this completes are delivered.
+    /// Seeks to the current end offset and returns it. Records produced after this completes are
+    /// delivered.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {

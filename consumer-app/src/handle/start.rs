@@ -1,8 +1,9 @@
 //! A group's start position is decided once, and is durable before a record is delivered.
 //!
-//! This concerns `latest` and `by_duration`, whose result changes with time. It applies to a processor, and to every consumer with
-//! `auto.offset.reset.safe`. The buffer holds a partition after such a reset, until its position is committed here. With that key,
-//! a member also [chooses](choice) the positions of a new topic before it joins.
+//! This concerns `latest` and `by_duration`, whose result changes with time. It applies to a
+//! processor, and to every consumer with `auto.offset.reset.safe`. The buffer holds a partition
+//! after such a reset, until its position is committed here. With that key, a member also
+//! [chooses](choice) the positions of a new topic before it joins.
 
 pub(super) mod choice;
 
@@ -50,8 +51,9 @@ impl HeldStarts {
         })
     }
 
-    /// Calls `commit` until each start is acknowledged or it has been taken out, and then releases the partition. `commit` returns
-    /// those that it has taken out. This ends when a later [`new`](Self::new) replaces it.
+    /// Calls `commit` until each start is acknowledged or it has been taken out, and then releases
+    /// the partition. `commit` returns those that it has taken out. This ends when a later
+    /// [`new`](Self::new) replaces it.
     pub(crate) async fn run(mut self, commit: impl AsyncFn(&mut Vec<HeldStart>) -> Vec<HeldStart>) {
         while let Some(first) = self.reported.recv().await {
             let mut held = vec![first];
@@ -134,7 +136,8 @@ impl ConsumerHandle {
             Err(error @ GroupError::OffsetRefused { .. }) if !error.is_retriable() => {
                 self.fail_poll(error.into())
             }
-            // A rebalance, a recreation or a close makes the commit needless, or lets the next attempt succeed.
+            // A rebalance, a recreation or a close makes the commit needless, or lets the next
+            // attempt succeed.
             _ => {}
         }
         Vec::new()

@@ -13,11 +13,12 @@ use crate::message::{Committable, Place};
 use crate::status::Mode;
 
 impl ConsumerHandle {
-    /// Marks `record` and all earlier records of its partition as processed, like rdkafka's `store_offset_from_message`. The next
-    /// commit, automatic or manual, carries the offset after it. Requires `enable.auto.offset.store=false`. Sends no request and does
-    /// not allocate. The last call for a partition wins, so store its records in order. Once the last delivered record
-    /// is stored, commits also pass the transaction markers and aborted records after it, except under
-    /// [`ConsumerConfig::librdkafka`](crate::ConsumerConfig::librdkafka).
+    /// Marks `record` and all earlier records of its partition as processed, like rdkafka's
+    /// `store_offset_from_message`. The next commit, automatic or manual, carries the offset after
+    /// it. Requires `enable.auto.offset.store=false`. Sends no request and does not allocate. The
+    /// last call for a partition wins, so store its records in order. Once the last delivered
+    /// record is stored, commits also pass the transaction markers and aborted records after it,
+    /// except under [`ConsumerConfig::librdkafka`](crate::ConsumerConfig::librdkafka).
     ///
     /// ```no_run
     /// # async fn example(mut consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -30,15 +31,16 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`GroupError::NotAssigned`] if the member has released the partition since the record was delivered;
-    /// [`Error::OffsetBeyondPosition`]; [`Error::AutoOffsetStore`]; [`GroupError::NoGroup`]; [`Error::Closed`].
+    /// [`GroupError::NotAssigned`] if the member has released the partition since the record was
+    /// delivered; [`Error::OffsetBeyondPosition`]; [`Error::AutoOffsetStore`];
+    /// [`GroupError::NoGroup`]; [`Error::Closed`].
     pub fn store_offset(&self, record: &impl Committable) -> Result<()> {
         self.check_manual_store()?;
         self.store_record(record.place()).map(drop)
     }
 
-    /// Like [`store_offset`](Self::store_offset), without the record. `next_offset` is the offset of the last processed record
-    /// plus one.
+    /// Like [`store_offset`](Self::store_offset), without the record. `next_offset` is the offset
+    /// of the last processed record plus one.
     ///
     /// ```
     /// # use consumer_app::TopicPartition;
@@ -140,8 +142,8 @@ impl ConsumerHandle {
         next: CommittedOffset,
     ) -> Result<()> {
         let group = self.config.group_id().ok_or(GroupError::NoGroup)?;
-        // A listener may still store and commit the partitions that a close revokes. Partition streams cannot tell when that
-        // revocation begins, so they may store before it too.
+        // A listener may still store and commit the partitions that a close revokes. Partition
+        // streams cannot tell when that revocation begins, so they may store before it too.
         let is_draining = |state: &Arc<PartitionState>| {
             state.is_revoked()
                 || (self.ports.streams.is_in_use() && self.ports.status.mode() == Mode::Subscribed)

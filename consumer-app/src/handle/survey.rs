@@ -69,7 +69,8 @@ impl<'a> Survey<'a> {
         }
         let own = BTreeSet::from_iter(self.consumer.assignment());
         let others = || self.backlog.lock().select(|name, _| !own.contains(name));
-        // OffsetFetch would wait behind a classic member's JoinGroup request, and its timeout would abandon the join.
+        // OffsetFetch would wait behind a classic member's JoinGroup request, and its timeout would
+        // abandon the join.
         if others().is_empty() || self.consumer.are_commits_held().await {
             return Ok(());
         }
@@ -106,8 +107,8 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Reads the named topics from the cached metadata. With `unknown`, which has the partitions that ListOffsets has not found, it
-    /// also requests the topics of a pattern.
+    /// Reads the named topics from the cached metadata. With `unknown`, which has the partitions
+    /// that ListOffsets has not found, it also requests the topics of a pattern.
     async fn describe(
         &self,
         inputs: &Arc<Inputs>,
@@ -145,7 +146,8 @@ impl<'a> Survey<'a> {
 
     /// The topics that match the pattern, including those with an error.
     async fn matching(&self, pattern: &str) -> Result<Outlines> {
-        // Only the broker can evaluate a pattern that is invalid in Rust, so its topics are known only from the assignment.
+        // Only the broker can evaluate a pattern that is invalid in Rust, so its topics are known
+        // only from the assignment.
         let Ok(pattern) = Regex::new(&format!("^(?:{pattern})$")) else {
             return Ok(Outlines::new());
         };
@@ -162,7 +164,8 @@ impl<'a> Survey<'a> {
         Ok(matching.collect())
     }
 
-    /// Applies each offset as it arrives, so that a partition without a leader does not delay the others.
+    /// Applies each offset as it arrives, so that a partition without a leader does not delay the
+    /// others.
     async fn look_up(&self, mut wanted: Vec<TopicPartition>, spec: OffsetSpec) -> Result<()> {
         while !wanted.is_empty() {
             let found = self.consumer.available_offsets(&wanted, spec).await?;

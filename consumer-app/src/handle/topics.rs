@@ -13,8 +13,8 @@ use super::ConsumerHandle;
 use crate::error::{Error, Result};
 
 impl ConsumerHandle {
-    /// Returns the partitions of any topic. Retries a few times for an unknown topic, which may be new. With
-    /// `allow.auto.create.topics`, the broker may create it.
+    /// Returns the partitions of any topic. Retries a few times for an unknown topic, which may be
+    /// new. With `allow.auto.create.topics`, the broker may create it.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -24,7 +24,8 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`] with the broker's error, within `default.api.timeout.ms`; [`Error::Unreachable`].
+    /// [`Error::UnknownTopic`] with the broker's error, within `default.api.timeout.ms`;
+    /// [`Error::Unreachable`].
     pub fn partitions_for(
         &self,
         topic: &str,
@@ -53,7 +54,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// Requests all topics that the client may describe, within `default.api.timeout.ms`; Java's `listTopics`. Not cached.
+    /// Requests all topics that the client may describe, within `default.api.timeout.ms`; Java's
+    /// `listTopics`. Not cached.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {

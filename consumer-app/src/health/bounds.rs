@@ -61,12 +61,14 @@ fn given_up(route: &str, recent: GivenUp) -> Problem {
     Problem::new(ProblemKind::RecordsGivenUp, Degraded, message)
 }
 
-/// A busy key fills the memory in any backlog, so that counts only once its records are old, or the first one does not finish.
+/// A busy key fills the memory in any backlog, so that counts only once its records are old, or the
+/// first one does not finish.
 fn blocks_other_keys(oldest: &Unfinished) -> bool {
     oldest.bounds.is_blocked_by_keys && (oldest.age >= STALL || oldest.oldest_for >= 2 * GRACE)
 }
 
-/// Whether full metadata keeps records from finishing, so that a lack of successes shows nothing about the handler.
+/// Whether full metadata keeps records from finishing, so that a lack of successes shows nothing
+/// about the handler.
 pub(super) fn holds_outputs(handlers: &HandlerReport) -> bool {
     is_transactional(handlers) && with_full_metadata(handlers).is_some()
 }

@@ -1,6 +1,8 @@
-//! `ready.when.caught.up`: readiness waits, once, until the backlog of the start is processed. No clock, no I/O.
+//! `ready.when.caught.up`: readiness waits, once, until the backlog of the start is processed. No
+//! clock, no I/O.
 //!
-//! The consumer must reach the log end that the first check saw, because a busy partition is rarely at its current end.
+//! The consumer must reach the log end that the first check saw, because a busy partition is rarely
+//! at its current end.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,12 +15,14 @@ use super::reports::Reports;
 use super::{Problem, ProblemKind};
 use crate::backlog::{END, open_transaction};
 
-/// A joining member has no partitions until the others have handed them over. One that stays without is a standby.
+/// A joining member has no partitions until the others have handed them over. One that stays
+/// without is a standby.
 const STANDBY_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct CatchUp {
-    /// Each partition's end at the first check that knew it. A busy partition is rarely at its current end when a probe arrives.
+    /// Each partition's end at the first check that knew it. A busy partition is rarely at its
+    /// current end when a probe arrives.
     targets: BTreeMap<TopicPartition, i64>,
     stage: Stage,
 }
@@ -138,8 +142,8 @@ impl CatchUp {
     }
 }
 
-/// The time since the member's last revocation, or else since its first join. A classic rebalance reports an empty assignment to every
-/// member, which must not restart the wait.
+/// The time since the member's last revocation, or else since its first join. A classic rebalance
+/// reports an empty assignment to every member, which must not restart the wait.
 fn time_without_partitions(reports: &Reports) -> Duration {
     let since = reports.group.as_ref().and_then(|group| {
         let latest = group.changes.iter().find(|change| change.count > 0);

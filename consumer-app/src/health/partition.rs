@@ -13,11 +13,13 @@ use serde::{Serialize, Serializer};
 use super::reports::{GRACE, Reports, lasting};
 use crate::reports::{STALL, Unfinished};
 
-/// A partition whose latest failed fetch is older is no longer being retried, or its broker is reported as silent.
+/// A partition whose latest failed fetch is older is no longer being retried, or its broker is
+/// reported as silent.
 const RECENT: Duration = Duration::from_secs(10);
 
-/// An assigned partition. The log's offsets are those of the last Fetch response. While the partition is paused or waits for
-/// memory, its end is looked up every `lag.refresh.interval.ms`. Unknown values are `None`.
+/// An assigned partition. The log's offsets are those of the last Fetch response. While the
+/// partition is paused or waits for memory, its end is looked up every `lag.refresh.interval.ms`.
+/// Unknown values are `None`.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct PartitionSnapshot {
@@ -33,8 +35,8 @@ pub struct PartitionSnapshot {
     pub broker: Option<i32>,
     /// The last offset that this consumer committed since the partition was assigned.
     pub committed: Option<i64>,
-    /// The lowest offset that a [processor](crate::processor) has received and not finished. In a share group, a stuck record
-    /// takes precedence.
+    /// The lowest offset that a [processor](crate::processor) has received and not finished. In a
+    /// share group, a stuck record takes precedence.
     pub oldest_unfinished: Option<i64>,
     /// The next offset to deliver.
     pub position: Option<i64>,
@@ -48,15 +50,17 @@ pub struct PartitionSnapshot {
     pub high_watermark: Option<i64>,
     /// Offsets from the position to the end of the log for this isolation level.
     pub lag: Option<i64>,
-    /// Offsets from the group's committed offset, also an earlier owner's, to that end: what the group's lag monitors show. It
-    /// includes the records that are being processed, and those after a stuck one. Until the group has an offset, and after a
-    /// seek back, it counts from the first uncommitted record. `None` without a group.
+    /// Offsets from the group's committed offset, also an earlier owner's, to that end: what the
+    /// group's lag monitors show. It includes the records that are being processed, and those after
+    /// a stuck one. Until the group has an offset, and after a seek back, it counts from the first
+    /// uncommitted record. `None` without a group.
     pub committed_lag: Option<i64>,
     /// The age in seconds of the next unprocessed record, by its timestamp; 0 when there is none.
     ///
-    /// In a processor, that is the lowest unfinished record. In a poll loop, the records of one poll all count as being
-    /// as old as the first. If the record is not fetched yet, or has a missing or future timestamp, its age counts from
-    /// the first snapshot or scrape that found it waiting.
+    /// In a processor, that is the lowest unfinished record. In a poll loop, the records of one
+    /// poll all count as being as old as the first. If the record is not fetched yet, or has a
+    /// missing or future timestamp, its age counts from the first snapshot or scrape that found it
+    /// waiting.
     pub lag_seconds: Option<f64>,
     /// Bytes that are prefetched.
     pub buffered_bytes: u64,
@@ -86,8 +90,9 @@ pub enum PartitionStatus {
     OpenTransaction,
     /// The partition waits for handlers that are busy with other records.
     HandlersBusy,
-    /// The record at [`oldest_unfinished`](PartitionSnapshot::oldest_unfinished) has blocked commits for 30 s, or the partition's
-    /// [stream](crate::PartitionStream) has made no progress for as long.
+    /// The record at [`oldest_unfinished`](PartitionSnapshot::oldest_unfinished) has blocked
+    /// commits for 30 s, or the partition's [stream](crate::PartitionStream) has made no progress
+    /// for as long.
     HandlerStuck,
     /// Metadata names no leader.
     NoLeader,
@@ -275,7 +280,8 @@ struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    /// A cause precedes its symptoms: a stuck handler pauses the partition, and an application that does not poll fills the budget.
+    /// A cause precedes its symptoms: a stuck handler pauses the partition, and an application that
+    /// does not poll fills the budget.
     fn diagnose(&self) -> Diagnosis {
         self.unfinished
             .and_then(Unfinished::halt)
@@ -286,7 +292,8 @@ impl Evidence<'_> {
             .unwrap_or_else(|| self.flow())
     }
 
-    /// A fault comes first, because it may be what keeps the replacement of a dropped stream from receiving records.
+    /// A fault comes first, because it may be what keeps the replacement of a dropped stream from
+    /// receiving records.
     fn stuck_stream(&self) -> Option<Diagnosis> {
         let stuck = self.reports.stuck_streams.get(self.state.name());
         // The stream may have advanced since the driver's latest review.
@@ -353,7 +360,8 @@ impl Evidence<'_> {
         })
     }
 
-    /// Diagnoses a series of failures in which no single broker or error lasts long enough to be a [`fault`](Self::fault).
+    /// Diagnoses a series of failures in which no single broker or error lasts long enough to be a
+    /// [`fault`](Self::fault).
     fn changing_faults(&self) -> Option<Diagnosis> {
         let failures = self.fetch.failures?;
         let age = |at| self.reports.now.saturating_duration_since(at);

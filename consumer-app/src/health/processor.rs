@@ -30,7 +30,8 @@ pub(crate) enum ErrorText {
     Shown,
 }
 
-/// The work of a [processor](crate::processor). Its counts are those of [`ProcessorMetrics`](crate::processor::ProcessorMetrics).
+/// The work of a [processor](crate::processor). Its counts are those of
+/// [`ProcessorMetrics`](crate::processor::ProcessorMetrics).
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct ProcessorSnapshot {
@@ -85,8 +86,8 @@ pub struct RouteSnapshot {
     pub is_breaker_open: bool,
 }
 
-/// The lowest unfinished record of a partition, if it is stuck or a call for it has failed. In a share group, a stuck record takes
-/// precedence.
+/// The lowest unfinished record of a partition, if it is stuck or a call for it has failed. In a
+/// share group, a stuck record takes precedence.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct BlockingRecord {
@@ -103,7 +104,8 @@ pub struct BlockingRecord {
     pub is_stuck: bool,
     /// Whether a call for it has failed.
     pub has_failed: bool,
-    /// The error of that call. It may quote the record, so only an inspector with `show_handler_errors` includes it.
+    /// The error of that call. It may quote the record, so only an inspector with
+    /// `show_handler_errors` includes it.
     pub last_error: Option<String>,
 }
 
@@ -294,9 +296,10 @@ fn failing_writes(handlers: &HandlerReport) -> Option<Problem> {
     })
 }
 
-/// Reports a few slow aborts in a row, which reach neither the limit on their number nor that on one transaction's time. It also
-/// reports a slow transaction that prolongs a stall which has begun for another reason. A commit whose confirmation came late has
-/// not interrupted the stall that readers see, so that delay counts too.
+/// Reports a few slow aborts in a row, which reach neither the limit on their number nor that on
+/// one transaction's time. It also reports a slow transaction that prolongs a stall which has begun
+/// for another reason. A commit whose confirmation came late has not interrupted the stall that
+/// readers see, so that delay counts too.
 fn no_commit(reports: &Reports, transactions: &TransactionMetrics) -> Option<Problem> {
     let mut still = reports.standing_still.iter();
     let is_stalled = still.any(|name| reports.handlers.unfinished.contains_key(name));

@@ -25,7 +25,8 @@ const fn kind_of(error: Option<&ProduceError>) -> ProblemKind {
 }
 
 impl Health {
-    /// A problem of one partition or broker leaves the others working, so it only degrades the health.
+    /// A problem of one partition or broker leaves the others working, so it only degrades the
+    /// health.
     pub(crate) fn of_producer(status: Status) -> Self {
         if let Some(error) = status.fatal_error {
             return Self::down(ProblemKind::TransactionsStalled, error);

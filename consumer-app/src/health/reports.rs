@@ -47,7 +47,8 @@ pub(super) struct Reports {
     pub(super) catching_up: Option<Problem>,
     pub(super) job_wait: Option<(String, Instant)>,
     pub(super) transactions: TransactionTimes,
-    /// The partitions that have work left, and have not advanced for [`STALL`](crate::reports::STALL).
+    /// The partitions that have work left, and have not advanced for
+    /// [`STALL`](crate::reports::STALL).
     pub(super) standing_still: BTreeSet<TopicPartition>,
 }
 
@@ -86,7 +87,8 @@ impl Reports {
             .map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
         let buffer = buffer.map_err(|_| status.gone())?;
         let read_limit = read_limit(config);
-        // This precedes the processor's report, or a record that arrives between the two would count as handled.
+        // This precedes the processor's report, or a record that arrives between the two would
+        // count as handled.
         let progress = (config.ready_when_caught_up() && !history.has_caught_up())
             .then(|| Progress::of_all(&buffer, read_limit));
         let mut reports = Self {

@@ -1,4 +1,5 @@
-//! `ready.when.caught.up` in a group: follows the partitions of the subscription that are not assigned to this member.
+//! `ready.when.caught.up` in a group: follows the partitions of the subscription that are not
+//! assigned to this member.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,8 +10,9 @@ use super::reports::Reports;
 use crate::config::ConsumerConfig;
 use crate::facade::Ports;
 
-/// An application that chooses its own commits may make none, so it waits for them only this long. A crashed member's partitions are
-/// reassigned by then: this is the default `group.consumer.max.session.timeout.ms`, and the time for a handover.
+/// An application that chooses its own commits may make none, so it waits for them only this long.
+/// A crashed member's partitions are reassigned by then: this is the default
+/// `group.consumer.max.session.timeout.ms`, and the time for a handover.
 const MANUAL_COMMIT_WAIT: Duration = Duration::from_secs(75);
 
 /// Why the member is not ready even if its assigned partitions have caught up.

@@ -1,4 +1,5 @@
-//! The diagnosis of a share consumer. Its responses carry no log offsets, so positions and lag are unknown.
+//! The diagnosis of a share consumer. Its responses carry no log offsets, so positions and lag are
+//! unknown.
 
 use std::time::Duration;
 

@@ -13,8 +13,8 @@ use super::{ErrorText, Health, History, PartitionSnapshot, ProcessorSnapshot, sh
 use crate::config::ConsumerConfig;
 use crate::facade::Ports;
 
-/// The state of a consumer at one moment. It contains no credentials and no record contents. Durations are serialised in
-/// milliseconds, under the field's name plus `_ms`.
+/// The state of a consumer at one moment. It contains no credentials and no record contents.
+/// Durations are serialised in milliseconds, under the field's name plus `_ms`.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct Snapshot {
@@ -28,7 +28,8 @@ pub struct Snapshot {
     pub bytes_consumed: u64,
     /// The sum of the known lags of the partitions.
     pub lag: i64,
-    /// The sum of their committed lags. Without a group, a partition counts from its first unprocessed record.
+    /// The sum of their committed lags. Without a group, a partition counts from its first
+    /// unprocessed record.
     pub committed_lag: i64,
     /// The time that the application has gone without polling; zero during a poll.
     #[serde(rename = "poll_idle_ms", serialize_with = "millis")]

@@ -1,7 +1,9 @@
-//! Finds the partitions that have not advanced for [`STALL`], by comparing health checks. No clock, no I/O.
+//! Finds the partitions that have not advanced for [`STALL`], by comparing health checks. No clock,
+//! no I/O.
 //!
-//! Each kind of failure has its own grace period, so a stall that passes from one to the next could stay unreported. A standstill
-//! shortens those periods. It is no problem by itself, because a quota or a busy poll loop causes one too.
+//! Each kind of failure has its own grace period, so a stall that passes from one to the next could
+//! stay unreported. A standstill shortens those periods. It is no problem by itself, because a
+//! quota or a busy poll loop causes one too.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -31,7 +33,8 @@ struct Standstill {
 pub(super) struct Standstills(BTreeMap<TopicPartition, Standstill>);
 
 impl Standstills {
-    /// Adds the partitions that stand still to the reports, and marks the records that prolong a standstill as stuck.
+    /// Adds the partitions that stand still to the reports, and marks the records that prolong a
+    /// standstill as stuck.
     pub(super) fn check(&mut self, reports: &mut Reports) {
         self.follow(reports);
         for (name, standstill) in &self.0 {
@@ -57,7 +60,8 @@ impl Standstills {
             };
             let due = match intent {
                 None => due.or(Some(earliest.max(since + STALL))),
-                // A wait behind a call that hangs looks like queueing at first, so its time must not be forgotten.
+                // A wait behind a call that hangs looks like queueing at first, so its time must
+                // not be forgotten.
                 Some(Intent::Turn) => None,
                 Some(_) => return,
             };
@@ -83,7 +87,8 @@ impl Standstills {
         }
         for partition in reports.share.iter().flat_map(|share| &share.partitions) {
             let record = reports.handlers.unfinished.get(&partition.name);
-            // A share member knows no lag. It may have work while it holds a record, or cannot fetch.
+            // A share member knows no lag. It may have work while it holds a record, or cannot
+            // fetch.
             if record.is_some() || !share::can_fetch(reports, partition) {
                 let offset = record.map(|record| record.offset);
                 let earlier = previous

@@ -46,7 +46,8 @@ pub struct Problem {
 
 /// The category of a consumer's problem.
 ///
-/// Trouble becomes a problem only after a grace period, so that reconnects and leader moves go unreported:
+/// Trouble becomes a problem only after a grace period, so that reconnects and leader moves go
+/// unreported:
 ///
 /// | trouble | is reported |
 /// |---|---|
@@ -57,9 +58,9 @@ pub struct Problem {
 /// | a fetch fails for a partition that has already made no progress during 30 s of health checks | at once |
 /// | a record or a transaction is unfinished in such a partition | once it is 5 s old |
 ///
-/// Failures are observed on the consumer's own requests. While nothing is fetched, an outage shows only when a
-/// heartbeat, a lookup or a metadata refresh fails. The health does not repeat the error that has stopped a processor,
-/// because that may quote a record.
+/// Failures are observed on the consumer's own requests. While nothing is fetched, an outage shows
+/// only when a heartbeat, a lookup or a metadata refresh fails. The health does not repeat the
+/// error that has stopped a processor, because that may quote a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -92,7 +93,8 @@ pub enum ProblemKind {
     PartitionsStalled,
     /// Records that the application holds use all of `buffer.memory`.
     MemoryHeld,
-    /// A broker has recently throttled a ShareFetch and discarded its records, so the share consumer has slowed down.
+    /// A broker has recently throttled a ShareFetch and discarded its records, so the share
+    /// consumer has slowed down.
     ShareFetchThrottled,
     /// The processor has not started yet.
     Starting,
@@ -104,33 +106,40 @@ pub enum ProblemKind {
     BreakerOpen,
     /// An exactly-once processor's transactions keep being aborted.
     TransactionsAborting,
-    /// An exactly-once processor cannot obtain its producer id, has attempted transactions for 30 s without a commit, or has outputs for
-    /// an unavailable partition.
+    /// An exactly-once processor cannot obtain its producer id, has attempted transactions for 30 s
+    /// without a commit, or has outputs for an unavailable partition.
     TransactionsStalled,
-    /// A job with `until_end` has made no progress for 20 s, because it waits for another member, a topic or an open transaction.
+    /// A job with `until_end` has made no progress for 20 s, because it waits for another member, a
+    /// topic or an open transaction.
     WaitingForEnd,
-    /// A rebalance has lasted for 30 s, because it waits for another member, or for this member to hand over or take
-    /// over partitions. If a slow poll loop delays a rebalance, only the waiting members report this.
+    /// A rebalance has lasted for 30 s, because it waits for another member, or for this member to
+    /// hand over or take over partitions. If a slow poll loop delays a rebalance, only the waiting
+    /// members report this.
     Rebalancing,
     /// A processor has a stuck record while its outputs or dead letters are being retried.
     WritesFailing,
-    /// A share session has kept failing for 20 s, although it works in between. Each failure can spend delivery attempts.
+    /// A share session has kept failing for 20 s, although it works in between. Each failure can
+    /// spend delivery attempts.
     ShareSessionsFailing,
-    /// The adaptive concurrency of the processor or of one of its routes has stayed at 1 for 5 s, or has missed its call time for that
-    /// long although a lower limit was tried.
+    /// The adaptive concurrency of the processor or of one of its routes has stayed at 1 for 5 s,
+    /// or has missed its call time for that long although a lower limit was tried.
     ConcurrencyAtMinimum,
-    /// The processor's handler has reported an outage for 30 s, and no record has succeeded meanwhile.
+    /// The processor's handler has reported an outage for 30 s, and no record has succeeded
+    /// meanwhile.
     HandlerOutage,
-    /// At least a twentieth of the processor's recent records were skipped or became dead letters, and at least three
-    /// within 20 s. It is also reported if `give_up_when_full` has given a record up.
+    /// At least a twentieth of the processor's recent records were skipped or became dead letters,
+    /// and at least three within 20 s. It is also reported if `give_up_when_full` has given a
+    /// record up.
     RecordsGivenUp,
-    /// A partition's commit metadata cannot list all finished records. A restart repeats them; under exactly-once, their outputs wait.
+    /// A partition's commit metadata cannot list all finished records. A restart repeats them;
+    /// under exactly-once, their outputs wait.
     CommitMetadataFull,
-    /// Records that have waited 30 s for their keys fill a partition's memory, so its other keys wait although slots are free.
+    /// Records that have waited 30 s for their keys fill a partition's memory, so its other keys
+    /// wait although slots are free.
     PartitionMemoryFull,
-    /// Calls that fail or time out have used more than half of the slots of the processor or of one of its routes for
-    /// 5 s. A call that hangs counts once it has timed out, so the problem begins and ends about one `handler_timeout`
-    /// late.
+    /// Calls that fail or time out have used more than half of the slots of the processor or of one
+    /// of its routes for 5 s. A call that hangs counts once it has timed out, so the problem begins
+    /// and ends about one `handler_timeout` late.
     FailingCalls,
 }
 
@@ -162,7 +171,8 @@ impl Health {
         Self::new(vec![Problem::new(kind, HealthStatus::Down, message)])
     }
 
-    /// For a liveness probe: false if the process should be restarted. A broker outage does not make it false.
+    /// For a liveness probe: false if the process should be restarted. A broker outage does not
+    /// make it false.
     pub fn is_live(&self) -> bool {
         self.status < HealthStatus::Down
     }

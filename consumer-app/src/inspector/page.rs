@@ -1,4 +1,5 @@
-//! The page: one constant document. Its content security policy permits only its own script and style sheet.
+//! The page: one constant document. Its content security policy permits only its own script and
+//! style sheet.
 
 use std::sync::LazyLock;
 

@@ -1,5 +1,6 @@
-//! The Prometheus text format. Each scrape is rendered from a snapshot rather than a recorder, so the series of a revoked partition
-//! end at once. Names are those that `MetricsExporter` yields with `metrics-exporter-prometheus`.
+//! The Prometheus text format. Each scrape is rendered from a snapshot rather than a recorder, so
+//! the series of a revoked partition end at once. Names are those that `MetricsExporter` yields
+//! with `metrics-exporter-prometheus`.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
@@ -14,7 +15,8 @@ pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8"
 
 pub(super) struct Exposition<'a> {
     client_id: &'a str,
-    /// The lines of each metric, by group and name. They must be adjacent, even if the metric has several scopes.
+    /// The lines of each metric, by group and name. They must be adjacent, even if the metric has
+    /// several scopes.
     families: BTreeMap<(&'static str, &'static str), Family>,
 }
 
@@ -230,8 +232,8 @@ impl Family {
     }
 }
 
-/// A metric's description. If the consumer's series shares its name with those of topics or partitions, a sum over all of them
-/// counts twice, so the text names the selectors.
+/// A metric's description. If the consumer's series shares its name with those of topics or
+/// partitions, a sum over all of them counts twice, so the text names the selectors.
 struct Help(&'static MetricDefinition);
 
 impl Display for Help {

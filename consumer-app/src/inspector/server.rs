@@ -60,7 +60,8 @@ impl InspectorServer {
     }
 }
 
-/// Any web site can resolve its own name to 127.0.0.1, and would then be allowed to read the responses.
+/// Any web site can resolve its own name to 127.0.0.1, and would then be allowed to read the
+/// responses.
 async fn reject_foreign_host(request: Request) -> Result<Request, (StatusCode, &'static str)> {
     if request.headers().get(header::HOST).is_none_or(is_local) {
         Ok(request)

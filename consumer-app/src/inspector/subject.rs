@@ -10,8 +10,8 @@ use crate::health::{Health, ProblemKind};
 use crate::processor::{ProcessorHandle, ProcessorMetrics};
 use crate::{ConsumerHandle, Error};
 
-/// The time after which the actors count as unresponsive. It expires only if application code, such as an assignor,
-/// blocks their thread.
+/// The time after which the actors count as unresponsive. It expires only if application code, such
+/// as an assignor, blocks their thread.
 pub(super) const ACTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]

@@ -17,9 +17,10 @@ pub struct MessageBuilder {
 }
 
 impl Message {
-    /// Starts a message of `record`: a value, a pair of key and value, or a [`ProducerRecord`] with headers and a timestamp.
-    /// It defaults to offset 0 of partition 0, with timestamp 0. No consumer has delivered it, so storing or committing it fails
-    /// with [`GroupError::NotAssigned`](crate::GroupError::NotAssigned).
+    /// Starts a message of `record`: a value, a pair of key and value, or a [`ProducerRecord`] with
+    /// headers and a timestamp. It defaults to offset 0 of partition 0, with timestamp 0. No
+    /// consumer has delivered it, so storing or committing it fails with
+    /// [`GroupError::NotAssigned`](crate::GroupError::NotAssigned).
     ///
     /// Requires the feature `test-util`.
     ///
@@ -57,7 +58,8 @@ impl MessageBuilder {
     /// Returns the message.
     ///
     /// # Panics
-    /// If no consumer could deliver it: the partition or the offset is negative, or the offset is `i64::MAX`.
+    /// If no consumer could deliver it: the partition or the offset is negative, or the offset is
+    /// `i64::MAX`.
     pub fn build(self) -> Message {
         let (partition, record) = self.into_parts();
         Message {

@@ -1,6 +1,7 @@
 //! Exports the metrics through the `metrics` crate, to any of its exporters.
 //!
-//! That facade has exporters for most systems, whereas `prometheus-client` would allow only one format.
+//! That facade has exporters for most systems, whereas `prometheus-client` would allow only one
+//! format.
 
 use std::collections::HashMap;
 
@@ -11,29 +12,30 @@ use super::{MetricDefinition, MetricKind, MetricValue, Metrics, all_definitions}
 const METADATA: Metadata<'static> =
     Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
 
-/// Exports snapshots to the recorder of the [`metrics`](https://docs.rs/metrics/0.24) crate, version 0.24.
+/// Exports snapshots to the recorder of the [`metrics`](https://docs.rs/metrics/0.24) crate,
+/// version 0.24.
 ///
 /// Requires the feature `metrics`.
 ///
-/// The exporter must use the same version, as `metrics-exporter-prometheus` 0.18 does. A recorder of another version receives
-/// nothing.
+/// The exporter must use the same version, as `metrics-exporter-prometheus` 0.18 does. A recorder
+/// of another version receives nothing.
 ///
-/// Names are `kafka.<group>.<name>`, and tags become labels. A recorder keeps a gauge's last value, so stale gauges, such as the
-/// lag of a revoked partition, are set to NaN.
+/// Names are `kafka.<group>.<name>`, and tags become labels. A recorder keeps a gauge's last value,
+/// so stale gauges, such as the lag of a revoked partition, are set to NaN.
 ///
-/// The `metrics` crate cannot remove a series. A recorder's idle timeout, such as `PrometheusBuilder::idle_timeout`,
-/// drops those gauges.
+/// The `metrics` crate cannot remove a series. A recorder's idle timeout, such as
+/// `PrometheusBuilder::idle_timeout`, drops those gauges.
 ///
-/// Counters increase by the difference between snapshots, so a replacement consumer continues them. Use one exporter for the
-/// lifetime of each consumer.
+/// Counters increase by the difference between snapshots, so a replacement consumer continues them.
+/// Use one exporter for the lifetime of each consumer.
 ///
 /// [`ConsumerHandle::export_metrics`](crate::ConsumerHandle::export_metrics) exports periodically.
 #[derive(Default)]
 pub struct MetricsExporter {
     /// The gauges that had a value in the previous snapshot.
     gauges: HashMap<Key, Gauge>,
-    /// Each counter's total in the previous snapshot. Only differences are added, because several consumers may share a
-    /// counter.
+    /// Each counter's total in the previous snapshot. Only differences are added, because several
+    /// consumers may share a counter.
     counted: HashMap<Key, u64>,
 }
 
@@ -72,9 +74,11 @@ impl MetricsExporter {
                 match value.definition.kind() {
                     MetricKind::Counter => {
                         let counter = recorder.register_counter(&key, &METADATA);
-                        // The `metrics` crate's counters are integers, so times are rounded down to whole units.
+                        // The `metrics` crate's counters are integers, so times are rounded down to
+                        // whole units.
                         let total = value.value as u64;
-                        // A lower total means that the topic expired and was assigned again between two snapshots.
+                        // A lower total means that the topic expired and was assigned again between
+                        // two snapshots.
                         let before = counted.get(&key).copied().filter(|before| *before <= total);
                         counter.increment(total - before.unwrap_or(0));
                         self.counted.insert(key, total);

@@ -21,8 +21,9 @@ use crate::facade::{Ports, read_limit};
 use crate::health::Ages;
 use crate::reports::Registry;
 
-/// A snapshot of a consumer's metrics; [`iter`](Self::iter) yields them under the Java client's names. Totals cover the
-/// consumer's lifetime, and *recent* values the last 30 to 60 s, as in Java.
+/// A snapshot of a consumer's metrics; [`iter`](Self::iter) yields them under the Java client's
+/// names. Totals cover the consumer's lifetime, and *recent* values the last 30 to 60 s, as in
+/// Java.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Metrics {
@@ -54,8 +55,8 @@ pub struct Metrics {
     pub budget_depleted: Duration,
     /// Time that a fetch session was idle because a partition had reached its prefetch limit.
     pub credit_depleted: Duration,
-    /// Fetchable partitions without a request for `2 * fetch.max.wait.ms + request.timeout.ms`. Any value but 0 is a client bug,
-    /// and logs a warning.
+    /// Fetchable partitions without a request for `2 * fetch.max.wait.ms + request.timeout.ms`. Any
+    /// value but 0 is a client bug, and logs a warning.
     pub unasked_partitions: usize,
     /// Messages delivered to the buffer, planner and session actors.
     pub messages: u64,
@@ -65,14 +66,15 @@ pub struct Metrics {
     pub paused_fetches_dropped: u64,
     /// Responses read although `buffer.memory` was full.
     pub overdrawn_replies: u64,
-    /// The delivered records and bytes, by topic. A topic is removed one minute after its last partition is unassigned;
-    /// it still counts in the consumer's totals.
+    /// The delivered records and bytes, by topic. A topic is removed one minute after its last
+    /// partition is unassigned; it still counts in the consumer's totals.
     pub topics: BTreeMap<Arc<str>, ConsumedCounts>,
     /// Progress in each assigned partition.
     pub partitions: BTreeMap<TopicPartition, PartitionMetrics>,
     /// The connections and the traffic to all brokers and bootstrap addresses.
     pub network: NetworkMetrics,
-    /// The connections and the traffic to each broker that the consumer has connected to, by node id.
+    /// The connections and the traffic to each broker that the consumer has connected to, by node
+    /// id.
     pub nodes: BTreeMap<i32, NetworkMetrics>,
     /// Poll timing.
     pub polls: PollMetrics,
@@ -80,7 +82,8 @@ pub struct Metrics {
     pub listener: ListenerMetrics,
     /// Group metrics; `None` outside a consumer group.
     pub group: Option<GroupCounts>,
-    /// Acknowledgements and locks; `None` outside a share group. In one, the fetch metrics count ShareFetch requests.
+    /// Acknowledgements and locks; `None` outside a share group. In one, the fetch metrics count
+    /// ShareFetch requests.
     pub share: Option<ShareMetrics>,
     /// The sum over the topics that were removed from `topics`.
     expired: Portion,
@@ -90,10 +93,12 @@ pub struct Metrics {
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct PartitionMetrics {
-    /// Offsets from the position to the log end for this isolation level, at least 0. `None` while either is unknown.
+    /// Offsets from the position to the log end for this isolation level, at least 0. `None` while
+    /// either is unknown.
     pub lag: Option<i64>,
-    /// Offsets from the group's committed offset to that end, at least 0. Until the group has an offset, and after a seek
-    /// back, it counts from the first uncommitted record. `None` without a group, and while either is unknown.
+    /// Offsets from the group's committed offset to that end, at least 0. Until the group has an
+    /// offset, and after a seek back, it counts from the first uncommitted record. `None` without a
+    /// group, and while either is unknown.
     pub committed_lag: Option<i64>,
     /// The age in seconds of the next unprocessed record, by its timestamp; 0 when there is none.
     pub lag_seconds: Option<f64>,
@@ -304,8 +309,8 @@ impl Metrics {
         self.total(|total| total.bytes)
     }
 
-    /// Bytes received, including those still buffered, per byte of batches consumed, both before decompression. A ratio of 1
-    /// means no wasted fetches. `None` until a batch is consumed.
+    /// Bytes received, including those still buffered, per byte of batches consumed, both before
+    /// decompression. A ratio of 1 means no wasted fetches. `None` until a batch is consumed.
     pub fn fetched_per_byte_consumed(&self) -> Option<f64> {
         let used = self.total(|total| total.fetched_bytes) as f64;
         (used > 0.0).then(|| self.bytes_received as f64 / used)

@@ -1,5 +1,5 @@
-//! The table that defines each metric's name, description and source. The documentation, the iterator and the export
-//! are derived from it.
+//! The table that defines each metric's name, description and source. The documentation, the
+//! iterator and the export are derived from it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -145,8 +145,8 @@ pub(super) fn all_definitions() -> impl Iterator<Item = &'static MetricDefinitio
 }
 
 impl Metrics {
-    /// Iterates over all known values of the fields except [`nodes`](Self::nodes), under the Java client's names where they
-    /// exist.
+    /// Iterates over all known values of the fields except [`nodes`](Self::nodes), under the Java
+    /// client's names where they exist.
     ///
     /// ```no_run
     /// # async fn example(consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -185,7 +185,8 @@ impl Metrics {
         self.iter().chain(self.iter_nodes())
     }
 
-    /// The value of a consumer-level metric; `None` if the name does not exist or the value is unknown.
+    /// The value of a consumer-level metric; `None` if the name does not exist or the value is
+    /// unknown.
     pub fn get(&self, group: &str, name: &str) -> Option<f64> {
         let named = |known: &&MetricDefinition| {
             known.name == name && known.group == group && known.scope() == MetricScope::Client

@@ -1,4 +1,5 @@
-//! One handler call: its start, its timeout and its cancellation. [`failure`] decides what follows an error.
+//! One handler call: its start, its timeout and its cancellation. [`failure`] decides what follows
+//! an error.
 //!
 //! A *worker* is a task that makes the calls of one *route*, which is a set of topics with one
 //! handler. A *slot* is the right to run one of the route's concurrent calls. While calls are very
@@ -334,7 +335,8 @@ impl Attempt {
                 return;
             }
             self.prepare_call();
-            // Each yield can move the work to another thread, which costs as much as many short calls.
+            // Each yield can move the work to another thread, which costs as much as many short
+            // calls.
             if !is_same_turn {
                 coop::consume_budget().await;
             }
@@ -427,7 +429,8 @@ impl Attempt {
         caught.unwrap_or_else(|payload| Some(Err(Failure::panicked(&*payload))))
     }
 
-    /// Completes when one of the call's partitions is cancelled, or an operator gives one of its records up.
+    /// Completes when one of the call's partitions is cancelled, or an operator gives one of its
+    /// records up.
     async fn interruption(&self) {
         let own = pin!(self.interruption_of(self.assignment()));
         let watch = |other| Box::pin(self.interruption_of(other));
@@ -446,7 +449,8 @@ impl Attempt {
             })
         };
         assignment.interruption(self.task, is_in_call).await;
-        // Cancelling a sink's write for a deleted topic would repeat the records of the other topics.
+        // Cancelling a sink's write for a deleted topic would repeat the records of the other
+        // topics.
         if assignment.is_deleted() && self.assignments().any(|one| !one.is_deleted()) {
             std::future::pending().await
         }

@@ -1,5 +1,5 @@
-//! The two ways in which a consumer group's finished records become final: plain commits and transactions. The functions here
-//! follow an assignment from its beginning to its end.
+//! The two ways in which a consumer group's finished records become final: plain commits and
+//! transactions. The functions here follow an assignment from its beginning to its end.
 //!
 //! A *job* is a processor that stops at the end of its topics. A *start position* is the offset
 //! that a reset to `latest` or `by_duration` has chosen, which must be committed before a record is

@@ -1,5 +1,5 @@
-//! The task that owns the consumer. It does not run on the application's runtime, so that even handlers that block cannot delay a
-//! poll or a commit.
+//! The task that owns the consumer. It does not run on the application's runtime, so that even
+//! handlers that block cannot delay a poll or a commit.
 //!
 //! A *drain* is the wait for running calls before the last commit. A *start position* is the offset
 //! that a reset to `latest` or `by_duration` has chosen, which must be committed before a record is

@@ -1,5 +1,6 @@
-//! The scheduler behind a lock, and the signals between the driver and the handlers. No application code runs under the lock.
-//! The producer's lock may be taken under it, but never the other way round.
+//! The scheduler behind a lock, and the signals between the driver and the handlers. No application
+//! code runs under the lock. The producer's lock may be taken under it, but never the other way
+//! round.
 //!
 //! The *driver* is the task that polls and commits, and its *intake* copies polled records into the
 //! scheduler. A *worker* is a task that calls a handler. A *route* is a set of topics with one
@@ -252,13 +253,14 @@ impl Shared {
         (0..self.settings.routes.len()).map(RouteId::new)
     }
 
-    /// Accesses the state, then wakes the tasks that a change concerns. A worker that takes a record thereby wakes the next one.
+    /// Accesses the state, then wakes the tasks that a change concerns. A worker that takes a
+    /// record thereby wakes the next one.
     pub(crate) fn with<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
         self.access(Wake::Startable, access)
     }
 
-    /// Like [`with`](Self::with), for an access that neither adds records nor starts a call. It wakes no second worker for work that
-    /// could already start.
+    /// Like [`with`](Self::with), for an access that neither adds records nor starts a call. It
+    /// wakes no second worker for work that could already start.
     pub(crate) fn with_quietly<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
         self.access(Wake::NewlyStartable, access)
     }

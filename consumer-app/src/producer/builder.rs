@@ -20,7 +20,8 @@ use crate::facade::Plan;
 use crate::producer_keys::warn_of_java_partitioners;
 use crate::{ArbiterHandle, ConsumerBuilder, ConsumerConfig, Error, Result};
 
-/// Configures and starts a [`Producer`]. It can be made from a [`ConsumerBuilder`], whose TLS and SASL settings it then has.
+/// Configures and starts a [`Producer`]. It can be made from a [`ConsumerBuilder`], whose TLS and
+/// SASL settings it then has.
 ///
 /// ```
 /// # use consumer_app::{ConsumerConfig, Producer};
@@ -59,8 +60,9 @@ impl ProducerBuilder {
         self.0.build_producer().await
     }
 
-    /// Like [`build`](Self::build), for a function that is not `async`. It waits only for the new thread to start, never
-    /// for the network. You can call it inside any runtime, or on a thread without one.
+    /// Like [`build`](Self::build), for a function that is not `async`. It waits only for the new
+    /// thread to start, never for the network. You can call it inside any runtime, or on a thread
+    /// without one.
     ///
     /// ```
     /// # use consumer_app::Producer;
@@ -151,7 +153,8 @@ impl Launch {
 
 /// # Start a producer
 impl ConsumerBuilder {
-    /// Starts a [`Producer`] on a thread of its own. It needs no group, and connects at its first record.
+    /// Starts a [`Producer`] on a thread of its own. It needs no group, and connects at its first
+    /// record.
     ///
     /// ```
     /// # async fn example(builder: consumer_app::ConsumerBuilder) -> consumer_app::Result<()> {
@@ -180,7 +183,8 @@ impl ConsumerBuilder {
             .map_err(|_| Error::Start("the arbiter has stopped".to_owned()))?
     }
 
-    /// Like [`build_producer`](Self::build_producer), in the current `LocalSet`. Tests on a paused clock use it.
+    /// Like [`build_producer`](Self::build_producer), in the current `LocalSet`. Tests on a paused
+    /// clock use it.
     ///
     /// # Errors
     /// The configuration is invalid, or there is no `LocalSet`.

@@ -11,7 +11,8 @@ use producer_actor::{Cause, FailedRecord, Failure, ProduceError};
 use super::{Outcome, Output};
 use crate::output::InvalidOutput;
 
-/// A record was not admitted, or not acknowledged. Its [`outcome`](Self::outcome) says whether it can be in the log.
+/// A record was not admitted, or not acknowledged. Its [`outcome`](Self::outcome) says whether it
+/// can be in the log.
 ///
 /// Its `Debug` form begins with its message, so `main` can return it.
 #[derive(Clone)]
@@ -41,16 +42,18 @@ pub(super) enum Reason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum SendErrorKind {
-    /// `buffer.memory` has no room for the record's partition, or the producer holds `queue.buffering.max.messages`
-    /// records. A send fails after `max.block.ms`, and `try_enqueue` at once.
+    /// `buffer.memory` has no room for the record's partition, or the producer holds
+    /// `queue.buffering.max.messages` records. A send fails after `max.block.ms`, and `try_enqueue`
+    /// at once.
     Full,
     /// `delivery.timeout.ms` has passed.
     TimedOut,
-    /// The record exceeds `max.request.size`, the memory, or a limit of the broker. Without compression, it also fails
-    /// the records of its partition that are waiting and at least as large.
+    /// The record exceeds `max.request.size`, the memory, or a limit of the broker. Without
+    /// compression, it also fails the records of its partition that are waiting and at least as
+    /// large.
     TooLarge,
-    /// The record's topic name, partition, timestamp or key is invalid, or it needs a transaction. A send to a
-    /// partition that does not exist fails after `max.block.ms`.
+    /// The record's topic name, partition, timestamp or key is invalid, or it needs a transaction.
+    /// A send to a partition that does not exist fails after `max.block.ms`.
     Invalid,
     /// The topic did not exist by the deadline.
     UnknownTopic,
@@ -118,8 +121,8 @@ impl SendError {
         self.write_error()?.code()
     }
 
-    /// Whether sending the record again may succeed without an operator's action. The [`outcome`](Self::outcome) says whether that
-    /// can write it twice.
+    /// Whether sending the record again may succeed without an operator's action. The
+    /// [`outcome`](Self::outcome) says whether that can write it twice.
     pub fn is_retriable(&self) -> bool {
         match self.kind() {
             SendErrorKind::Full | SendErrorKind::TimedOut => true,
@@ -147,9 +150,11 @@ impl SendError {
         }
     }
 
-    /// The record. Every error of a send or a receipt has it, unless the producer has panicked; [`FlushError::first`] does not.
+    /// The record. Every error of a send or a receipt has it, unless the producer has panicked;
+    /// [`FlushError::first`] does not.
     ///
-    /// Until then, the error of an admitted record can retain the record's whole batch, so do not keep many such errors for long.
+    /// Until then, the error of an admitted record can retain the record's whole batch, so do not
+    /// keep many such errors for long.
     pub fn into_output(self) -> Option<Output> {
         match self.record? {
             Record::Unadmitted(output) => Some(*output),

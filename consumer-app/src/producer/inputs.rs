@@ -1,4 +1,5 @@
-//! The offsets that a transaction commits, and the seeks that deliver its inputs again if it does not.
+//! The offsets that a transaction commits, and the seeks that deliver its inputs again if it does
+//! not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +17,9 @@ use crate::{ConsumerHandle, GroupMetadata, OffsetAndMetadata, Offsets, Records, 
 
 type InputOffsets = BTreeMap<TopicPartition, InputOffset>;
 
-/// Limits the lookup before a commit, which a dead producer's pending offsets would block until that transaction's timeout. At a
-/// round trip of 100 ms, it suffices to find the coordinator, connect and authenticate.
+/// Limits the lookup before a commit, which a dead producer's pending offsets would block until
+/// that transaction's timeout. At a round trip of 100 ms, it suffices to find the coordinator,
+/// connect and authenticate.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 const REVOKED: TransactionError = TransactionError::Aborted(AbortCause::Revoked);
@@ -113,7 +115,8 @@ impl Inputs {
                 claim: InputClaim::new(state, *epoch, first.unwrap_or(next.offset)),
                 next: next.offset,
             };
-            // An abort or a seek may have rewound the consumer since this poll. The commit would then pass the repeated inputs.
+            // An abort or a seek may have rewound the consumer since this poll. The commit would
+            // then pass the repeated inputs.
             let is_repeated = read.claim.is_superseded();
             let mut is_stale = is_repeated || state.position_after_rewinds() < Some(read.next);
             match self.reads.remove(state.name()) {
@@ -142,7 +145,8 @@ impl Inputs {
 
     pub(super) fn add_offsets(&mut self, member: GroupMetadata, offsets: Offsets) {
         self.check_group(&member.group_id);
-        // The oldest identity must still be valid, or the earlier offsets may belong to another member by now.
+        // The oldest identity must still be valid, or the earlier offsets may belong to another
+        // member by now.
         self.member.get_or_insert(member);
         self.offsets.extend(offsets.into_iter().map(|(name, next)| {
             (
@@ -158,8 +162,9 @@ impl Inputs {
         }
     }
 
-    /// Looks up the group's offsets that the transaction is not known to change, as after `assign_at` or a seek back. An unknown
-    /// outcome could not be decided without them. A loop that continues from its last commit needs no lookup.
+    /// Looks up the group's offsets that the transaction is not known to change, as after
+    /// `assign_at` or a seek back. An unknown outcome could not be decided without them. A loop
+    /// that continues from its last commit needs no lookup.
     pub(super) async fn look_up_earlier_offsets(&mut self) {
         let may_stay = |read: &Read| {
             read.state
@@ -189,7 +194,8 @@ impl Inputs {
             (None, Some(read)) => read.consumer.group_metadata().await.map_err(fatal)?,
             (None, None) => return Ok(None),
         };
-        // The identity was read first, so the coordinator rejects it if a partition moves after this check.
+        // The identity was read first, so the coordinator rejects it if a partition moves after
+        // this check.
         let is_unfenced = member.generation_id < 0
             && self
                 .reads
@@ -209,8 +215,8 @@ impl Inputs {
         }
     }
 
-    /// Decides an unknown outcome, and leaves the consumer at the first input that is not committed. Returns the error for a
-    /// partial commit.
+    /// Decides an unknown outcome, and leaves the consumer at the first input that is not
+    /// committed. Returns the error for a partial commit.
     pub(super) async fn resolve(
         &mut self,
         verdict: impl Future<Output = Verdict>,
@@ -248,8 +254,8 @@ impl Inputs {
         })
     }
 
-    /// Looks up the group's offsets of the selected inputs. It omits revoked partitions, which another member may have committed.
-    /// Returns `None` after a permanent error.
+    /// Looks up the group's offsets of the selected inputs. It omits revoked partitions, which
+    /// another member may have committed. Returns `None` after a permanent error.
     async fn stable_offsets(&self, is_wanted: impl Fn(&Read) -> bool) -> Option<Offsets> {
         let wanted = || {
             self.reads
@@ -275,7 +281,8 @@ impl Inputs {
         Some(Offsets::new())
     }
 
-    /// The seeks take effect before the next poll, also if the future is dropped. One fails only for a partition that has gone.
+    /// The seeks take effect before the next poll, also if the future is dropped. One fails only
+    /// for a partition that has gone.
     pub(super) fn rewind(&mut self) -> impl Future<Output = ()> + use<> {
         let reads = std::mem::take(&mut self.reads)
             .into_values()

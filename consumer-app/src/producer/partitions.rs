@@ -10,9 +10,11 @@ use crate::topic_name::check_subscribed_name;
 use crate::{Error, Result};
 
 impl Producer {
-    /// Returns the partitions of a topic; Java's `partitionsFor`. Each call sends a request, so it also tests the connection.
+    /// Returns the partitions of a topic; Java's `partitionsFor`. Each call sends a request, so it
+    /// also tests the connection.
     ///
-    /// Like a send, it lets the broker create a missing topic, unless `allow.auto.create.topics` is `false`.
+    /// Like a send, it lets the broker create a missing topic, unless `allow.auto.create.topics` is
+    /// `false`.
     ///
     /// ```
     /// # async fn example(producer: consumer_app::Producer) -> consumer_app::Result<()> {
@@ -22,8 +24,8 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// An invalid name; [`Error::UnknownTopic`] with the broker's error, after a few seconds for a missing topic;
-    /// [`Error::Unreachable`] within `default.api.timeout.ms`.
+    /// An invalid name; [`Error::UnknownTopic`] with the broker's error, after a few seconds for a
+    /// missing topic; [`Error::Unreachable`] within `default.api.timeout.ms`.
     pub fn partitions_for(
         &self,
         topic: &str,

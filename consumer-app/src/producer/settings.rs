@@ -1,4 +1,5 @@
-//! Maps the keys of an application's producer to its settings. Those that a processor's outputs use too are in [`producer_keys`].
+//! Maps the keys of an application's producer to its settings. Those that a processor's outputs use
+//! too are in [`producer_keys`].
 
 use std::time::Duration;
 

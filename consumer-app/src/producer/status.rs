@@ -44,9 +44,11 @@ pub struct ProducerMetrics {
 }
 
 impl Producer {
-    /// Names what has kept records from being written for 5 s or more. An idle producer is healthy, and a closed or fenced one is down.
+    /// Names what has kept records from being written for 5 s or more. An idle producer is healthy,
+    /// and a closed or fenced one is down.
     ///
-    /// A problem ends when a write to its topic or a commit succeeds, or a minute after the last failure.
+    /// A problem ends when a write to its topic or a commit succeeds, or a minute after the last
+    /// failure.
     ///
     /// ```
     /// # async fn example(producer: consumer_app::Producer) {

@@ -38,17 +38,20 @@ pub struct Transaction {
 }
 
 impl Producer {
-    /// Begins a [`Transaction`], after the previous one has ended. The first call acquires `transactional.id`, which fences any other
-    /// producer that has it.
+    /// Begins a [`Transaction`], after the previous one has ended. The first call acquires
+    /// `transactional.id`, which fences any other producer that has it.
     ///
     /// # Errors
-    /// Only [`Fatal`](TransactionError::Fatal), for example without `transactional.id`, or once a write has shown
-    /// that another producer has taken it.
+    /// Only [`Fatal`](TransactionError::Fatal), for example without `transactional.id`, or once a
+    /// write has shown that another producer has taken it.
     ///
-    /// If the brokers are unavailable for `max.block.ms`, the cause is [`BeginTimedOut`](FatalError::BeginTimedOut), and you can call
-    /// `begin` again. Keep the records that you have polled for this transaction, because the consumer does not deliver them again.
+    /// If the brokers are unavailable for `max.block.ms`, the cause is
+    /// [`BeginTimedOut`](FatalError::BeginTimedOut), and you can call `begin` again. Keep the
+    /// records that you have polled for this transaction, because the consumer does not deliver
+    /// them again.
     ///
-    /// [`PartlyCommitted`](FatalError::PartlyCommitted) concerns the previous transaction, whose `commit` could not report it in time.
+    /// [`PartlyCommitted`](FatalError::PartlyCommitted) concerns the previous transaction, whose
+    /// `commit` could not report it in time.
     pub async fn begin(&self) -> Result<Transaction, TransactionError> {
         Ok(Transaction {
             open: self.sender.begin().await?,
@@ -62,13 +65,14 @@ impl Transaction {
     /// Adds a record, like [`Producer::enqueue`]. The first one starts `transaction.timeout.ms`.
     ///
     /// # Errors
-    /// As `Producer::enqueue`, or the transaction has failed already. After any error it cannot commit.
+    /// As `Producer::enqueue`, or the transaction has failed already. After any error it cannot
+    /// commit.
     pub async fn enqueue(&self, output: Output) -> Result<(), SendError> {
         self.enqueue_with_receipt(output).await.map(drop)
     }
 
-    /// Like [`enqueue`](Self::enqueue), and returns the future of the record's place. A record that has been written is visible to
-    /// `read_committed` consumers only if the transaction commits.
+    /// Like [`enqueue`](Self::enqueue), and returns the future of the record's place. A record that
+    /// has been written is visible to `read_committed` consumers only if the transaction commits.
     ///
     /// # Errors
     /// As `enqueue`.
@@ -83,29 +87,33 @@ impl Transaction {
         })
     }
 
-    /// Commits the offsets after `records` with the transaction. If that is aborted, the consumer delivers them again. A revocation of
-    /// one of their partitions aborts it.
+    /// Commits the offsets after `records` with the transaction. If that is aborted, the consumer
+    /// delivers them again. A revocation of one of their partitions aborts it.
     ///
-    /// The consumer needs `enable.auto.commit=false`. Pass each poll's result, also an empty one, before you process it. Begin a
-    /// transaction with the inputs of all polls since the previous one.
+    /// The consumer needs `enable.auto.commit=false`. Pass each poll's result, also an empty one,
+    /// before you process it. Begin a transaction with the inputs of all polls since the previous
+    /// one.
     ///
-    /// If several producers share a consumer, add and commit each partition's inputs in order. A transaction that would
-    /// pass another's uncommitted inputs is aborted with the cause `Revoked`. Records that no transaction has added are
-    /// not protected.
+    /// If several producers share a consumer, add and commit each partition's inputs in order. A
+    /// transaction that would pass another's uncommitted inputs is aborted with the cause
+    /// `Revoked`. Records that no transaction has added are not protected.
     ///
-    /// If a task polls into a queue, an abort also affects the polls that wait there. Each one with records that the
-    /// consumer delivers again aborts its own transaction with `Revoked`, which rewinds that poll's other partitions.
-    /// Under steady traffic, such aborts can follow each other without end. After an abort, therefore pass each waiting
-    /// poll to a transaction before you poll again.
+    /// If a task polls into a queue, an abort also affects the polls that wait there. Each one with
+    /// records that the consumer delivers again aborts its own transaction with `Revoked`, which
+    /// rewinds that poll's other partitions. Under steady traffic, such aborts can follow each
+    /// other without end. After an abort, therefore pass each waiting poll to a transaction before
+    /// you poll again.
     ///
-    /// A transaction's inputs can end at the offsets that the group already has. After a seek or an abort, `commit`
-    /// therefore spends up to 2 s on looking those up. If they are the same or unavailable, they cannot show whether it
-    /// has committed. Unless the coordinator confirms the commit, the consumer then delivers the inputs again.
+    /// A transaction's inputs can end at the offsets that the group already has. After a seek or an
+    /// abort, `commit` therefore spends up to 2 s on looking those up. If they are the same or
+    /// unavailable, they cannot show whether it has committed. Unless the coordinator confirms the
+    /// commit, the consumer then delivers the inputs again.
     pub fn add_inputs(&mut self, consumer: &ConsumerHandle, records: &Records) {
         self.inputs.add_records(consumer, records);
     }
 
-    /// Commits these offsets with the transaction, as `member`. After a failure, the caller must seek.
+    /// Commits these offsets with the transaction, as `member`. After a failure, the caller must
+    /// seek.
     ///
     /// ```
     /// # async fn example(transaction: &mut consumer_app::producer::Transaction, consumer: consumer_app::Consumer, records: consumer_app::Records) -> consumer_app::Result<()> {
@@ -116,17 +124,19 @@ impl Transaction {
         self.inputs.add_offsets(member, offsets);
     }
 
-    /// Waits for all records, and commits. Once it has been polled, neither dropping the future nor a [close](Producer::close) stops
-    /// the commit. Only this future returns its result.
+    /// Waits for all records, and commits. Once it has been polled, neither dropping the future nor
+    /// a [close](Producer::close) stops the commit. Only this future returns its result.
     ///
     /// # Errors
-    /// After [`Aborted`](TransactionError::Aborted) or [`Unknown`](TransactionError::Unknown), the consumer of the
-    /// [inputs](Self::add_inputs) continues with the first uncommitted record. [`Fatal`](TransactionError::Fatal) needs an operator.
-    /// After [`PartlyCommitted`](FatalError::PartlyCommitted), the consumer continues after the inputs.
+    /// After [`Aborted`](TransactionError::Aborted) or [`Unknown`](TransactionError::Unknown), the
+    /// consumer of the [inputs](Self::add_inputs) continues with the first uncommitted record.
+    /// [`Fatal`](TransactionError::Fatal) needs an operator. After
+    /// [`PartlyCommitted`](FatalError::PartlyCommitted), the consumer continues after the inputs.
     ///
-    /// After `max.block.ms` without progress, the result is `Unknown` if the commit may have been sent, and otherwise `Aborted`. The
-    /// producer then ends the transaction in the background, and the next `begin` waits for that and for the consumer's seek. If the
-    /// commit proves partial, that `begin` returns the error.
+    /// After `max.block.ms` without progress, the result is `Unknown` if the commit may have been
+    /// sent, and otherwise `Aborted`. The producer then ends the transaction in the background, and
+    /// the next `begin` waits for that and for the consumer's seek. If the commit proves partial,
+    /// that `begin` returns the error.
     pub async fn commit(self) -> Result<(), TransactionError> {
         let max_block = self.producer.settings.max_transaction_block;
         let Self { inputs, open, .. } = self;
@@ -140,7 +150,8 @@ impl Transaction {
         result
     }
 
-    /// Aborts, and waits up to `max.block.ms` for the coordinator's confirmation. Even without that, the transaction never commits.
+    /// Aborts, and waits up to `max.block.ms` for the coordinator's confirmation. Even without
+    /// that, the transaction never commits.
     ///
     /// # Errors
     /// Only [`Fatal`](TransactionError::Fatal).

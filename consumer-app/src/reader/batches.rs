@@ -13,7 +13,8 @@ use super::part::{Allowance, Part, Undecoded};
 use crate::error::DecodeFailed;
 use crate::records::{HeldToken, PartitionRecords, Records};
 
-/// The result of [`poll_batches`](crate::Consumer::poll_batches): whole batches as stored by the broker, not decompressed.
+/// The result of [`poll_batches`](crate::Consumer::poll_batches): whole batches as stored by the
+/// broker, not decompressed.
 #[derive(Debug, Default)]
 pub struct Batches {
     partitions: Vec<PartitionBatches>,
@@ -35,7 +36,8 @@ impl Batches {
         self.partitions.iter().map(PartitionBatches::bytes).sum()
     }
 
-    /// The partitions that are at their end once the batches delivered so far are decoded; see [`Records::partition_eofs`].
+    /// The partitions that are at their end once the batches delivered so far are decoded; see
+    /// [`Records::partition_eofs`].
     pub fn partition_eofs(&self) -> &[PartitionEof] {
         &self.eofs
     }
@@ -52,14 +54,16 @@ impl Polled for Batches {
     }
 }
 
-/// Batches of one partition. `Send + 'static`: they can be decoded on any thread and outlive the consumer.
+/// Batches of one partition. `Send + 'static`: they can be decoded on any thread and outlive the
+/// consumer.
 pub struct PartitionBatches {
     part: Box<Part>,
     options: DecodeOptions,
     memory: Memory,
     failures: Failures,
     held: Option<HeldToken>,
-    /// Holds back automatic commits. It is dropped only after a decoding failure has moved the position back.
+    /// Holds back automatic commits. It is dropped only after a decoding failure has moved the
+    /// position back.
     _undecoded: Undecoded,
     shared: SharedState,
 }
@@ -104,11 +108,12 @@ impl PartitionBatches {
         self.part.next()
     }
 
-    /// Validates and decompresses all batches. The result counts against `buffer.memory` until dropped.
+    /// Validates and decompresses all batches. The result counts against `buffer.memory` until
+    /// dropped.
     ///
     /// # Errors
-    /// A batch is corrupt; the error holds the records before it. The position returns to that batch, and polls report it until
-    /// you seek.
+    /// A batch is corrupt; the error holds the records before it. The position returns to that
+    /// batch, and polls report it until you seek.
     pub fn decode(mut self) -> Result<PartitionRecords, DecodeFailed> {
         let name = self.topic_partition().clone();
         let mut records = Records::default();

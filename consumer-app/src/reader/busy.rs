@@ -1,13 +1,16 @@
-//! Makes a `recv` loop with a backlog yield, so that the timers and the other tasks of its thread run.
+//! Makes a `recv` loop with a backlog yield, so that the timers and the other tasks of its thread
+//! run.
 
 use std::future::poll_fn;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// A caller that does not wait takes a yield for an empty buffer. It gets as many turns as from one of tokio's channels.
+/// A caller that does not wait takes a yield for an empty buffer. It gets as many turns as from one
+/// of tokio's channels.
 const FREE_TURNS: u32 = 128;
 
-/// The time between later yields. Tokio checks its timers only at every 61st yield of a spawned task.
+/// The time between later yields. Tokio checks its timers only at every 61st yield of a spawned
+/// task.
 const YIELD_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The turns since the reader has last waited, or its caller has dropped a call that yielded.
@@ -49,11 +52,13 @@ impl Busy {
 
 /// Returns whether it has yielded.
 ///
-/// Tokio's own ways to yield leave the wake-up to its scheduler, which another runtime's `block_on` may be blocking.
+/// Tokio's own ways to yield leave the wake-up to its scheduler, which another runtime's `block_on`
+/// may be blocking.
 async fn yield_once() -> bool {
     let mut has_yielded = false;
     poll_fn(|task| {
-        // The waker of `now_or_never` has no task, and its caller would conclude that no record is buffered.
+        // The waker of `now_or_never` has no task, and its caller would conclude that no record is
+        // buffered.
         if has_yielded || task.waker().data().is_null() {
             return Poll::Ready(has_yielded);
         }

@@ -1,4 +1,5 @@
-//! Keeps the leases that a [`Sink`](super::Sink) has no room for, so that its rounds need not visit them.
+//! Keeps the leases that a [`Sink`](super::Sink) has no room for, so that its rounds need not visit
+//! them.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

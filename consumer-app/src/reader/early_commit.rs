@@ -21,7 +21,8 @@ impl EarlyCommitWarning {
         self.0.clone()
     }
 
-    /// Warns if the application still holds records from these partitions, which are about to count as processed.
+    /// Warns if the application still holds records from these partitions, which are about to count
+    /// as processed.
     pub(super) fn check(&mut self, delivered: &[Arc<PartitionState>]) {
         if !self.0.as_ref().is_some_and(HeldToken::is_held) {
             return;

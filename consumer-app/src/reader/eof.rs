@@ -21,7 +21,8 @@ impl Polled for Records {
 }
 
 impl Reader {
-    /// Adds the ends that have been reached to `polled`, which ends the poll. After an error they stay queued for the next poll.
+    /// Adds the ends that have been reached to `polled`, which ends the poll. After an error they
+    /// stay queued for the next poll.
     pub(super) fn add_eofs<T: Polled>(&self, gathered: &mut Option<Result<()>>, polled: &mut T) {
         let Some(ends) = &self.ends else {
             return;

@@ -1,5 +1,5 @@
-//! Backoff between polls that fail with an error that lasts until the application acts. Without it, a loop that logs errors and
-//! continues would never suspend.
+//! Backoff between polls that fail with an error that lasts until the application acts. Without it,
+//! a loop that logs errors and continues would never suspend.
 
 use std::time::{Duration, Instant};
 
@@ -37,7 +37,8 @@ impl ErrorBackoff {
         self.not_before = None;
     }
 
-    /// Waits until the error may be returned again, for `timeout` at most. The first error does not wait. Cancel-safe.
+    /// Waits until the error may be returned again, for `timeout` at most. The first error does not
+    /// wait. Cancel-safe.
     pub(crate) async fn wait(&mut self, timeout: Duration) {
         if let Some(not_before) = self.not_before {
             let at = not_before.min(actor_kit::now() + timeout.min(BACKOFF.max));

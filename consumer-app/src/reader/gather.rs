@@ -16,7 +16,8 @@ impl Reader {
 
     /// Like [`gather`](Self::gather), for at most `limit` records.
     ///
-    /// With a full budget, one batch may be decompressed beyond it, and only if no decompressed records are ready.
+    /// With a full budget, one batch may be decompressed beyond it, and only if no decompressed
+    /// records are ready.
     pub(super) fn gather_up_to(
         &mut self,
         limit: usize,
@@ -49,7 +50,8 @@ impl Reader {
         allowance: &mut Allowance,
     ) -> Option<Result<()>> {
         let mut turns = self.parts.len();
-        // The number of parts that were requeued without delivering, since the last part that delivered.
+        // The number of parts that were requeued without delivering, since the last part that
+        // delivered.
         let mut passed_over = 0;
         while turns > 0 && allowance.records > 0 {
             turns -= 1;
@@ -58,7 +60,8 @@ impl Reader {
                     return Some(Err(error.error.into()));
                 }
                 Leased::Error(error) => {
-                    // This poll returns the records gathered so far, and the next one returns the error.
+                    // This poll returns the records gathered so far, and the next one returns the
+                    // error.
                     self.parts.push_front(Leased::Error(error));
                     passed_over = 0;
                     break;
@@ -95,8 +98,8 @@ impl Reader {
                 }
             }
         }
-        // The parts that delivered nothing keep their turn. Otherwise a full budget, which allows one batch per poll,
-        // would serve the same partition each time.
+        // The parts that delivered nothing keep their turn. Otherwise a full budget, which allows
+        // one batch per poll, would serve the same partition each time.
         if passed_over > 0 {
             self.parts.rotate_right(passed_over);
         }

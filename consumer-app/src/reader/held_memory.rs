@@ -1,6 +1,6 @@
-//! Watches how much memory the application holds in delivered records (KIP-81). Holding more than half of
-//! `buffer.memory` logs a warning. Holding all of it makes polls without records fail with [`Error::MemoryHeld`]. Held
-//! records never stop fetching, but they make the requests small.
+//! Watches how much memory the application holds in delivered records (KIP-81). Holding more than
+//! half of `buffer.memory` logs a warning. Holding all of it makes polls without records fail with
+//! [`Error::MemoryHeld`]. Held records never stop fetching, but they make the requests small.
 
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,8 @@ impl HeldMemoryWarning {
         (since + WARNING_DELAY).max(reminder.unwrap_or(since))
     }
 
-    /// Records that a poll has found no records. Returns whether it must fail with [`Error::MemoryHeld`].
+    /// Records that a poll has found no records. Returns whether it must fail with
+    /// [`Error::MemoryHeld`].
     fn is_error_due(&mut self, now: Instant, kept: u64, limit: u64) -> bool {
         let empty_since = *self.empty_since.get_or_insert(now);
         let is_due = kept >= limit && now >= empty_since + ERROR_DELAY;
@@ -107,7 +108,8 @@ impl HeldMemoryWarning {
     }
 }
 
-/// The assigned partition with the most bytes held. The reader's own part of them is assumed to be small.
+/// The assigned partition with the most bytes held. The reader's own part of them is assumed to be
+/// small.
 fn most_kept(shared: &SharedState) -> Option<TopicPartition> {
     let all = shared.all().into_iter();
     let kept = all.filter(|state| state.lent() > 0);
@@ -194,7 +196,8 @@ mod tests {
         assert_eq!(watch.next_check(at(100)), Some(at(1100)));
         assert!(watch.observe(at(1100), 80, LIMIT));
         assert_eq!(watch.next_check(at(1100)), Some(at(5000)));
-        // The error is not due below the limit, and its past deadline must not keep waking the poll.
+        // The error is not due below the limit, and its past deadline must not keep waking the
+        // poll.
         assert!(!watch.is_error_due(at(5000), 80, LIMIT));
         assert_eq!(watch.next_check(at(5000)), Some(at(61_100)));
     }

@@ -1,7 +1,7 @@
 //! Polls for a caller that takes records by partition and by bytes.
 //!
-//! Records that the caller has no room for stay leased. Unlike a pause, that keeps the partition in its fetch session,
-//! and unlike a seek, it discards nothing.
+//! Records that the caller has no room for stay leased. Unlike a pause, that keeps the partition in
+//! its fetch session, and unlike a seek, it discards nothing.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,7 +16,8 @@ use super::{Leased, Polled, Reader};
 use crate::error::{Error, Result};
 use crate::records::Records;
 
-/// A round is suspended after this many partitions have delivered, so that it does not block its thread for long.
+/// A round is suspended after this many partitions have delivered, so that it does not block its
+/// thread for long.
 const DELIVERIES_PER_POLL: usize = 1_000;
 
 /// What a [`Sink`] wants of a partition's leased records.
@@ -42,7 +43,8 @@ pub(crate) trait Sink {
     /// The memory that a record takes besides its encoded size.
     const RECORD_OVERHEAD: u64;
 
-    /// Begins a partition's turn. `batch_bytes` is the fetched size of its partly delivered batch, or 0.
+    /// Begins a partition's turn. `batch_bytes` is the fetched size of its partly delivered batch,
+    /// or 0.
     fn demand(&mut self, partition: &PartitionState, batch_bytes: u64) -> Demand;
 
     /// The deferred partitions that begin this round, in order. It is called only while some are
@@ -60,7 +62,8 @@ pub(crate) trait Sink {
         bytes: u64,
     ) -> bool;
 
-    /// Reports the record at which the partition stops, because its quota does not include it as due.
+    /// Reports the record at which the partition stops, because its quota does not include it as
+    /// due.
     fn undue(&mut self, partition: &PartitionState, record: Record<'_>);
 
     /// Reports that the partition has no more leased records.
@@ -92,8 +95,8 @@ impl Reader {
         }
     }
 
-    /// Removes the first error that is due. Errors are returned even if the sink has no room; that of a corrupt batch only
-    /// if `may_report` accepts its part.
+    /// Removes the first error that is due. Errors are returned even if the sink has no room; that
+    /// of a corrupt batch only if `may_report` accepts its part.
     pub(super) fn take_error(
         &mut self,
         now: Instant,
@@ -117,8 +120,8 @@ impl Reader {
         None
     }
 
-    /// Gives each leased partition one turn. Returns whether a position moved or a part ended, so that the poll should
-    /// return.
+    /// Gives each leased partition one turn. Returns whether a position moved or a part ended, so
+    /// that the poll should return.
     fn round(&mut self, sink: &mut impl Sink, now: Instant) -> bool {
         if self.turns_left == 0 {
             self.recall_deferred(sink);
@@ -227,15 +230,17 @@ impl Reader {
         has_progressed
     }
 
-    /// Sends a take if there are fewer parts than `leased`. The buffer leases a partition's next fetch only once it knows that
-    /// this one is finished. The remaining parts, or a take that is already waiting, could delay that.
+    /// Sends a take if there are fewer parts than `leased`. The buffer leases a partition's next
+    /// fetch only once it knows that this one is finished. The remaining parts, or a take that is
+    /// already waiting, could delay that.
     pub(super) fn report_finished(&mut self, leased: usize) {
         if self.leases() < leased && !(self.leases() == 0 && self.pending.is_empty()) {
             self.send_take(Vec::new(), None);
         }
     }
 
-    /// Delivers one partition's records within `quota`. Returns the part's state, and whether its position moved.
+    /// Delivers one partition's records within `quota`. Returns the part's state, and whether its
+    /// position moved.
     fn turn<S: Sink>(
         &mut self,
         part: &mut Part,
@@ -279,7 +284,8 @@ impl Reader {
                     return (step, has_delivered);
                 }
                 has_overdrawn = true;
-                // Only one batch may exceed the budget, so the other partitions must release theirs.
+                // Only one batch may exceed the budget, so the other partitions must release
+                // theirs.
                 self.close_batches();
                 allowance.overdraws = 1;
             } else if let Some(record) = allowance.room.and_then(|room| part.undue(room)) {

@@ -16,7 +16,8 @@ pub(crate) struct ReaderOptions {
     pub(crate) isolation_level: IsolationLevel,
     /// `check.crcs` and the limit on the size of a decompressed batch.
     pub(crate) decode: DecodeOptions,
-    /// `retry.backoff.ms` and `retry.backoff.max.ms`, which set how often polls repeat the error of a corrupt batch.
+    /// `retry.backoff.ms` and `retry.backoff.max.ms`, which set how often polls repeat the error of
+    /// a corrupt batch.
     pub(crate) retry: Backoff,
 }
 

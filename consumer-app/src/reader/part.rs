@@ -1,4 +1,5 @@
-//! One leased completed fetch. It is read batch by batch, and decoded only as far as the poll needs.
+//! One leased completed fetch. It is read batch by batch, and decoded only as far as the poll
+//! needs.
 
 mod allowance;
 mod room;
@@ -43,11 +44,13 @@ pub(super) struct Part {
     filter: TransactionFilter,
     /// The byte position of the next batch in `bytes`.
     at: usize,
-    /// The prefix of `bytes` that was already counted as consumed, before a seek or pause ended an earlier lease.
+    /// The prefix of `bytes` that was already counted as consumed, before a seek or pause ended an
+    /// earlier lease.
     counted: usize,
     /// The next offset to deliver.
     position: i64,
-    /// The leader epoch of the last batch that moved `position`, delivered or skipped. The next owner validates the pair (KIP-320).
+    /// The leader epoch of the last batch that moved `position`, delivered or skipped. The next
+    /// owner validates the pair (KIP-320).
     leader_epoch: Option<i32>,
     /// The offset after the last record that was read, until that is delivered.
     records_end: Option<i64>,
@@ -155,13 +158,14 @@ impl Part {
         self.state.is_paused()
     }
 
-    /// Whether the last [`deliver`](Self::deliver) or [`deliver_whole`](Self::deliver_whole) delivered a record or
-    /// moved the position.
+    /// Whether the last [`deliver`](Self::deliver) or [`deliver_whole`](Self::deliver_whole)
+    /// delivered a record or moved the position.
     pub(super) const fn has_delivered(&self) -> bool {
         self.delivered
     }
 
-    /// The time at which the error of a corrupt batch is due again; `None` while the partition is paused.
+    /// The time at which the error of a corrupt batch is due again; `None` while the partition is
+    /// paused.
     pub(super) fn next_report_at(&self) -> Option<Instant> {
         let unreadable = self.unreadable.as_ref()?;
         if self.is_paused() {
@@ -192,9 +196,9 @@ impl Part {
         }
     }
 
-    /// Appends the records that the allowance permits, and advances the position. Another thread may seek, reset or
-    /// unassign the partition during decoding. The records are then withdrawn, because the position would not cover
-    /// them and they would be delivered twice.
+    /// Appends the records that the allowance permits, and advances the position. Another thread
+    /// may seek, reset or unassign the partition during decoding. The records are then withdrawn,
+    /// because the position would not cover them and they would be delivered twice.
     pub(super) fn deliver(
         &mut self,
         records: &mut Records,
@@ -212,7 +216,8 @@ impl Part {
                 Step::More
             };
         }
-        // With a full budget every poll visits every part, so this avoids reading each one's next header again.
+        // With a full budget every poll visits every part, so this avoids reading each one's next
+        // header again.
         if self.needs_memory && allowance.overdraws == 0 && memory.is_over_limit() {
             allowance.lacked_memory = true;
             return Step::More;
@@ -257,7 +262,8 @@ impl Part {
         step
     }
 
-    /// Adds the records since `mark`, and the fetched bytes since the byte position `at`, to the metrics.
+    /// Adds the records since `mark`, and the fetched bytes since the byte position `at`, to the
+    /// metrics.
     pub(super) fn count(&self, now: Instant, records: &Records, mark: Mark, at: usize) {
         let (count, bytes) = records.pushed_since(mark);
         self.state.consumed(
@@ -270,7 +276,8 @@ impl Part {
         );
     }
 
-    /// The partition's end offset for this isolation level, from the latest Fetch response; -1 before the first.
+    /// The partition's end offset for this isolation level, from the latest Fetch response; -1
+    /// before the first.
     fn known_end(&self) -> i64 {
         match self.isolation {
             IsolationLevel::ReadCommitted => self.state.last_stable_offset(),
@@ -345,8 +352,9 @@ impl Part {
         }
     }
 
-    /// Delivers the rest without decoding it, by moving the position to its end. A partly delivered batch continues at
-    /// the old position. After a seek, reset or unassignment, nothing is delivered.
+    /// Delivers the rest without decoding it, by moving the position to its end. A partly delivered
+    /// batch continues at the old position. After a seek, reset or unassignment, nothing is
+    /// delivered.
     pub(super) fn deliver_whole(&mut self) {
         let rest = scan(self.bytes.get(self.at..).unwrap_or_default(), self.position);
         let leader_epoch = if rest.progressed() {
@@ -378,8 +386,8 @@ impl Part {
         }
     }
 
-    /// Frees the bytes of a part that delivers nothing more but may be kept for a long time: it is finished, or has
-    /// stopped at a corrupt batch.
+    /// Frees the bytes of a part that delivers nothing more but may be kept for a long time: it is
+    /// finished, or has stopped at a corrupt batch.
     pub(super) fn forget_bytes(&mut self) {
         self.batch = None;
         self.shared = None;
@@ -397,7 +405,8 @@ impl Part {
             .take_back_from(self.completed.epoch, self.position);
     }
 
-    /// Whether this part has a corrupt batch at or before the position of `other`, in the same partition.
+    /// Whether this part has a corrupt batch at or before the position of `other`, in the same
+    /// partition.
     pub(super) fn stops_before(&self, other: &Self) -> bool {
         self.partition() == other.partition()
             && self.is_valid()
@@ -425,7 +434,8 @@ impl Part {
         self.unreadable.is_some()
     }
 
-    /// Returns the error of a corrupt batch, unless its backoff is running or the partition is paused.
+    /// Returns the error of a corrupt batch, unless its backoff is running or the partition is
+    /// paused.
     pub(super) fn due_error(&mut self, now: Instant, backoff: &Backoff) -> Option<Error> {
         if self.is_paused() {
             return None;
@@ -450,8 +460,8 @@ impl Part {
         })
     }
 
-    /// Opens the next batch with records to deliver, unless one is open. Batches that the application does not see are
-    /// skipped by their headers.
+    /// Opens the next batch with records to deliver, unless one is open. Batches that the
+    /// application does not see are skipped by their headers.
     fn next_batch(
         &mut self,
         allowance: &mut Allowance,
@@ -470,8 +480,9 @@ impl Part {
                 return Ok(Found::End);
             };
             let header = *entry.header();
-            // The filter must also see the batches below the position, which an earlier lease delivered. If it missed
-            // an abort marker among them, it would treat that producer's later transactions as aborted.
+            // The filter must also see the batches below the position, which an earlier lease
+            // delivered. If it missed an abort marker among them, it would treat that producer's
+            // later transactions as aborted.
             match self.filter.judge(&header) {
                 Verdict::Deliver if header.is_before(self.position) => {}
                 // A damaged attribute must not make a batch of records pass for a marker.
@@ -483,8 +494,8 @@ impl Part {
                     let mut buffers = BatchBuffers::new(memory, &self.state);
                     let marker = decoder.decode(&rest, &entry, &mut buffers);
                     let control_type = match marker.and_then(|marker| marker.control_type()) {
-                        // A seek has passed this corrupt marker. The broker listed the transaction that it ends as
-                        // aborted.
+                        // A seek has passed this corrupt marker. The broker listed the transaction
+                        // that it ends as aborted.
                         Err(_) if header.is_before(self.position) => Some(ControlType::Abort),
                         decoded => decoded?,
                     };
@@ -521,8 +532,8 @@ impl Part {
                     }
                     let batch = decoder.decode(&rest, &entry, &mut buffers)?;
                     self.at += length;
-                    // The header cannot show the first offset: a compressed message of magic 0 or 1 carries that of its
-                    // last record.
+                    // The header cannot show the first offset: a compressed message of magic 0 or 1
+                    // carries that of its last record.
                     let cursor = batch.cursor_at(self.position);
                     if cursor.index() < batch.len() {
                         self.batch = Some(Opened {
@@ -542,7 +553,8 @@ impl Part {
         }
     }
 
-    /// Whether a record of this batch would retain a response of more than four times the batch's size.
+    /// Whether a record of this batch would retain a response of more than four times the batch's
+    /// size.
     fn would_pin(&self, batch: usize) -> bool {
         let response = self.completed.data.claim.as_ref().map_or(0, Claim::bytes);
         (batch as u64).saturating_mul(4) < response

@@ -1,10 +1,11 @@
 //! Delivers one record per call, for `recv`.
 //!
-//! No record waits outside the lease: each call moves the position by the record that it returns. Seeks, pauses,
-//! rebalances and commits therefore need no rule of their own, and polls can follow in any order.
+//! No record waits outside the lease: each call moves the position by the record that it returns.
+//! Seeks, pauses, rebalances and commits therefore need no rule of their own, and polls can follow
+//! in any order.
 //!
-//! A call is a poll of one record, which begins a *turn* of that record's partition. While nothing changes, the next
-//! calls continue the turn, and skip the fixed costs of a poll.
+//! A call is a poll of one record, which begins a *turn* of that record's partition. While nothing
+//! changes, the next calls continue the turn, and skip the fixed costs of a poll.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,11 +17,13 @@ use crate::error::{Error, Result};
 use crate::message::Message;
 use crate::records::Records;
 
-/// The longest turn. Only its first call counts as a poll for `max.poll.interval.ms`, the health and the metrics, and
-/// reports errors, so these lag by at most this time. A poll per millisecond costs about 0.2 % of a core.
+/// The longest turn. Only its first call counts as a poll for `max.poll.interval.ms`, the health
+/// and the metrics, and reports errors, so these lag by at most this time. A poll per millisecond
+/// costs about 0.2 % of a core.
 const TURN_TIME: Duration = Duration::from_millis(1);
 
-/// The rest of a partition's turn. Its part is the last of the lease, as the one served most recently.
+/// The rest of a partition's turn. Its part is the last of the lease, as the one served most
+/// recently.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RecvTurn {
     records: usize,
@@ -32,7 +35,8 @@ impl Polled for Option<Message> {
 }
 
 impl Reader {
-    /// Polls for one record. Returns `None` at the timeout, or if a position has advanced without a record. Cancel-safe.
+    /// Polls for one record. Returns `None` at the timeout, or if a position has advanced without a
+    /// record. Cancel-safe.
     pub(crate) async fn poll_one(&mut self, timeout: Duration) -> Result<Option<Message>> {
         if let Some(turn) = self.turn.take() {
             self.busy.end_turn(turn.until);
@@ -62,7 +66,8 @@ impl Reader {
         gathered
     }
 
-    /// Returns the next record of the current turn, or `None` if the caller must [poll](Self::poll_one).
+    /// Returns the next record of the current turn, or `None` if the caller must
+    /// [poll](Self::poll_one).
     pub(crate) fn continue_turn(&mut self) -> Option<Message> {
         let turn = self.turn.as_mut()?;
         turn.records = turn.records.checked_sub(1)?;

@@ -1,4 +1,5 @@
-//! Polls for a caller that has one receiver per partition. The records of a partition whose receiver is busy stay leased.
+//! Polls for a caller that has one receiver per partition. The records of a partition whose
+//! receiver is busy stay leased.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,9 +12,11 @@ use super::{Polled, Reader};
 use crate::error::Result;
 use crate::records::Records;
 
-/// The receivers of [`Reader::poll_split`]. Each marks its own records as processed; the next poll does not.
+/// The receivers of [`Reader::poll_split`]. Each marks its own records as processed; the next poll
+/// does not.
 pub(crate) trait Outlets {
-    /// Whether the partition's receiver can take records. It must remain so until [`deliver`](Self::deliver).
+    /// Whether the partition's receiver can take records. It must remain so until
+    /// [`deliver`](Self::deliver).
     fn is_waiting(&self, partition: &Arc<PartitionState>) -> bool;
 
     /// Takes at least one record of the partition. `before` are its offsets before the delivery.
@@ -27,15 +30,17 @@ impl Polled for Vec<PartitionEof> {
 }
 
 impl Reader {
-    /// Delivers up to `max.poll.records` records to each waiting outlet. Returns the partitions that have reached their
-    /// end, after a round that delivered something or after `timeout`. Cancel-safe.
+    /// Delivers up to `max.poll.records` records to each waiting outlet. Returns the partitions
+    /// that have reached their end, after a round that delivered something or after `timeout`.
+    /// Cancel-safe.
     pub(crate) async fn poll_split(
         &mut self,
         outlets: &impl Outlets,
         timeout: Duration,
     ) -> Result<Vec<PartitionEof>> {
         let round = |reader: &mut Self, _: &mut Vec<PartitionEof>, now| {
-            // The application may seek past a corrupt batch, so the records before it must be processed first.
+            // The application may seek past a corrupt batch, so the records before it must be
+            // processed first.
             let may_report =
                 |part: &Part| part.next_report_at().is_some() || outlets.is_waiting(part.state());
             if let Some(error) = reader.take_error(now, may_report) {
@@ -81,7 +86,8 @@ impl Reader {
             &self.memory,
         );
         if allowance.lacked_memory && !part.has_delivered() {
-            // Each outlet may exceed the budget by one batch. With one for all, a stalled outlet would stop the others.
+            // Each outlet may exceed the budget by one batch. With one for all, a stalled outlet
+            // would stop the others.
             allowance.overdraws = 1;
             step = part.deliver(
                 &mut records,
@@ -98,8 +104,9 @@ impl Reader {
         }
         if !records.is_empty() {
             outlets.deliver(part.state(), records, before, now);
-            // The buffer withholds a partition's errors, truncation and reset while it is leased. The lease therefore lasts until
-            // the outlet waits again, which shows that it has processed these records.
+            // The buffer withholds a partition's errors, truncation and reset while it is leased.
+            // The lease therefore lasts until the outlet waits again, which shows that it has
+            // processed these records.
             if matches!(step, Step::Finished) {
                 step = Step::More;
             }

@@ -1,5 +1,5 @@
-//! Tests of the reader, mostly of a seek or unassignment by another thread between a poll's check for changes and its
-//! delivery.
+//! Tests of the reader, mostly of a seek or unassignment by another thread between a poll's check
+//! for changes and its delivery.
 
 use std::time::Duration;
 
@@ -165,8 +165,8 @@ fn a_concurrent_seek_or_unassignment_withdraws_leased_batches() {
     }
 }
 
-/// The reader receives the rebalance event before the buffer has handled the coordinator's message, so the change
-/// counter has not moved yet.
+/// The reader receives the rebalance event before the buffer has handled the coordinator's message,
+/// so the change counter has not moved yet.
 #[test]
 fn a_poll_waits_for_the_buffer_before_confirming_a_revocation() {
     run(async {
@@ -203,7 +203,8 @@ fn a_returned_lease_keeps_its_position_and_last_leader_epoch() {
     });
 }
 
-/// An eviction would copy that epoch to the fetch position, and the new topic's leader could not validate it.
+/// An eviction would copy that epoch to the fetch position, and the new topic's leader could not
+/// validate it.
 #[test]
 fn a_returned_lease_has_no_leader_epoch_after_a_topic_id_change() {
     run(async {

@@ -49,8 +49,8 @@ impl Reader {
         }
     }
 
-    /// Takes back the batches from `poll_batches` that failed to decode, and moves each position back to its corrupt
-    /// batch.
+    /// Takes back the batches from `poll_batches` that failed to decode, and moves each position
+    /// back to its corrupt batch.
     pub(super) fn take_failures(&mut self) {
         for part in self.failures.take() {
             if !part.is_valid() {

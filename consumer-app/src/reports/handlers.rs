@@ -9,7 +9,8 @@ use producer_actor::RetriedError;
 
 use super::ProcessorMetrics;
 
-/// A processor, which reports on the records that polls have returned and its handlers have not finished.
+/// A processor, which reports on the records that polls have returned and its handlers have not
+/// finished.
 pub(crate) trait Handlers: Send + Sync {
     fn report(&self) -> HandlerReport;
 
@@ -22,8 +23,9 @@ pub(crate) struct HandlerReport {
     pub(crate) unfinished: BTreeMap<TopicPartition, Unfinished>,
     /// The partitions whose next record is not due, each with the time until it is.
     pub(crate) delayed: BTreeMap<TopicPartition, Duration>,
-    /// If the calls in all slots of a route have been running for [`STALL`](super::STALL), the partitions of the other routes. The affected ones
-    /// cannot be listed, because a share group's processor knows only the partitions from which it has received records.
+    /// If the calls in all slots of a route have been running for [`STALL`](super::STALL), the
+    /// partitions of the other routes. The affected ones cannot be listed, because a share group's
+    /// processor knows only the partitions from which it has received records.
     pub(crate) with_slots: Option<BTreeSet<TopicPartition>>,
     /// Whether the processor has no room for more records.
     pub(crate) is_saturated: bool,
@@ -32,14 +34,16 @@ pub(crate) struct HandlerReport {
     pub(crate) outage_since: Option<Instant>,
     /// The name of a route that gives too many records up.
     pub(crate) given_up: Option<(String, GivenUp)>,
-    /// `None` without a processor. It holds the handlers' errors, which must not reach a problem's message.
+    /// `None` without a processor. It holds the handlers' errors, which must not reach a problem's
+    /// message.
     pub(crate) metrics: Option<ProcessorMetrics>,
     pub(crate) transaction_wait: Option<TransactionWait>,
     /// The failure that prolongs that wait.
     pub(crate) retried_error: Option<RetriedError>,
 }
 
-/// What an exactly-once processor is waiting for, and since when. The producer retries either without a limit.
+/// What an exactly-once processor is waiting for, and since when. The producer retries either
+/// without a limit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum TransactionWait {
     ProducerId(Instant),

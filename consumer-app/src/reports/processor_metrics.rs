@@ -35,15 +35,20 @@ pub struct ProcessorMetrics {
     pub oldest_unfinished: Vec<UnfinishedRecord>,
     /// The durations of the handler calls.
     pub handler_time: HandlerTime,
-    /// Whether the processor or one of its routes is [paused](crate::processor::ProcessorHandle::pause).
+    /// Whether the processor or one of its routes is
+    /// [paused](crate::processor::ProcessorHandle::pause).
     pub is_paused: bool,
-    /// Whether the [circuit breaker](crate::processor::Processor::circuit_breaker) of the processor or of a route is open.
+    /// Whether the [circuit breaker](crate::processor::Processor::circuit_breaker) of the processor
+    /// or of a route is open.
     pub is_breaker_open: bool,
-    /// The keys whose latest call returned an [`Outage`](crate::processor::Outage), or failed while the breaker was open.
+    /// The keys whose latest call returned an [`Outage`](crate::processor::Outage), or failed while
+    /// the breaker was open.
     pub failing_keys: usize,
-    /// The state of each [route](crate::processor::Route). A processor without routes has one, with an empty name.
+    /// The state of each [route](crate::processor::Route). A processor without routes has one, with
+    /// an empty name.
     pub routes: Vec<RouteMetrics>,
-    /// Set with [`exactly_once`](crate::processor::Processor::exactly_once). The totals of records then count only committed ones.
+    /// Set with [`exactly_once`](crate::processor::Processor::exactly_once). The totals of records
+    /// then count only committed ones.
     pub transactions: Option<TransactionMetrics>,
 }
 
@@ -113,13 +118,16 @@ pub struct TransactionMetrics {
     pub aborts: u64,
     /// The aborts since the latest commit.
     pub consecutive_aborts: u64,
-    /// The aborts in which the group coordinator fenced this member's generation, as it may during a rebalance.
+    /// The aborts in which the group coordinator fenced this member's generation, as it may during
+    /// a rebalance.
     pub fenced: u64,
     /// The cause of the latest abort. It remains after recovery.
     pub last_abort: Option<String>,
-    /// An output or dead-letter partition for which records wait while the others commit, with its error.
+    /// An output or dead-letter partition for which records wait while the others commit, with its
+    /// error.
     pub unavailable_output: Option<String>,
-    /// Total milliseconds for which brokers have throttled the transactions' Produce requests, to enforce a quota.
+    /// Total milliseconds for which brokers have throttled the transactions' Produce requests, to
+    /// enforce a quota.
     pub throttle_time_ms: u64,
 }
 
@@ -129,13 +137,15 @@ pub struct TransactionMetrics {
 pub struct RouteMetrics {
     /// The route's topic or pattern.
     pub name: String,
-    /// Its slots. With [`adaptive_concurrency`](crate::processor::Processor::adaptive_concurrency), that is the current limit.
+    /// Its slots. With [`adaptive_concurrency`](crate::processor::Processor::adaptive_concurrency),
+    /// that is the current limit.
     pub concurrency: usize,
     /// The maximum of an adaptive limit, or else the same.
     pub max_concurrency: usize,
     pub(crate) floor: Option<Floor>,
     pub(crate) crowded_since: Option<std::time::Instant>,
-    /// With a [delay](crate::processor::Processor::delay), the time until the next record is due; `None` if none is waiting.
+    /// With a [delay](crate::processor::Processor::delay), the time until the next record is due;
+    /// `None` if none is waiting.
     pub next_due: Option<Duration>,
     /// The slots in use.
     pub running: usize,
@@ -155,9 +165,11 @@ pub struct UnfinishedRecord {
     pub offset: i64,
     /// The time since the processor received it.
     pub age: Duration,
-    /// Whether the partition takes no more records, because its unfinished ones fill its memory or the processor has paused it.
+    /// Whether the partition takes no more records, because its unfinished ones fill its memory or
+    /// the processor has paused it.
     pub is_partition_full: bool,
-    /// The text of its latest failure, cut at 1,024 bytes. It may quote the record. One error is kept per partition, so a record
-    /// that has just become the lowest has none until it fails again.
+    /// The text of its latest failure, cut at 1,024 bytes. It may quote the record. One error is
+    /// kept per partition, so a record that has just become the lowest has none until it fails
+    /// again.
     pub last_error: Option<String>,
 }

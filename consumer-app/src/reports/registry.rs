@@ -17,7 +17,8 @@ pub(crate) struct TransactionTimes {
     pub(crate) confirmation: Duration,
 }
 
-/// The parts of a consumer that start after it, none of which the registry keeps alive, and what its processor waits for.
+/// The parts of a consumer that start after it, none of which the registry keeps alive, and what
+/// its processor waits for.
 #[derive(Default)]
 pub(crate) struct Registry {
     lanes: Mutex<Vec<WeakAddr<SessionActor>>>,
@@ -56,14 +57,16 @@ impl Registry {
         }
     }
 
-    /// Records that a transaction begins. The time of an earlier one remains, if that did not commit.
+    /// Records that a transaction begins. The time of an earlier one remains, if that did not
+    /// commit.
     pub(crate) fn begin_transaction(&self) {
         self.transactions()
             .uncommitted_since
             .get_or_insert_with(actor_kit::now);
     }
 
-    /// Records that a transaction has committed within the past `confirmation`, or that nothing is left to commit.
+    /// Records that a transaction has committed within the past `confirmation`, or that nothing is
+    /// left to commit.
     pub(crate) fn settle_transactions(&self, confirmation: Duration) {
         *self.transactions() = TransactionTimes {
             uncommitted_since: None,

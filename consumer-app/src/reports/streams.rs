@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// A stream that has made no progress for [`STALL`](super::STALL) although its partition has records.
+/// A stream that has made no progress for [`STALL`](super::STALL) although its partition has
+/// records.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Stuck {
     pub(crate) offset: i64,

@@ -7,8 +7,9 @@ use crate::{Field, TopicPartition};
 
 /// A key or value could not be decoded through the registry.
 ///
-/// Its source is an [`Outage`] for [`ErrorKind::Unavailable`] and a [`Permanent`] for [`ErrorKind::Malformed`], so a processor's
-/// handler can return it with `?`. Other kinds use the record's normal attempts.
+/// Its source is an [`Outage`] for [`ErrorKind::Unavailable`] and a [`Permanent`] for
+/// [`ErrorKind::Malformed`], so a processor's handler can return it with `?`. Other kinds use the
+/// record's normal attempts.
 ///
 /// [Decoding errors](crate::error#decoding-errors) compares it with the others.
 #[derive(Debug, thiserror::Error)]

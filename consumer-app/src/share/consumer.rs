@@ -29,9 +29,11 @@ const LONGEST_POLL: Duration = Duration::from_secs(u32::MAX as u64);
 
 type Callback = Box<dyn FnMut(&Acknowledged) + Send + Sync>;
 
-/// A member of a [share group](crate::share), from [`ConsumerBuilder::build_share`](crate::ConsumerBuilder::build_share).
+/// A member of a [share group](crate::share), from
+/// [`ConsumerBuilder::build_share`](crate::ConsumerBuilder::build_share).
 ///
-/// It acquires records only while a [`poll`](Self::poll) waits. Dropping it starts to [`close`](Self::close) in the background.
+/// It acquires records only while a [`poll`](Self::poll) waits. Dropping it starts to
+/// [`close`](Self::close) in the background.
 #[non_exhaustive]
 pub struct ShareConsumer {
     /// Owns the actors. Its buffer has no partitions.
@@ -77,8 +79,9 @@ impl ShareConsumer {
         }
     }
 
-    /// A handle for [`metrics`](ConsumerHandle::metrics), [`health`](ConsumerHandle::health), the inspector, the
-    /// [`assignment`](ConsumerHandle::assignment) and cluster queries. Its methods to subscribe, assign, seek, pause and commit fail.
+    /// A handle for [`metrics`](ConsumerHandle::metrics), [`health`](ConsumerHandle::health), the
+    /// inspector, the [`assignment`](ConsumerHandle::assignment) and cluster queries. Its methods
+    /// to subscribe, assign, seek, pause and commit fail.
     ///
     /// ```
     /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
@@ -92,8 +95,8 @@ impl ShareConsumer {
         self.base.handle()
     }
 
-    /// Replaces the subscription and joins the group in the background. An empty list leaves the group. Delivered records can
-    /// still be acknowledged.
+    /// Replaces the subscription and joins the group in the background. An empty list leaves the
+    /// group. Delivered records can still be acknowledged.
     ///
     /// ```
     /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
@@ -122,13 +125,16 @@ impl ShareConsumer {
         })
     }
 
-    /// Sends the pending acknowledgements, then acquires up to `max.poll.records` records, waiting up to `timeout` for the first.
-    /// In implicit mode, **starting a poll accepts the records of the previous one**.
+    /// Sends the pending acknowledgements, then acquires up to `max.poll.records` records, waiting
+    /// up to `timeout` for the first. In implicit mode, **starting a poll accepts the records of
+    /// the previous one**.
     ///
-    /// It returns everything that it acquires, so it may wait up to 500 ms longer for a response in flight. With
-    /// `share.acquire.mode=batch_optimized`, and on Kafka 4.1, the broker rounds the count up to whole batches.
+    /// It returns everything that it acquires, so it may wait up to 500 ms longer for a response in
+    /// flight. With `share.acquire.mode=batch_optimized`, and on Kafka 4.1, the broker rounds the
+    /// count up to whole batches.
     ///
-    /// This method is cancel-safe: the next poll returns what a dropped one has acquired. It works on any runtime.
+    /// This method is cancel-safe: the next poll returns what a dropped one has acquired. It works
+    /// on any runtime.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -141,17 +147,19 @@ impl ShareConsumer {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Closed`], [`Error::Failed`] and [`Error::NothingAssigned`] as for [`Consumer::poll`]. The consumer keeps retrying
-    /// after [`Error::Share`] and [`Error::Unreachable`]; a retriable cause is reported only if it lasts for about
-    /// `default.api.timeout.ms`. Failed acknowledgements do not fail a poll; see [`commit`](Self::commit).
+    /// [`Error::Closed`], [`Error::Failed`] and [`Error::NothingAssigned`] as for
+    /// [`Consumer::poll`]. The consumer keeps retrying after [`Error::Share`] and
+    /// [`Error::Unreachable`]; a retriable cause is reported only if it lasts for about
+    /// `default.api.timeout.ms`. Failed acknowledgements do not fail a poll; see
+    /// [`commit`](Self::commit).
     pub async fn poll(&mut self, timeout: Duration) -> Result<ShareRecords> {
         let mode = self.base.config().share_acquire_mode();
         self.acquire(usize::MAX, mode, IdleLeaders::Awaited, timeout)
             .await
     }
 
-    /// Like [`poll`](Self::poll), for at most `count` records, such as the number of idle workers. If a broker acquires more, the
-    /// rest waits for the next poll.
+    /// Like [`poll`](Self::poll), for at most `count` records, such as the number of idle workers.
+    /// If a broker acquires more, the rest waits for the next poll.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -173,7 +181,8 @@ impl ShareConsumer {
         .await
     }
 
-    /// Returns at most `count` records. In `BatchOptimized` mode, the rest of their batches waits for the next calls.
+    /// Returns at most `count` records. In `BatchOptimized` mode, the rest of their batches waits
+    /// for the next calls.
     pub(crate) async fn acquire(
         &mut self,
         count: usize,
@@ -251,14 +260,16 @@ impl ShareConsumer {
         self.read(count, actor_kit::now())
     }
 
-    /// Returns acquired records with a chosen delivery count, before those that have arrived earlier.
+    /// Returns acquired records with a chosen delivery count, before those that have arrived
+    /// earlier.
     pub(crate) fn take_acquired_if(&mut self, is_chosen: fn(u16) -> bool) -> Option<ShareRecords> {
         self.receive();
         let count = self.reader.promote(is_chosen)?;
         Some(self.read(count, actor_kit::now()))
     }
 
-    /// Whether acquired records are undelivered, or may arrive in a response that its poll did not wait for.
+    /// Whether acquired records are undelivered, or may arrive in a response that its poll did not
+    /// wait for.
     pub(crate) async fn expects_records(&mut self) -> bool {
         match self.is_fetching().await {
             Some(is_fetching) => is_fetching || self.has_backlog(),
@@ -272,7 +283,8 @@ impl ShareConsumer {
         Some(report.sessions.values().any(|session| session.is_fetching))
     }
 
-    /// The number of ShareFetch requests so far, unless no partition outside `excluded` has a session that could send one soon.
+    /// The number of ShareFetch requests so far, unless no partition outside `excluded` has a
+    /// session that could send one soon.
     pub(crate) async fn fetch_count(&mut self, excluded: &BTreeSet<TopicPartition>) -> Option<u64> {
         let report = self.base.ports.share_report().await.ok()??;
         let mut sessions = report
@@ -296,9 +308,10 @@ impl ShareConsumer {
         self.reader.has_backlog()
     }
 
-    /// Notes the outcome of a record. The next poll, commit or close sends it; in a slow loop, this call sends the
-    /// pending ones about once a second. After [`Renew`](AcknowledgeType::Renew) the record
-    /// needs another acknowledgement, and is not returned again. Only the first of the other types counts.
+    /// Notes the outcome of a record. The next poll, commit or close sends it; in a slow loop, this
+    /// call sends the pending ones about once a second. After [`Renew`](AcknowledgeType::Renew) the
+    /// record needs another acknowledgement, and is not returned again. Only the first of the other
+    /// types counts.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -353,8 +366,9 @@ impl ShareConsumer {
         self.push(&receipt.acquisition, receipt.offset, kind)
     }
 
-    /// Like [`acknowledge_receipt`](Self::acknowledge_receipt) in explicit mode, for a caller that is about to poll or commit. It
-    /// sends nothing, because the first of many acknowledgements would otherwise cost a round trip of its own.
+    /// Like [`acknowledge_receipt`](Self::acknowledge_receipt) in explicit mode, for a caller that
+    /// is about to poll or commit. It sends nothing, because the first of many acknowledgements
+    /// would otherwise cost a round trip of its own.
     pub(crate) fn queue_acknowledgement(&mut self, receipt: &Receipt, kind: AcknowledgeType) {
         let offsets = receipt.offset..receipt.offset.saturating_add(1);
         self.outbox
@@ -362,11 +376,13 @@ impl ShareConsumer {
             .push(&receipt.acquisition, offsets, Some(kind));
     }
 
-    /// Sends the pending acknowledgements and waits for all results, including those of acknowledgements that polls have sent
-    /// since the previous commit. In implicit mode it accepts the delivered records. Cancel-safe.
+    /// Sends the pending acknowledgements and waits for all results, including those of
+    /// acknowledgements that polls have sent since the previous commit. In implicit mode it accepts
+    /// the delivered records. Cancel-safe.
     ///
-    /// Each request is limited by `request.timeout.ms`. After a retriable error, such as `COORDINATOR_NOT_AVAILABLE`, an acknowledgement is
-    /// retried while its lock lasts. A final failure is logged.
+    /// Each request is limited by `request.timeout.ms`. After a retriable error, such as
+    /// `COORDINATOR_NOT_AVAILABLE`, an acknowledgement is retried while its lock lasts. A final
+    /// failure is logged.
     ///
     /// ```
     /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
@@ -406,7 +422,8 @@ impl ShareConsumer {
         self.receive();
     }
 
-    /// Calls `callback` with the offsets and the result of all acknowledgements. It runs inside later polls, commits and `close`.
+    /// Calls `callback` with the offsets and the result of all acknowledgements. It runs inside
+    /// later polls, commits and `close`.
     ///
     /// ```
     /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
@@ -421,8 +438,9 @@ impl ShareConsumer {
         self.callback = Some(Box::new(callback));
     }
 
-    /// Sends the explicit acknowledgements, releases all other records and leaves the group, within `timeout`. In implicit mode it
-    /// does not accept the last poll's records: [`commit`](Self::commit) first.
+    /// Sends the explicit acknowledgements, releases all other records and leaves the group, within
+    /// `timeout`. In implicit mode it does not accept the last poll's records:
+    /// [`commit`](Self::commit) first.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -433,8 +451,9 @@ impl ShareConsumer {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Unconfirmed`] if an acknowledgement has failed since the last poll or commit; [`Error::Closed`] or [`Error::Failed`] if there were
-    /// acknowledgements to send and the actors had already stopped. The consumer is closed in any case.
+    /// [`Error::Unconfirmed`] if an acknowledgement has failed since the last poll or commit;
+    /// [`Error::Closed`] or [`Error::Failed`] if there were acknowledgements to send and the actors
+    /// had already stopped. The consumer is closed in any case.
     pub async fn close(&mut self, timeout: Duration) -> Result<()> {
         let has_pending = !self.outbox.ready.is_empty();
         let gone = self.base.ports.status.gone();

@@ -1,7 +1,8 @@
 //! Decodes acquired records on the polling task.
 //!
-//! A response has whole batches, of which only the acquired ranges are delivered. Each acquired offset is either delivered or
-//! acknowledged here: as a gap if it has no record, or with a release if its record cannot be read.
+//! A response has whole batches, of which only the acquired ranges are delivered. Each acquired
+//! offset is either delivered or acknowledged here: as a gap if it has no record, or with a release
+//! if its record cannot be read.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ pub(super) struct Outbox {
 }
 
 pub(super) struct ShareReader {
-    /// It outlasts a poll only after a cancellation, a late response, a full budget, or a broker's excess over a record limit.
+    /// It outlasts a poll only after a cancellation, a late response, a full budget, or a broker's
+    /// excess over a record limit.
     backlog: VecDeque<Part>,
     decoder: Decoder,
     memory: Memory,
@@ -62,7 +64,8 @@ impl ShareReader {
         !self.backlog.is_empty()
     }
 
-    /// Finds a partition whose next records have a chosen delivery count, and reads it first from now on. Returns their number.
+    /// Finds a partition whose next records have a chosen delivery count, and reads it first from
+    /// now on. Returns their number.
     pub(super) fn promote(&mut self, is_chosen: impl Fn(u16) -> bool) -> Option<usize> {
         let (index, count) = self.backlog.iter().enumerate().find_map(|(index, part)| {
             let range = part
@@ -156,7 +159,8 @@ struct Part {
     /// The prefix of `bytes` that is known to end within the first range.
     bytes_in_range: usize,
     opened: Option<(DecodedBatch, RecordCursor)>,
-    /// How to acknowledge the offsets before the next record: as a gap, unless they may belong to an unreadable batch.
+    /// How to acknowledge the offsets before the next record: as a gap, unless they may belong to
+    /// an unreadable batch.
     hole: Option<AcknowledgeType>,
 }
 
@@ -297,7 +301,8 @@ impl Part {
         self.pass(offset, self.hole, Some(&mut outbox.ready));
     }
 
-    /// Skips the remaining offsets of the batches that were read. Kafka may append the start of one that it has not acquired.
+    /// Skips the remaining offsets of the batches that were read. Kafka may append the start of one
+    /// that it has not acquired.
     fn skip_whole_batches(&mut self, outbox: &mut Outbox) {
         let Some(last) = entries(&self.response).flatten().last() else {
             return;

@@ -16,7 +16,8 @@ pub(super) struct Stretch {
     len: usize,
 }
 
-/// The records of one poll. They do not borrow the consumer, and count against `buffer.memory` until dropped.
+/// The records of one poll. They do not borrow the consumer, and count against `buffer.memory`
+/// until dropped.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct ShareRecords {
@@ -113,7 +114,8 @@ impl ShareRecord<'_> {
         self.stretch.delivery_count
     }
 
-    /// A token to [acknowledge](super::ShareConsumer::acknowledge_receipt) this delivery after its records are dropped.
+    /// A token to [acknowledge](super::ShareConsumer::acknowledge_receipt) this delivery after its
+    /// records are dropped.
     pub fn receipt(&self) -> Receipt {
         Receipt {
             acquisition: Arc::clone(&self.stretch.acquisition),

@@ -7,7 +7,8 @@ use super::{AcknowledgeError, Acknowledged};
 use crate::TopicPartition;
 use crate::error::unconfirmed::Unconfirmed;
 
-/// For each partition with acknowledgements since the previous commit, `Ok` or the first failure. It dereferences to that map.
+/// For each partition with acknowledgements since the previous commit, `Ok` or the first failure.
+/// It dereferences to that map.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 #[must_use = "acknowledgements can fail per partition; call `into_result` or inspect the map"]

@@ -21,7 +21,8 @@ use crate::{Consumer, Error, Records, Result};
 
 /// The interval of [`Driver::review`], and so the longest poll.
 const REVIEW: Duration = Duration::from_millis(500);
-/// The delay before a dropped stream is replaced. It slows down a task that panics on every attempt.
+/// The delay before a dropped stream is replaced. It slows down a task that panics on every
+/// attempt.
 const REPLACE_AFTER: Duration = Duration::from_secs(1);
 /// A stream that has requested no item for this long has stalled.
 const STALL: Duration = Duration::from_secs(2);
@@ -29,13 +30,15 @@ const STALL: Duration = Duration::from_secs(2);
 pub(super) struct Driver {
     consumer: Consumer,
     slots: Slots,
-    /// The streams to yield. No poll starts before that, so a revocation never waits for one of them.
+    /// The streams to yield. No poll starts before that, so a revocation never waits for one of
+    /// them.
     new: VecDeque<PartitionStream>,
     next_review: Instant,
     sweep: Sweep,
     /// The consumer's count of jumps at the last review.
     jumps: u64,
-    /// The total time for which the buffer has lacked memory, as of the last review that found a stalled stream.
+    /// The total time for which the buffer has lacked memory, as of the last review that found a
+    /// stalled stream.
     shortage: Option<Duration>,
     has_ended: bool,
 }
@@ -76,7 +79,8 @@ impl Driver {
         while !self.has_ended {
             if signals.take_reassigned() {
                 self.consumer.ports.shared.commands().done().await;
-                // An assignment that the coordinator has sent to the buffer is complete after a round trip.
+                // An assignment that the coordinator has sent to the buffer is complete after a
+                // round trip.
                 let _ = self.consumer.ports.buffer.send(GetStatus).await;
                 self.follow_assignment();
             }
@@ -101,7 +105,8 @@ impl Driver {
                     let _ = self.consumer.close(Duration::ZERO).await;
                     self.end();
                 }
-                // After `unsubscribe`, an application that stops at this error would skip the drain.
+                // After `unsubscribe`, an application that stops at this error would skip the
+                // drain.
                 Err(Error::NothingAssigned) if !self.slots.lock().is_empty() => {}
                 Err(error) => {
                     if matches!(error, Error::Failed) {
@@ -175,7 +180,8 @@ impl Driver {
         }
     }
 
-    /// Reports stuck streams, stores the positions of idle ones, replaces dropped streams, and pauses stalled ones.
+    /// Reports stuck streams, stores the positions of idle ones, replaces dropped streams, and
+    /// pauses stalled ones.
     async fn review(&mut self, now: Instant) {
         let shared = self.consumer.ports.shared.clone();
         let mut slots = self.slots_to_review();
@@ -198,7 +204,8 @@ impl Driver {
         }
     }
 
-    /// The active streams. Idle ones are included after a jump, and in a sweep, which stores the positions that markers have moved.
+    /// The active streams. Idle ones are included after a jump, and in a sweep, which stores the
+    /// positions that markers have moved.
     fn slots_to_review(&mut self) -> Vec<Arc<Slot>> {
         let ports = &self.consumer.ports;
         let mut active = std::mem::take(&mut *ports.streams.active());
@@ -275,7 +282,8 @@ impl Driver {
                 _ => SeekTo::Offset(first),
             };
             let partition = partition.name().clone();
-            // If another thread's seek or a reset comes first, the next review starts from its result.
+            // If another thread's seek or a reset comes first, the next review starts from its
+            // result.
             let seek = SeekInEpoch::new(Seek { partition, to }, now.data_epoch);
             if !matches!(self.consumer.command(&ports.buffer, seek).await, Ok(true)) {
                 return;

@@ -1,5 +1,5 @@
-//! The rebalance listener that ends the streams of revoked partitions, and waits until they are dropped. The other streams continue
-//! during that wait.
+//! The rebalance listener that ends the streams of revoked partitions, and waits until they are
+//! dropped. The other streams continue during that wait.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -40,10 +40,12 @@ pub(super) struct Slot {
 
 struct State {
     phase: Phase,
-    /// The next item, and the data epoch in which it was made. A seek or an unassignment makes it stale.
+    /// The next item, and the data epoch in which it was made. A seek or an unassignment makes it
+    /// stale.
     item: Option<(Records, FetchEpoch)>,
     watch: Watch,
-    /// The last review found the stream waiting, and nothing has happened since. Any other stream is [listed](Signals::active).
+    /// The last review found the stream waiting, and nothing has happened since. Any other stream
+    /// is [listed](Signals::active).
     is_idle: bool,
 }
 
@@ -52,7 +54,8 @@ enum Phase {
     Busy(Instant),
     Waiting(Waker),
     Ended {
-        /// Whether the application has received all delivered records, so that its next request marks them as processed.
+        /// Whether the application has received all delivered records, so that its next request
+        /// marks them as processed.
         is_received: bool,
     },
 }
@@ -130,11 +133,12 @@ impl Slot {
         matches!(self.lock().phase, Phase::Busy(since) if since + time <= now)
     }
 
-    /// Passes records to a waiting stream. `before` are the partition's offsets before their delivery.
+    /// Passes records to a waiting stream. `before` are the partition's offsets before their
+    /// delivery.
     pub(super) fn deliver(&self, records: Records, before: Offsets, now: Instant) {
         let mut state = self.lock();
-        // Without this, a task that hangs in its first item would leave the group without an offset, and with
-        // `auto.offset.reset=latest` the next owner would skip the item.
+        // Without this, a task that hangs in its first item would leave the group without an
+        // offset, and with `auto.offset.reset=latest` the next owner would skip the item.
         self.store(before);
         self.activate(&mut state);
         state.item = Some((records, before.data_epoch));
@@ -144,7 +148,8 @@ impl Slot {
     /// Adds an end-of-partition signal to the pending item, or else to an empty one.
     pub(super) fn add_eof(&self, eof: PartitionEof, now: Instant) {
         let mut state = self.lock();
-        // The stream of a revoked partition may have discarded records, which its next request must not mark as processed.
+        // The stream of a revoked partition may have discarded records, which its next request must
+        // not mark as processed.
         if matches!(state.phase, Phase::Ended { .. }) || self.partition.is_revoked() {
             return;
         }
@@ -166,8 +171,8 @@ impl Slot {
         }
     }
 
-    /// Stores the position of a waiting stream, which a lookup, a seek or a transaction marker may have moved. Lists the stream for the
-    /// next review unless it is idle.
+    /// Stores the position of a waiting stream, which a lookup, a seek or a transaction marker may
+    /// have moved. Lists the stream for the next review unless it is idle.
     pub(super) fn review(&self, shared: &SharedState) {
         let mut state = self.lock();
         let is_waiting = matches!(state.phase, Phase::Waiting(_)) && self.dropped_at().is_none();
@@ -200,7 +205,8 @@ impl Slot {
         self.lock().watch = Watch::default();
     }
 
-    /// The history that the replacement of this dropped stream inherits. It begins at `offset`, if that is known.
+    /// The history that the replacement of this dropped stream inherits. It begins at `offset`, if
+    /// that is known.
     pub(super) fn watch_for_replacement(&self, offset: Option<i64>) -> Watch {
         let mut watch = self.lock().watch;
         if let Some((offset, at)) = offset.zip(self.dropped_at()) {
@@ -240,7 +246,8 @@ impl Slot {
         self.dropped.wait().await;
     }
 
-    /// Stores a position before which the stream has processed all records, unless the application stores offsets.
+    /// Stores a position before which the stream has processed all records, unless the application
+    /// stores offsets.
     fn store(&self, offsets: Offsets) {
         if self.stores_offsets
             && let Some(offset) = offsets.given

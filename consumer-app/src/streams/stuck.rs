@@ -1,10 +1,12 @@
-//! Decides when a partition's stream is stuck, from the samples of the driver's reviews. No clock, no I/O.
+//! Decides when a partition's stream is stuck, from the samples of the driver's reviews. No clock,
+//! no I/O.
 
 use std::time::Instant;
 
 use crate::reports::{STALL, Stuck};
 
-/// What a review sees of a stream. Each offset is `None` if no record is known to lie at or after it.
+/// What a review sees of a stream. Each offset is `None` if no record is known to lie at or after
+/// it.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sample {
     /// The first unprocessed offset, unless the stream is waiting for records.
@@ -32,7 +34,8 @@ struct Drops {
 }
 
 impl Watch {
-    /// Records that the application dropped the stream at `at`, and that its replacement begins at `offset`.
+    /// Records that the application dropped the stream at `at`, and that its replacement begins at
+    /// `offset`.
     pub(super) fn dropped(&mut self, offset: i64, at: Instant) {
         let earlier = self.drops.filter(|drops| drops.offset == offset);
         let began = self.busy.map_or(at, |(_, since)| since.min(at));
@@ -54,11 +57,13 @@ impl Watch {
             .busy
             .filter(|(offset, _)| Some(*offset) == sample.busy_at);
         self.busy = earlier.or(sample.busy_at.map(|offset| (offset, now)));
-        // A replacement that survives may store its offsets only rarely, so the series also ends without progress.
+        // A replacement that survives may store its offsets only rarely, so the series also ends
+        // without progress.
         self.drops = self
             .drops
             .filter(|drops| Some(drops.offset) == sample.restarts_at && now < drops.latest + STALL);
-        // After a single drop, a replacement that has got past the offset is working, although it may not have stored it yet.
+        // After a single drop, a replacement that has got past the offset is working, although it
+        // may not have stored it yet.
         let is_failing = |drops: &Drops| drops.count > 1 || sample.busy_at == Some(drops.offset);
         let dropped = self
             .drops

@@ -1,8 +1,9 @@
 //! Decides which telemetry request is next, and when. It has no clock and no I/O.
 //!
-//! The first request is GetTelemetrySubscriptions. The caller reports the outcome of each request to `handle_subscription`,
-//! `handle_push` or `handle_failure`, and follows the [`Next`] that it receives. Delays count from the response, because a
-//! broker rejects a request that comes less than an interval after the previous one. The `random` arguments supply the jitter.
+//! The first request is GetTelemetrySubscriptions. The caller reports the outcome of each request
+//! to `handle_subscription`, `handle_push` or `handle_failure`, and follows the [`Next`] that it
+//! receives. Delays count from the response, because a broker rejects a request that comes less
+//! than an interval after the previous one. The `random` arguments supply the jitter.
 
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ use uuid::Uuid;
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(300);
 /// The smallest `interval.ms` that Kafka accepts.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
-/// The backoff after a request without a response. It is long, so that telemetry adds little to an outage.
+/// The backoff after a request without a response. It is long, so that telemetry adds little to an
+/// outage.
 const BACKOFF: Backoff = Backoff {
     base: Duration::from_secs(1),
     max: DEFAULT_INTERVAL,
@@ -49,7 +51,8 @@ pub(super) struct Subscription {
 }
 
 impl Subscription {
-    /// Whether a metric is requested. The schema specifies the empty prefix for all metrics, but Kafka sends `*`.
+    /// Whether a metric is requested. The schema specifies the empty prefix for all metrics, but
+    /// Kafka sends `*`.
     pub(super) fn includes(&self, name: &str) -> bool {
         let mut prefixes = self.prefixes.iter();
         prefixes.any(|prefix| prefix == "*" || name.starts_with(prefix))
@@ -121,7 +124,8 @@ impl Machine {
             },
             max_bytes: response.telemetry_max_bytes.try_into().unwrap_or(0),
         });
-        // The first push follows after 0.5 to 1.5 intervals, which spreads the clients that started together.
+        // The first push follows after 0.5 to 1.5 intervals, which spreads the clients that started
+        // together.
         let permille = 500 + (random % 1_001) as u32;
         Next::Push((self.interval * permille / 1_000).max(throttle))
     }
@@ -139,7 +143,8 @@ impl Machine {
                 self.subscription = None;
                 return Next::Subscribe(throttle);
             }
-            // The broker's limit is lower than the one that it announced. The same payload would fail each time (KAFKA-21077).
+            // The broker's limit is lower than the one that it announced. The same payload would
+            // fail each time (KAFKA-21077).
             ErrorCode::TELEMETRY_TOO_LARGE => {
                 if let Some(subscription) = &mut self.subscription {
                     subscription.max_bytes = sent / 2;
@@ -150,7 +155,8 @@ impl Machine {
         Next::Push(self.interval.max(throttle))
     }
 
-    /// Handles a request without a response. A subscription is valid on every broker, so it is kept.
+    /// Handles a request without a response. A subscription is valid on every broker, so it is
+    /// kept.
     pub(super) fn handle_failure(&mut self, random: u64) -> Next {
         let backoff = BACKOFF.delay(self.failures, random);
         self.failures = self.failures.saturating_add(1);
@@ -161,7 +167,8 @@ impl Machine {
     }
 }
 
-/// Whether an error ends the telemetry, as it does in Java. INVALID_RECORD means that the broker's plugin has failed.
+/// Whether an error ends the telemetry, as it does in Java. INVALID_RECORD means that the broker's
+/// plugin has failed.
 fn is_fatal(code: ErrorCode) -> bool {
     [
         ErrorCode::INVALID_REQUEST,

@@ -1,5 +1,6 @@
-//! Encodes the part of OpenTelemetry's `MetricsData` that KIP-714 uses: gauges and monotonic sums of doubles, with string
-//! attributes. The field numbers are those of `opentelemetry/proto/metrics/v1/metrics.proto`.
+//! Encodes the part of OpenTelemetry's `MetricsData` that KIP-714 uses: gauges and monotonic sums
+//! of doubles, with string attributes. The field numbers are those of
+//! `opentelemetry/proto/metrics/v1/metrics.proto`.
 //!
 //! `opentelemetry-proto` or prost's derive macro would add several crates to every service.
 
@@ -7,7 +8,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::machine::Temporality;
 
-/// The most bytes that [`metrics_data`] adds to its resource and metrics: three tags and their lengths.
+/// The most bytes that [`metrics_data`] adds to its resource and metrics: three tags and their
+/// lengths.
 pub(super) const ENVELOPE_BYTES: usize = 3 * (1 + 5);
 
 /// A key and its value.

@@ -35,7 +35,8 @@ pub(super) struct Push<'a> {
 }
 
 impl Push<'_> {
-    /// Encodes the requested metrics. If they exceed the size limit, those of partitions are omitted first.
+    /// Encodes the requested metrics. If they exceed the size limit, those of partitions are
+    /// omitted first.
     pub(super) fn encode(&self, metrics: &Metrics) -> Payload {
         let resource = otlp::resource(self.resource);
         let room = self
@@ -88,7 +89,8 @@ impl Push<'_> {
             }
         }
         Payload {
-            // A push without metrics is still sent, because its response reveals a changed subscription.
+            // A push without metrics is still sent, because its response reveals a changed
+            // subscription.
             bytes: if encoded.is_empty() {
                 Vec::new()
             } else {
@@ -124,7 +126,8 @@ impl Push<'_> {
     }
 }
 
-/// Derives the telemetry name as Java does. KIP-714 reserves `org.apache.kafka` for Apache's metrics.
+/// Derives the telemetry name as Java does. KIP-714 reserves `org.apache.kafka` for Apache's
+/// metrics.
 fn name(definition: &MetricDefinition) -> String {
     let name = if definition.is_java() {
         let group = definition.group().trim_end_matches("-metrics");

@@ -48,7 +48,8 @@ struct Reporter {
     config: ConsumerConfig,
     options: LinkOptions,
     machine: Machine,
-    /// The connection. KIP-714 recommends keeping to one broker, which then holds the client's state.
+    /// The connection. KIP-714 recommends keeping to one broker, which then holds the client's
+    /// state.
     client: Option<ControlClient>,
     started: SystemTime,
     totals: Totals,
@@ -62,7 +63,8 @@ impl Reporter {
         loop {
             let outcome = match next {
                 Next::Subscribe(delay) => {
-                    // While no metric is requested, a client should not hold a connection for minutes between two requests.
+                    // While no metric is requested, a client should not hold a connection for
+                    // minutes between two requests.
                     if !delay.is_zero() {
                         self.client = None;
                         sleep(delay).await;
@@ -154,14 +156,16 @@ impl Reporter {
             return;
         };
         if let Some((request, _)) = self.collect().await {
-            // The facade runs on this thread, so it continues only after the call has queued the request.
+            // The facade runs on this thread, so it continues only after the call has queued the
+            // request.
             drop(queued);
             let request = request.with_terminating(true);
             let _ = client.call(&request, self.config.request_timeout()).await;
         }
     }
 
-    /// Builds a push from the current metrics; `None` without a subscription, or if an actor has stopped.
+    /// Builds a push from the current metrics; `None` without a subscription, or if an actor has
+    /// stopped.
     async fn collect(&mut self) -> Option<(PushTelemetryRequest, Totals)> {
         let subscription = self.machine.subscription()?;
         let metrics = self.ports.metrics(&self.config).await.ok()?;

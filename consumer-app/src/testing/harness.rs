@@ -25,7 +25,8 @@ use crate::facade::{Plan, bootstrap, group_config, prepare};
 /// The first node of a test broker.
 const NODE: NodeId = NodeId(1);
 
-/// One running actor whose neighbours are mocked. Create it inside [`run`](super::run), from a [`builder`](super::builder).
+/// One running actor whose neighbours are mocked. Create it inside [`run`](super::run), from a
+/// [`builder`](super::builder).
 pub struct Harness<A: Actor> {
     /// The actor under test.
     pub actor: Addr<A>,
@@ -98,7 +99,8 @@ impl Harness<BufferActor> {
         Self::new(wiring.start_buffer(contexts.buffer), wiring)
     }
 
-    /// Acts as the fetch actor: offers to fetch `partitions` from node 1. The buffer responds with [`Granted`].
+    /// Acts as the fetch actor: offers to fetch `partitions` from node 1. The buffer responds with
+    /// [`Granted`].
     pub fn reserve(&self, partitions: &[PartitionId]) {
         let candidate = |&partition| Candidate {
             partition,
@@ -113,7 +115,8 @@ impl Harness<BufferActor> {
         });
     }
 
-    /// Acts as the session actor: completes a fetch with one batch of `values` for each requested partition.
+    /// Acts as the session actor: completes a fetch with one batch of `values` for each requested
+    /// partition.
     pub fn respond(&self, Granted { grant, ticket }: Granted, values: &[&str]) {
         let mut received = 0;
         let replies = grant.asks.iter().filter(|ask| !ask.parked).map(|ask| {
@@ -172,7 +175,8 @@ impl Harness<BufferActor> {
 }
 
 impl Harness<FetchActor> {
-    /// Starts the fetch actor. Its sessions are mocked too, so their [`StartJob`] messages arrive in [`sent`](Self::sent).
+    /// Starts the fetch actor. Its sessions are mocked too, so their [`StartJob`] messages arrive
+    /// in [`sent`](Self::sent).
     pub fn fetch(builder: ConsumerBuilder) -> Self {
         let (wiring, contexts) = prepare(plan(builder), Probes::default());
         let sent = wiring.route.sent.clone();
@@ -187,7 +191,8 @@ impl Harness<FetchActor> {
 }
 
 impl Harness<SessionActor> {
-    /// Starts a session actor for node 1, the first bootstrap server. Wait for its [`LaneIdle`] between requests.
+    /// Starts a session actor for node 1, the first bootstrap server. Wait for its [`LaneIdle`]
+    /// between requests.
     pub fn session(builder: ConsumerBuilder) -> Self {
         let (wiring, _) = prepare(plan(builder), Probes::default());
         let address = bootstrap(&wiring.plan.config).remove(0);
@@ -201,7 +206,8 @@ impl Harness<SessionActor> {
         Self::new(actor, wiring)
     }
 
-    /// Acts as the fetch actor: requests partition `index` of `topic` at `offset`. The session responds with [`FetchDone`].
+    /// Acts as the fetch actor: requests partition `index` of `topic` at `offset`. The session
+    /// responds with [`FetchDone`].
     pub fn request(&self, broker: &TestBroker, topic: &str, index: i32, offset: i64) {
         let (_, leader_epoch) = broker.leader(topic, index).expect("unknown partition");
         let name = topic.into();
@@ -251,7 +257,8 @@ impl Harness<MetadataActor> {
 }
 
 impl Harness<CoordinatorActor> {
-    /// Starts the coordinator actor, which requires `group.id`. [`Rebalance`] events arrive in [`sent`](Self::sent) too.
+    /// Starts the coordinator actor, which requires `group.id`. [`Rebalance`] events arrive in
+    /// [`sent`](Self::sent) too.
     pub fn coordinator(builder: ConsumerBuilder) -> Self {
         let plan = plan(builder);
         let group = group_config(&plan).expect("group.id is required");
@@ -270,7 +277,8 @@ impl Harness<CoordinatorActor> {
 }
 
 impl Harness<ProducerActor> {
-    /// Starts the producer actor, with the handle that feeds it. It has no neighbours, so it sends only the report of a panic.
+    /// Starts the producer actor, with the handle that feeds it. It has no neighbours, so it sends
+    /// only the report of a panic.
     pub fn producer(builder: ConsumerBuilder) -> (Self, Producer) {
         let (wiring, _) = prepare(plan(builder), Probes::default());
         let (actor, producer) = Producer::for_harness(&wiring.plan, wiring.vital("producer"))

@@ -8,7 +8,8 @@ use tokio::task::LocalSet;
 
 const ROUNDS: usize = 20;
 
-/// Counts the bytes that `ROUNDS` polls of one record allocate, each with a commit of that record and one without changes.
+/// Counts the bytes that `ROUNDS` polls of one record allocate, each with a commit of that record
+/// and one without changes.
 fn allocated(protocol: &str, partitions: i32) -> u64 {
     let runtime = testing::paused_runtime();
     let local = LocalSet::new();

@@ -9,7 +9,8 @@ use consumer_app::testing::{self, Link};
 const PARTITIONS: i32 = 200;
 const INPUTS: usize = 8;
 
-/// The peak while each partition has several batches in flight, with this many records of 100 bytes each.
+/// The peak while each partition has several batches in flight, with this many records of 100 bytes
+/// each.
 fn peak_heap(records_per_batch: i32) -> u64 {
     let handler = move |_: Delivery| async move {
         testing::sleep(Duration::from_millis(210)).await;
@@ -31,7 +32,8 @@ fn peak_heap(records_per_batch: i32) -> u64 {
     counted.bytes_max
 }
 
-/// The budget counts an output by its size, and not by the buffer that the second record of a batch opens.
+/// The budget counts an output by its size, and not by the buffer that the second record of a batch
+/// opens.
 #[test]
 fn small_batches_in_flight_keep_no_spare_room() {
     let [one, two] = [1, 2].map(peak_heap);

@@ -1,4 +1,5 @@
-//! A full producer's heap at its peak, with the default `buffer.memory`. The broker has its own thread, which the counter omits.
+//! A full producer's heap at its peak, with the default `buffer.memory`. The broker has its own
+//! thread, which the counter omits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,7 +90,8 @@ fn records_that_expire_in_an_outage_stay_within_the_memory() {
     }
 }
 
-/// The bytes that are allocated while 500 records of 1,000 bytes each, which are 20 ms apart, wait in an outage for this long.
+/// The bytes that are allocated while 500 records of 1,000 bytes each, which are 20 ms apart, wait
+/// in an outage for this long.
 fn allocated_in_an_outage(wait: Duration) -> u64 {
     let counted = measure(|| {
         testing::run(async {

@@ -15,8 +15,8 @@ fn tp(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
 }
 
-/// Seeks `times` times, near and far in both directions, with polls in between. Then it moves to the end of the log, so
-/// that no records remain buffered.
+/// Seeks `times` times, near and far in both directions, with polls in between. Then it moves to
+/// the end of the log, so that no records remain buffered.
 async fn seek(consumer: &mut Consumer, broker: &TestBroker, times: i64) {
     for time in 0..times {
         let partition = tp((time % 2) as i32);

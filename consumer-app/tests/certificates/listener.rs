@@ -22,7 +22,8 @@ pub(super) fn named(broker: &str) -> Arc<ServerConfig> {
             let accepted = ["client.pem", "client-v1.pem", "client-chain.pem"];
             mutual(&accepted, broker == "required")
         }
-        // aws-lc-rs cannot sign with this key. The client rejects the certificate before it checks the signature.
+        // aws-lc-rs cannot sign with this key. The client rejects the certificate before it checks
+        // the signature.
         "rsa-1024" => serving("rsa-1024.pem", "v1-rsa.pem"),
         name => serving(&format!("{name}.pem"), &format!("{name}.pem")),
     }
@@ -66,7 +67,8 @@ fn chain(name: &str) -> Vec<CertificateDer<'static>> {
     chain.map(Result::unwrap).collect()
 }
 
-/// Checks which certificate the client chose. The run against Apache Kafka also checks the client's signature.
+/// Checks which certificate the client chose. The run against Apache Kafka also checks the client's
+/// signature.
 #[derive(Debug)]
 struct AllowList {
     issuers: Vec<DistinguishedName>,

@@ -1,4 +1,5 @@
-//! Certificates, stores and TLS settings, from the configuration to the first record. Also runs with `tls-openssl`.
+//! Certificates, stores and TLS settings, from the configuration to the first record. Also runs
+//! with `tls-openssl`.
 #![cfg(feature = "tls")]
 
 mod cases;

@@ -16,7 +16,8 @@ use crate::process::{Ended, Program, run};
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// Runs `consume --exit-at-end --output json`, and returns each partition's offsets in the order printed.
+/// Runs `consume --exit-at-end --output json`, and returns each partition's offsets in the order
+/// printed.
 fn offsets(broker: &Broker, more: &[&str]) -> BTreeMap<i64, Vec<i64>> {
     let words = [
         "consume",

@@ -67,7 +67,8 @@ impl Broker {
         self.wait_until(|| self.counters().connections_open == 0);
     }
 
-    /// Waits until the partition has no open transaction. The broker writes the markers after its response.
+    /// Waits until the partition has no open transaction. The broker writes the markers after its
+    /// response.
     pub(crate) fn wait_for_markers(&self, topic: &str, partition: i32) {
         self.wait_until(|| {
             let log = self.offsets(topic, partition).expect("the partition");

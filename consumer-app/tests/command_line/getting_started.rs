@@ -6,7 +6,8 @@ use std::process::Command;
 
 const PAGE: &str = include_str!("../../../docs/guide/getting-started.md");
 
-/// A copy of the page's program, compiled into this test so that it needs no second build of the dependencies.
+/// A copy of the page's program, compiled into this test so that it needs no second build of the
+/// dependencies.
 mod program {
     use std::sync::Mutex;
 
@@ -48,7 +49,8 @@ fn shell(folder: &Path, commands: &str) -> String {
     String::from_utf8(ended.stdout).expect("text")
 }
 
-/// Runs the page's first commands, stores its program, and returns the directory in which the commands have ended.
+/// Runs the page's first commands, stores its program, and returns the directory in which the
+/// commands have ended.
 fn create_project(empty: &Path) -> PathBuf {
     let ([commands, _], [program]) = (blocks("sh"), blocks("rust"));
     let project = PathBuf::from(shell(empty, &format!("{commands}pwd")).trim_end());
@@ -73,7 +75,8 @@ fn the_program_prints_the_output_on_the_page() {
     assert_eq!(blocks("text"), [program::output()]);
 }
 
-/// Only this test shows that the page's Cargo features suffice, because the workspace's tests enable more.
+/// Only this test shows that the page's Cargo features suffice, because the workspace's tests
+/// enable more.
 #[test]
 #[ignore = "builds all dependencies again; .ci/full getting-started runs it"]
 fn the_project_builds_and_prints_the_output_on_the_page() {

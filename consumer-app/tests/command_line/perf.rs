@@ -11,7 +11,8 @@ use crate::process::{Program, run};
 #[test]
 fn each_pass_prints_one_json_line_with_a_fixed_set_of_fields() {
     let broker = Broker::with_topic("t", 2);
-    // The checksum covers the offsets (0, 1 and 0), the key sizes (3, 0 and 1) and the value sizes (2, 4 and 0).
+    // The checksum covers the offsets (0, 1 and 0), the key sizes (3, 0 and 1) and the value sizes
+    // (2, 4 and 0).
     broker
         .produce(
             "t",

@@ -11,7 +11,8 @@ use crate::process::{Program, output, words};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_consumer-app");
 
-/// The options, the input, and each record as partition, key, value and headers. `FILE` stands for the input's path.
+/// The options, the input, and each record as partition, key, value and headers. `FILE` stands for
+/// the input's path.
 #[rustfmt::skip]
 const CASES: &[(&str, &[u8], &str)] = &[
     ("-p 1", b"a\r\n\r\n\n\nlast", r"1 - 'a\r'; 1 - '\r'; 1 - 'last'"),

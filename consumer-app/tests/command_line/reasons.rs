@@ -11,8 +11,8 @@ use test_broker::{ApiKey, ClosedPort, Fault, ResponseError, TestBroker};
 use crate::broker::Broker;
 use crate::process::{Program, run};
 
-/// Starts a server that is not a Kafka broker, and returns its address. It sends `response` after the first bytes of
-/// each connection, or stays silent if `response` is empty.
+/// Starts a server that is not a Kafka broker, and returns its address. It sends `response` after
+/// the first bytes of each connection, or stays silent if `response` is empty.
 fn server(response: &'static [u8]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
@@ -227,7 +227,8 @@ fn a_corrupt_batch_fails_with_its_partition_and_offset() {
     let broker = Broker::with_topic("t", 1);
     broker.fill("t", 0, 3);
     broker.fill("t", 0, 3);
-    // Reading from offset 3 fetches only the second batch, so the fault corrupts one of its records.
+    // Reading from offset 3 fetches only the second batch, so the fault corrupts one of its
+    // records.
     broker.inject(Fault::flip_records(70, 0xff));
     let words = ["consume", "-b", &broker.address, "-t", "t", "--from", "3"];
     let ended = run(&words);

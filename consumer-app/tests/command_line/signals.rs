@@ -8,8 +8,8 @@ use test_broker::{ApiKey, RequestRecord, TestBroker};
 use crate::broker::Broker;
 use crate::process::Program;
 
-/// Returns the arguments for `consume`. The long poll is short because the request that closes a fetch session queues
-/// behind it, and the client waits only briefly for that request.
+/// Returns the arguments for `consume`. The long poll is short because the request that closes a
+/// fetch session queues behind it, and the client waits only briefly for that request.
 fn consume(broker: &Broker) -> Vec<&str> {
     let words = ["consume", "-b", &broker.address, "-t", "t", "--from"];
     [
@@ -49,14 +49,16 @@ fn a_signal_exits_cleanly_in_every_startup_phase() {
     ];
     for _ in 0..5 {
         for moment in moments {
-            // A shared broker could record the previous program's last request as this program's first.
+            // A shared broker could record the previous program's last request as this program's
+            // first.
             let broker = Broker::with_topic("t", 2);
             let program = Program::start(&consume(&broker));
             broker.wait_for_request(moment);
             program.signal(Signal::SIGINT);
             let ended = program.ended();
             assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
-            // Only connections are checked, because the client cannot close a session whose id it has not received yet.
+            // Only connections are checked, because the client cannot close a session whose id it
+            // has not received yet.
             broker.wait_for_no_connection();
         }
     }

@@ -1,5 +1,5 @@
-//! Brokers that change their address, share an address or are decommissioned. Requests are routed by broker id, to the
-//! address in the latest metadata.
+//! Brokers that change their address, share an address or are decommissioned. Requests are routed
+//! by broker id, to the address in the latest metadata.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -56,7 +56,8 @@ fn consumer_via(counting: &Arc<CountingConnector>, group: &str) -> Consumer {
     consumer.spawn_local().unwrap()
 }
 
-/// Produces one record to each of the first `count` partitions, and polls until `count` more records are delivered.
+/// Produces one record to each of the first `count` partitions, and polls until `count` more
+/// records are delivered.
 async fn round(
     broker: &TestBroker,
     consumer: &mut Consumer,
@@ -103,8 +104,8 @@ fn a_broker_that_restarts_at_a_new_address_is_reached_there() {
     });
 }
 
-/// The broker keeps running while its `advertised.listeners` changes. The old connections are used until metadata
-/// returns the new address, and are then closed.
+/// The broker keeps running while its `advertised.listeners` changes. The old connections are used
+/// until metadata returns the new address, and are then closed.
 #[test]
 fn open_connections_are_replaced_when_the_advertised_address_changes() {
     run(async {
@@ -136,8 +137,8 @@ fn open_connections_are_replaced_when_the_advertised_address_changes() {
                 );
             }
         }
-        // The limit allows two fetch connections per node, and those for metadata and the coordinator. The connections
-        // to the old addresses must be closed.
+        // The limit allows two fetch connections per node, and those for metadata and the
+        // coordinator. The connections to the old addresses must be closed.
         tokio::time::sleep(Duration::from_secs(10)).await;
         let open = broker.counters().connections_open;
         assert!(open <= 8, "{open} connections");
@@ -145,8 +146,9 @@ fn open_connections_are_replaced_when_the_advertised_address_changes() {
     });
 }
 
-/// Only one of two brokers with the same address is reachable there. Its partitions keep flowing, while the other
-/// broker's partitions wait without a busy loop. No record is missing once the addresses differ again.
+/// Only one of two brokers with the same address is reachable there. Its partitions keep flowing,
+/// while the other broker's partitions wait without a busy loop. No record is missing once the
+/// addresses differ again.
 #[test]
 fn a_shared_address_stalls_only_the_unreachable_broker() {
     run(async {
@@ -174,7 +176,8 @@ fn a_shared_address_stalls_only_the_unreachable_broker() {
             count(&broker, 1, ApiKey::Metadata),
         );
         println!("shared: {fetches} fetches and {metadata} metadata requests in 30 s");
-        // The limit allows long polls for both nodes, and one rejected Fetch per backoff of up to a second.
+        // The limit allows long polls for both nodes, and one rejected Fetch per backoff of up to a
+        // second.
         assert!(fetches <= 300, "{fetches} fetches in 30 s");
         assert!(metadata <= 100, "{metadata} Metadata requests in 30 s");
         broker.advertise(2, "its-own", 9092).unwrap();
@@ -184,8 +187,8 @@ fn a_shared_address_stalls_only_the_unreachable_broker() {
     });
 }
 
-/// A broker is decommissioned: its partitions move, and its address is not tried again. Later a new broker takes over
-/// that address.
+/// A broker is decommissioned: its partitions move, and its address is not tried again. Later a new
+/// broker takes over that address.
 #[test]
 fn a_removed_broker_is_forgotten_and_its_address_can_be_reused() {
     run(async {
@@ -230,7 +233,8 @@ fn a_removed_broker_is_forgotten_and_its_address_can_be_reused() {
     });
 }
 
-/// Released programs may use `System::current` and `Arbiter::current` in a connector, a token source or an assignor.
+/// Released programs may use `System::current` and `Arbiter::current` in a connector, a token
+/// source or an assignor.
 #[tokio::test]
 async fn a_connector_runs_in_an_actix_system() {
     struct Reporting(tokio::sync::mpsc::UnboundedSender<bool>);

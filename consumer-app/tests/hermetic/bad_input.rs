@@ -1,4 +1,5 @@
-//! Malformed responses lead to a clear error or a recovery, never to a panic, a hang or a lost record.
+//! Malformed responses lead to a clear error or a recovery, never to a panic, a hang or a lost
+//! record.
 
 use std::time::Duration;
 
@@ -32,7 +33,8 @@ fn begin() -> (TestBroker, Consumer) {
     (broker, consumer)
 }
 
-/// Reads all six records, and returns the errors on the way. Each must be `Unreachable` or `BrokerUnusable`.
+/// Reads all six records, and returns the errors on the way. Each must be `Unreachable` or
+/// `BrokerUnusable`.
 async fn recovers(consumer: &mut Consumer, what: &str) -> Vec<Error> {
     let mut delivered = Delivered::default();
     let mut errors = Vec::new();
@@ -116,7 +118,8 @@ fn lasting_garbage_is_reported_and_retried_until_it_stops() {
     }
 }
 
-/// The first array of each response, or the frame header, declares an impossible size such as two billion.
+/// The first array of each response, or the frame header, declares an impossible size such as two
+/// billion.
 #[test]
 fn false_counts_and_lengths_cause_no_large_allocation() {
     let compact = [0xff, 0xff, 0xff, 0xff, 0x07];
@@ -147,7 +150,8 @@ fn false_counts_and_lengths_cause_no_large_allocation() {
     }
 }
 
-/// Discarding a malformed response must not reduce the memory count below the bytes really buffered.
+/// Discarding a malformed response must not reduce the memory count below the bytes really
+/// buffered.
 #[test]
 fn discarded_garbage_keeps_the_memory_count_correct() {
     run(async {
@@ -167,7 +171,8 @@ fn discarded_garbage_keeps_the_memory_count_correct() {
     });
 }
 
-/// One node declares a huge frame and never sends it. This delays the other nodes by one request timeout at most.
+/// One node declares a huge frame and never sends it. This delays the other nodes by one request
+/// timeout at most.
 #[test]
 fn an_incomplete_frame_delays_other_nodes_only_until_its_timeout() {
     run(async {
@@ -205,7 +210,8 @@ fn an_incomplete_frame_delays_other_nodes_only_until_its_timeout() {
 }
 
 sweep!(no_flipped_response_byte_causes_a_panic_or_a_hang);
-/// Corruption of a single response byte may go undetected, but it must cause neither a panic nor a hang.
+/// Corruption of a single response byte may go undetected, but it must cause neither a panic nor a
+/// hang.
 fn no_flipped_response_byte_causes_a_panic_or_a_hang(sweep: &Sweep) {
     for api in APIS {
         for mask in [0x01, 0x80, 0xff] {
@@ -216,7 +222,8 @@ fn no_flipped_response_byte_causes_a_panic_or_a_hang(sweep: &Sweep) {
                     consumer.assign(partitions(2)).await.unwrap();
                     let begun = tokio::time::Instant::now();
                     let mut records = 0;
-                    // The loop needs a time limit because a corrupt throttle time can mute the broker for weeks.
+                    // The loop needs a time limit because a corrupt throttle time can mute the
+                    // broker for weeks.
                     while records < 6 && begun.elapsed() < Duration::from_secs(30) {
                         if let Ok(returned) = consumer.poll(Duration::from_secs(1)).await {
                             records += returned.len();
@@ -232,8 +239,8 @@ fn no_flipped_response_byte_causes_a_panic_or_a_hang(sweep: &Sweep) {
     }
 }
 
-/// A faulty broker's Fetch response (KIP-227) repeats partitions, and includes partitions and topics that were not
-/// requested.
+/// A faulty broker's Fetch response (KIP-227) repeats partitions, and includes partitions and
+/// topics that were not requested.
 #[test]
 fn duplicate_and_unrequested_partitions_deliver_no_extra_records() {
     for unrequested in [false, true] {

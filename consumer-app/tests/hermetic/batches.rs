@@ -142,7 +142,8 @@ fn a_failed_decode_rewinds_the_position_and_fails_the_next_poll() {
     });
 }
 
-/// Neither the next poll, which marks delivered records as processed, nor a close commits past the corrupt batch.
+/// Neither the next poll, which marks delivered records as processed, nor a close commits past the
+/// corrupt batch.
 #[test]
 fn auto_commit_does_not_pass_a_failed_decode() {
     for polls_again in [false, true] {
@@ -188,7 +189,8 @@ fn a_close_that_races_a_failure_to_decode_does_not_commit_past_it() {
     }
 }
 
-/// After the partition is unassigned, only the result of `decode` can show that records are missing.
+/// After the partition is unassigned, only the result of `decode` can show that records are
+/// missing.
 #[test]
 fn decode_reports_a_corrupt_batch_of_an_unassigned_partition() {
     run(async {

@@ -16,8 +16,8 @@ use crate::support::{
 /// A broker notices that a connection has closed only after its pending Fetch.
 const LONG_POLL: Duration = Duration::from_millis(501);
 
-/// Returns a consumer that has read one record from each of two nodes, and its connector. The connector's reference
-/// count shows whether an actor is still running.
+/// Returns a consumer that has read one record from each of two nodes, and its connector. The
+/// connector's reference count shows whether an actor is still running.
 async fn reading(broker: &TestBroker) -> (Consumer, Arc<dyn Connect>) {
     let connector: Arc<dyn Connect> = Arc::new(Pipe::new(broker));
     let mut consumer = builder(broker)
@@ -86,8 +86,8 @@ fn close_ends_sessions_connections_and_actors() {
     });
 }
 
-/// A member leaves its group first, which removes its partitions. The close must still wait for the fetch sessions to
-/// end.
+/// A member leaves its group first, which removes its partitions. The close must still wait for the
+/// fetch sessions to end.
 #[test]
 fn a_member_that_closes_ends_its_sessions() {
     run(async {
@@ -150,8 +150,8 @@ fn a_consumer_that_is_dropped_closes_by_itself() {
 
 #[test]
 fn close_keeps_its_timeout_in_any_state() {
-    // The waits put the close before any request, during a connect, a ListOffsets, a Fetch and a long poll, and much
-    // later.
+    // The waits put the close before any request, during a connect, a ListOffsets, a Fetch and a
+    // long poll, and much later.
     for wait in [0, 1, 5, 30, 120, 700, 5000] {
         for timeout in [0, 100, 5000] {
             run(async {

@@ -215,7 +215,8 @@ fn producers_and_an_admin_follow_a_cluster_that_is_replaced_at_its_only_address(
     });
 }
 
-/// The first two addresses are the brokers of `cluster`, and the third is only its bootstrap server.
+/// The first two addresses are the brokers of `cluster`, and the third is only its bootstrap
+/// server.
 fn with_separate_bootstrap_server(cluster: &TestBroker) -> (Arc<Router>, ConsumerBuilder) {
     let router = Router::new(&broker_of(3, 1));
     for (address, node) in [(1, 1), (2, 2), (3, 1)] {

@@ -1,4 +1,5 @@
-//! Every value of a configuration enum reaches the actors. The enums are non-exhaustive, so the compiler cannot check their mappings.
+//! Every value of a configuration enum reaches the actors. The enums are non-exhaustive, so the
+//! compiler cannot check their mappings.
 
 use std::time::Duration;
 

@@ -25,7 +25,8 @@ use crate::support::{
     poll_error, produce, read, reader_of, run, settle, tp,
 };
 
-/// A connector with a changeable host table. It counts attempts per host, and refuses connections to unknown hosts.
+/// A connector with a changeable host table. It counts attempts per host, and refuses connections
+/// to unknown hosts.
 struct Directory {
     broker: TestBroker,
     nodes: Mutex<BTreeMap<String, i32>>,
@@ -73,7 +74,8 @@ fn consumer_via(broker: &TestBroker, connector: Arc<dyn Connect>) -> Consumer {
     builder(broker).connector(connector).spawn_local().unwrap()
 }
 
-/// KIP-899: all brokers have moved to new addresses, which the consumer can find only through the bootstrap servers.
+/// KIP-899: all brokers have moved to new addresses, which the consumer can find only through the
+/// bootstrap servers.
 #[test]
 fn the_consumer_rebootstraps_when_every_known_address_fails() {
     run(async {
@@ -238,7 +240,8 @@ fn brokers_that_are_down_are_retried_with_backoff() {
         // The error is returned once per `default.api.timeout.ms`, which is 20 s.
         assert!((2..=3).contains(&errors), "{errors}");
         let attempts = directory.attempts().values().sum::<usize>() - before;
-        // The metadata and fetch connections to each of the two nodes are retried about once a second.
+        // The metadata and fetch connections to each of the two nodes are retried about once a
+        // second.
         assert!((60..=300).contains(&attempts), "{attempts}");
         for node in 1..3 {
             broker.restart_node(node).await.unwrap();
@@ -375,7 +378,8 @@ fn a_request_without_a_response_is_retried_after_its_timeout() {
     }
 }
 
-/// Whatever the application calls, each node has at most one control connection and two fetch connections.
+/// Whatever the application calls, each node has at most one control connection and two fetch
+/// connections.
 #[test]
 fn a_node_has_three_connections_at_most() {
     run(async {

@@ -1,5 +1,5 @@
-//! A corrupt batch causes an error for its partition until the application seeks. The error names the offset after the
-//! batch.
+//! A corrupt batch causes an error for its partition until the application seeks. The error names
+//! the offset after the batch.
 
 use std::time::Duration;
 
@@ -156,7 +156,8 @@ fn a_decompression_bomb_is_bounded_and_can_be_skipped() {
     }
 }
 
-/// With a small `buffer.memory`, a corrupt batch must not keep other partitions' large batches from being fetched.
+/// With a small `buffer.memory`, a corrupt batch must not keep other partitions' large batches from
+/// being fetched.
 #[test]
 fn a_corrupt_batch_does_not_block_the_memory_of_other_partitions() {
     run(async {
@@ -197,8 +198,8 @@ fn a_corrupt_batch_does_not_block_the_memory_of_other_partitions() {
     });
 }
 
-/// A response whose bytes do not advance the position causes an error and slow retries. The other partition is not
-/// delayed.
+/// A response whose bytes do not advance the position causes an error and slow retries. The other
+/// partition is not delayed.
 #[test]
 fn responses_without_progress_cause_no_busy_loop() {
     let below = BatchBuilder::new().record("below the position").build();

@@ -5,7 +5,8 @@ use test_broker::ProducerRecord;
 
 use crate::support::{broker, poll, reader_of, run, tp};
 
-/// Appends five records: a valid one, one with an invalid value, a tombstone, one with an invalid key, and a valid one.
+/// Appends five records: a valid one, one with an invalid value, a tombstone, one with an invalid
+/// key, and a valid one.
 fn produce(broker: &test_broker::TestBroker) {
     let records = [
         ProducerRecord::new("1").key("a"),
@@ -21,7 +22,8 @@ fn place(error: &NotDecodable) -> (i64, Field) {
     (error.offset, error.field)
 }
 
-/// Unlike in Java, a record that cannot be decoded is delivered like any other, and the position moves past it.
+/// Unlike in Java, a record that cannot be decoded is delivered like any other, and the position
+/// moves past it.
 #[test]
 fn a_decode_error_names_the_record_and_keeps_its_bytes() {
     run(async {

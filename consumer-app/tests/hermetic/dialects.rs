@@ -1,4 +1,5 @@
-//! Keys that librdkafka and the Java client read differently. The expected values are those of librdkafka's `CONFIGURATION.md`.
+//! Keys that librdkafka and the Java client read differently. The expected values are those of
+//! librdkafka's `CONFIGURATION.md`.
 
 use std::time::Duration;
 

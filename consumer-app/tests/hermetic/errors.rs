@@ -1,5 +1,5 @@
-//! Error codes in responses: how many retries they cause, which ones reach the application, and that other partitions
-//! are unaffected.
+//! Error codes in responses: how many retries they cause, which ones reach the application, and
+//! that other partitions are unaffected.
 
 use std::time::Duration;
 
@@ -38,8 +38,8 @@ async fn poll_for(
     errors
 }
 
-/// Asserts that a lasting error of partition 0 costs at most two requests per backoff and a bounded number of errors,
-/// and that the long polls for the other partitions continue.
+/// Asserts that a lasting error of partition 0 costs at most two requests per backoff and a bounded
+/// number of errors, and that the long polls for the other partitions continue.
 async fn assert_retries_are_bounded(broker: &TestBroker, consumer: &mut Consumer, reported: bool) {
     // After 10 s the backoff has reached `retry.backoff.max.ms`.
     let mut delivered = Delivered::default();
@@ -185,11 +185,14 @@ fn a_missing_acl_is_reported_and_reading_resumes_once_granted() {
 }
 
 sweep!(every_fetch_partition_error_is_reported_or_retried);
-/// Each partition error code is either returned by `poll` or retried silently, and no record is lost once it clears.
+/// Each partition error code is either returned by `poll` or retried silently, and no record is
+/// lost once it clears.
 fn every_fetch_partition_error_is_reported_or_retried(sweep: &Sweep) {
-    // Java also retries these codes silently, because they clear by themselves or after a metadata refresh.
+    // Java also retries these codes silently, because they clear by themselves or after a metadata
+    // refresh.
     let quiet = [-1, 1, 3, 6, 9, 56, 74, 75, 78, 100, 103];
-    // These are reported only if they last: the codes of hosted services, UNRELEASED_INSTANCE_ID and the undefined ones.
+    // These are reported only if they last: the codes of hosted services, UNRELEASED_INSTANCE_ID
+    // and the undefined ones.
     let ambiguous = [8, 44, 111, -2, 999, i16::MIN, i16::MAX];
     for code in sweep.one_in(6, all_codes()) {
         run(async {
@@ -305,8 +308,8 @@ fn every_list_offsets_error_is_retried_with_backoff(sweep: &Sweep) {
 }
 
 sweep!(every_metadata_topic_error_is_retried_with_backoff);
-/// A topic error in Metadata is retried until it clears. Only codes about the topic itself, such as an unknown or
-/// denied topic, reach the application.
+/// A topic error in Metadata is retried until it clears. Only codes about the topic itself, such as
+/// an unknown or denied topic, reach the application.
 fn every_metadata_topic_error_is_retried_with_backoff(sweep: &Sweep) {
     let reported = [3, 17, 29, 100];
     for code in sweep.one_in(6, all_codes()) {
@@ -345,7 +348,8 @@ fn every_metadata_topic_error_is_retried_with_backoff(sweep: &Sweep) {
 }
 
 sweep!(every_api_versions_error_is_reported_and_retried);
-/// While ApiVersions fails, `poll` reports that the brokers are unreachable. The consumer recovers afterwards.
+/// While ApiVersions fails, `poll` reports that the brokers are unreachable. The consumer recovers
+/// afterwards.
 fn every_api_versions_error_is_reported_and_retried(sweep: &Sweep) {
     for code in sweep.one_in(6, all_codes()) {
         run(async {
@@ -396,7 +400,8 @@ fn records_before_the_error_of_another_partition_come_first() {
     });
 }
 
-/// `OFFSET_OUT_OF_RANGE` is ignored if the application has sought elsewhere since the request was sent.
+/// `OFFSET_OUT_OF_RANGE` is ignored if the application has sought elsewhere since the request was
+/// sent.
 #[test]
 fn an_error_for_a_fetch_from_before_a_seek_is_ignored() {
     run(async {

@@ -58,8 +58,8 @@ fn polls_rotate_through_the_partitions_that_have_records() {
     });
 }
 
-/// The session connection is idle while the hot partition is at its prefetch limit, so the second fetch connection
-/// polls for the other partitions.
+/// The session connection is idle while the hot partition is at its prefetch limit, so the second
+/// fetch connection polls for the other partitions.
 #[test]
 fn a_hot_partition_at_its_prefetch_limit_does_not_delay_a_quiet_one() {
     run(async {
@@ -89,7 +89,8 @@ fn a_hot_partition_at_its_prefetch_limit_does_not_delay_a_quiet_one() {
                 if !offsets_of(&records, quiet).is_empty() {
                     break;
                 }
-                // The limit allows for a response in flight, the response with the record, and the poll in progress.
+                // The limit allows for a response in flight, the response with the record, and the
+                // poll in progress.
                 let waited = produced.elapsed();
                 assert!(
                     waited <= 2 * round_trip + 2 * busy,
@@ -100,7 +101,8 @@ fn a_hot_partition_at_its_prefetch_limit_does_not_delay_a_quiet_one() {
     });
 }
 
-/// Partition 0 alone could fill every response, but the other partitions' records must still arrive promptly.
+/// Partition 0 alone could fill every response, but the other partitions' records must still arrive
+/// promptly.
 #[test]
 fn a_partition_with_a_large_backlog_does_not_starve_the_others() {
     run(async {
@@ -129,7 +131,8 @@ fn a_partition_with_a_large_backlog_does_not_starve_the_others() {
     });
 }
 
-/// An error waits for the next poll if this one has records already. New records must not get ahead of it again.
+/// An error waits for the next poll if this one has records already. New records must not get ahead
+/// of it again.
 #[test]
 fn a_partition_that_always_has_records_hides_neither_an_error_nor_the_partitions_after_it() {
     run(async {

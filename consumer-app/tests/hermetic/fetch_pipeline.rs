@@ -65,7 +65,8 @@ fn each_node_keeps_one_fetch_in_flight_across_polls() {
         wait_for_fetch_at(&broker, &tp(1), 3).await;
         for _ in 0..3 {
             assert_eq!(poll(&mut consumer).await.len(), 2);
-            // Each node has completed the Fetch at offset 0, and holds the one at offset 3 as a long poll.
+            // Each node has completed the Fetch at offset 0, and holds the one at offset 3 as a
+            // long poll.
             assert_eq!(count(&broker, 1, ApiKey::Fetch), 2);
             assert_eq!(count(&broker, 2, ApiKey::Fetch), 2);
         }
@@ -86,7 +87,8 @@ fn a_poll_returns_max_poll_records_with_the_next_fetch_already_sent() {
 fn unfetchable_or_buffered_partitions_do_not_block_their_node() {
     run(async {
         let broker = broker(4);
-        // Partition 0 stays buffered, 1 waits for its offset reset, 2 has no leader, and 3 keeps receiving records.
+        // Partition 0 stays buffered, 1 waits for its offset reset, 2 has no leader, and 3 keeps
+        // receiving records.
         produce(&broker, 0, 5);
         broker.inject(
             Fault::error(ResponseError::OffsetNotAvailable)
@@ -191,7 +193,8 @@ fn a_partition_without_a_position_does_not_hold_up_the_others() {
     });
 }
 
-/// In a fetch session the broker rotates the partitions (KAFKA-12330). Without a session, the client must do so.
+/// In a fetch session the broker rotates the partitions (KAFKA-12330). Without a session, the
+/// client must do so.
 #[test]
 fn without_a_session_a_partition_that_returned_data_is_listed_last() {
     run(async {
@@ -362,8 +365,8 @@ fn a_poll_returns_the_next_offset_of_each_partition_that_it_advanced() {
         let records = poll(&mut consumer).await;
         assert_eq!(offsets(&records), [1, 2]);
         assert_eq!(next(&records), [(tp(0), 3)]);
-        // Each result lists only its own offsets, so that it can be committed while later records are still being
-        // processed.
+        // Each result lists only its own offsets, so that it can be committed while later records
+        // are still being processed.
         produce(&broker, 1, 2);
         assert_eq!(next(&poll(&mut consumer).await), [(tp(1), 2)]);
         assert_eq!(next(&records), [(tp(0), 3)]);

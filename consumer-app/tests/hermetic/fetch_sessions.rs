@@ -16,8 +16,8 @@ use crate::support::{
     produce, produce_batches, read, reader_of, run, settle, tp,
 };
 
-/// Reproduces the pattern of KAFKA-17182: polls are small, the application is busy between them, and responses arrive
-/// at any moment.
+/// Reproduces the pattern of KAFKA-17182: polls are small, the application is busy between them,
+/// and responses arrive at any moment.
 #[test]
 fn a_slow_application_keeps_one_stable_session_per_node() {
     run(async {
@@ -383,7 +383,8 @@ fn the_session_of_a_node_without_assigned_partitions_is_closed() {
     });
 }
 
-/// KIP-219: a throttling broker returns an empty response, and the client must send nothing for the throttle time.
+/// KIP-219: a throttling broker returns an empty response, and the client must send nothing for the
+/// throttle time.
 #[test]
 fn no_fetch_is_sent_during_the_throttle_time() {
     run(async {
@@ -475,7 +476,8 @@ fn a_moved_partition_is_forgotten_by_its_topic_id() {
             .iter()
             .flat_map(|(node, f)| f.forgotten.iter().map(move |gone| (*node, gone.clone())))
             .collect();
-        // The request log resolves topic ids to names, so this fails if the forgotten topic has a zero id.
+        // The request log resolves topic ids to names, so this fails if the forgotten topic has a
+        // zero id.
         assert_eq!(forgotten, [(1, tp(0))]);
         let moved: Vec<_> = all.iter().filter(|(node, _)| *node == 2).collect();
         assert_eq!(fetch_offset_of(&moved[0].1, &tp(0)), Some(4));
@@ -488,8 +490,8 @@ fn a_moved_partition_is_forgotten_by_its_topic_id() {
     });
 }
 
-/// Brokers may evict a session after 120 s without a request. The consumer sends keep-alive requests while its buffer
-/// is full.
+/// Brokers may evict a session after 120 s without a request. The consumer sends keep-alive
+/// requests while its buffer is full.
 #[test]
 fn a_session_outlives_ten_minutes_in_which_the_application_does_not_poll() {
     run(async {

@@ -30,7 +30,8 @@ fn consumer_in(broker: &TestBroker, rack: &str, max_age_ms: &str) -> Consumer {
         .expect("a consumer")
 }
 
-/// Returns the nodes that received a Fetch for partition 0, in order and without consecutive repeats.
+/// Returns the nodes that received a Fetch for partition 0, in order and without consecutive
+/// repeats.
 fn fetched_nodes(broker: &TestBroker) -> Vec<i32> {
     let all = fetches(broker);
     let named = all
@@ -81,7 +82,8 @@ fn a_consumer_without_a_follower_in_its_rack_reads_from_the_leader() {
     }
 }
 
-/// Returns the values of the metric `preferred-read-replica`. As in the Java client, -1 means the leader.
+/// Returns the values of the metric `preferred-read-replica`. As in the Java client, -1 means the
+/// leader.
 fn preferred_read_replicas(metrics: &Metrics) -> Vec<(Option<i32>, f64)> {
     let all = metrics.iter();
     let named = all.filter(|metric| metric.definition.name() == "preferred-read-replica");
@@ -90,7 +92,8 @@ fn preferred_read_replicas(metrics: &Metrics) -> Vec<(Option<i32>, f64)> {
         .collect()
 }
 
-/// The consumer starts at the leader, is redirected to a follower, and returns to the leader after an error.
+/// The consumer starts at the leader, is redirected to a follower, and returns to the leader after
+/// an error.
 #[test]
 fn the_metrics_show_the_preferred_read_replica() {
     run(async {
@@ -108,7 +111,8 @@ fn the_metrics_show_the_preferred_read_replica() {
         produce(&broker, 0, 5);
         read(&mut consumer, 5).await;
         assert_eq!(replicas(&consumer).await, Some(2));
-        // The follower rejects the Fetch. The leader is silenced so that it cannot redirect the consumer again.
+        // The follower rejects the Fetch. The leader is silenced so that it cannot redirect the
+        // consumer again.
         broker.inject(
             Fault::error(ResponseError::ReplicaNotAvailable)
                 .on(ApiKey::Fetch)
@@ -131,7 +135,8 @@ fn the_metrics_show_the_preferred_read_replica() {
     });
 }
 
-/// When the preferred replica expires, the consumer fetches from the leader, which redirects it again.
+/// When the preferred replica expires, the consumer fetches from the leader, which redirects it
+/// again.
 #[test]
 fn the_preferred_replica_expires_after_metadata_max_age() {
     run(async {
@@ -149,8 +154,8 @@ fn the_preferred_replica_expires_after_metadata_max_age() {
     });
 }
 
-/// The leader has offsets 0 to 99, and the follower falls back to offset 50. The leader serves the records that the
-/// follower lacks.
+/// The leader has offsets 0 to 99, and the follower falls back to offset 50. The leader serves the
+/// records that the follower lacks.
 #[test]
 fn a_follower_that_lags_behind_does_not_reset_the_position() {
     run(async {
@@ -204,7 +209,8 @@ fn errors_of_a_follower_lead_back_to_the_leader() {
             broker.inject(fault.times(1));
             produce(&broker, 0, 5);
             delivered.read_to(&mut consumer, 10).await;
-            // The pending long poll returned the previous records, so the fault hits the next request.
+            // The pending long poll returned the previous records, so the fault hits the next
+            // request.
             produce(&broker, 0, 5);
             delivered.read_to(&mut consumer, 15).await;
             let requests = fetched_nodes(&broker);
@@ -292,8 +298,8 @@ fn the_consumer_keeps_reading_from_its_rack_across_leader_changes() {
     });
 }
 
-/// From Fetch v16 on, the error response contains the new leader and its address, so the consumer does not wait for
-/// metadata.
+/// From Fetch v16 on, the error response contains the new leader and its address, so the consumer
+/// does not wait for metadata.
 #[test]
 fn a_leader_hint_is_used_without_waiting_for_metadata() {
     for version in [15, 17] {

@@ -1,5 +1,5 @@
-//! A handle's futures borrow nothing, and their calls take effect even if they are dropped. The compiler checks the
-//! first property.
+//! A handle's futures borrow nothing, and their calls take effect even if they are dropped. The
+//! compiler checks the first property.
 
 use consumer_app::{Consumer, ShareConsumer};
 
@@ -44,8 +44,8 @@ fn futures_of_a_handle_outlive_their_arguments() {
     });
 }
 
-/// Most callers of `pause` in a poll loop do not await it. Here the futures are dropped before any actor runs, and
-/// there are more calls than a mailbox holds.
+/// Most callers of `pause` in a poll loop do not await it. Here the futures are dropped before any
+/// actor runs, and there are more calls than a mailbox holds.
 #[test]
 fn calls_take_effect_even_if_their_futures_are_dropped() {
     run(async {

@@ -11,7 +11,8 @@ use crate::support::pipes::{Operation, Pipe, cuttable};
 use crate::support::traffic::sessions;
 use crate::support::{broker, builder, produce, read, run, tp};
 
-/// A middlebox that silently drops a connection on which the client has written nothing for `limit`.
+/// A middlebox that silently drops a connection on which the client has written nothing for
+/// `limit`.
 struct Middlebox {
     broker: TestBroker,
     limit: Duration,
@@ -64,7 +65,8 @@ fn idle_connections_are_closed_before_a_middlebox_drops_them() {
     });
 }
 
-/// If `connections.max.idle.ms` exceeds the middlebox's limit, only the first request after an idle period is lost.
+/// If `connections.max.idle.ms` exceeds the middlebox's limit, only the first request after an idle
+/// period is lost.
 #[test]
 fn a_silently_dropped_connection_costs_one_request_timeout() {
     run(async {

@@ -98,7 +98,8 @@ fn requests_carry_the_leader_epoch_of_metadata() {
             named.map(|named| named.current_leader_epoch).collect()
         };
         assert!(epochs(&broker).iter().all(|&epoch| epoch == 99));
-        // After a re-election, one Fetch is fenced and the next has the new epoch. No record is lost.
+        // After a re-election, one Fetch is fenced and the next has the new epoch. No record is
+        // lost.
         broker.bump_leader_epoch("t", 0).unwrap();
         produce(&broker, 0, 3);
         assert_eq!(read(&mut consumer, 3).await, [1, 2, 3]);
@@ -166,7 +167,8 @@ fn stale_metadata_does_not_restore_an_old_leader() {
     });
 }
 
-/// These old API versions have no leader epochs, but the consumer still follows a leader that moves.
+/// These old API versions have no leader epochs, but the consumer still follows a leader that
+/// moves.
 #[test]
 fn leader_changes_are_followed_without_leader_epochs() {
     run(async {
@@ -302,8 +304,8 @@ fn a_leaderless_partition_does_not_block_the_others() {
     });
 }
 
-/// The leader freezes with a Fetch pending, and the partition moves. The metadata refresh may go to the frozen node
-/// too.
+/// The leader freezes with a Fetch pending, and the partition moves. The metadata refresh may go to
+/// the frozen node too.
 #[test]
 fn reading_resumes_after_a_leader_freezes_during_a_fetch() {
     run(async {
@@ -319,8 +321,8 @@ fn reading_resumes_after_a_leader_freezes_during_a_fetch() {
         produce(&broker, 1, 3);
         let begun = tokio::time::Instant::now();
         read_to(&mut consumer, &mut delivered, 9).await;
-        // The limit allows one `request.timeout.ms` for the Fetch, a refresh that tries the frozen node first, and a
-        // backoff.
+        // The limit allows one `request.timeout.ms` for the Fetch, a refresh that tries the frozen
+        // node first, and a backoff.
         assert!(
             begun.elapsed() <= Duration::from_secs(13),
             "{:?}",
@@ -347,14 +349,16 @@ fn a_temporarily_frozen_node_causes_no_error_or_lost_record() {
             read_to(&mut consumer, &mut delivered, other).await;
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             broker.unfreeze_node(1).unwrap();
-            // The longest freeze exceeds default.api.timeout.ms. The first successful Fetch withdraws that error.
+            // The longest freeze exceeds default.api.timeout.ms. The first successful Fetch
+            // withdraws that error.
             crate::support::settle().await;
             read_to(&mut consumer, &mut delivered, other + 2).await;
         }
     });
 }
 
-/// With a second replica, a partition continues on another node. Without one, it waits for its node to restart.
+/// With a second replica, a partition continues on another node. Without one, it waits for its node
+/// to restart.
 #[test]
 fn no_record_is_lost_when_nodes_are_killed_and_restarted() {
     for replicas in [1, 2] {
@@ -404,7 +408,8 @@ fn no_record_is_lost_when_nodes_are_killed_and_restarted() {
     }
 }
 
-/// During a reassignment, brokers before 2.4 return leader epochs in Metadata that they then reject in a Fetch.
+/// During a reassignment, brokers before 2.4 return leader epochs in Metadata that they then reject
+/// in a Fetch.
 #[test]
 fn leader_epochs_are_ignored_below_metadata_v9() {
     for (newest, epoch) in [(8, -1), (9, 3)] {
@@ -442,7 +447,8 @@ fn requests_back_off_however_many_partitions_fail(sweep: &Sweep) {
                     .on(api)
                     .topic("t"),
             );
-            // A seek restarts a partition's backoff, so the partitions begin to fail at different times.
+            // A seek restarts a partition's backoff, so the partitions begin to fail at different
+            // times.
             for partition in partitions(count) {
                 drop(consumer.seek_to_end(&partition));
                 tokio::time::sleep(Duration::from_millis(stagger)).await;

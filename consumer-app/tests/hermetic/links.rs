@@ -1,5 +1,5 @@
-//! Every relative link, anchor and source path in the repository's Markdown resolves, and the README's figures are those of
-//! the benchmarks.
+//! Every relative link, anchor and source path in the repository's Markdown resolves, and the
+//! README's figures are those of the benchmarks.
 
 use std::fs;
 use std::path::Path;
@@ -67,7 +67,8 @@ fn links_anchors_and_source_paths_resolve() {
     assert!(broken.is_empty(), "not found: {broken:#?}");
 }
 
-/// Each row of the README's table of headlines links to the section of the benchmarks that must contain its figures.
+/// Each row of the README's table of headlines links to the section of the benchmarks that must
+/// contain its figures.
 #[test]
 fn headline_figures_appear_in_the_linked_benchmark_sections() {
     let (page, heading) = ("README.md", "Performance");

@@ -1,5 +1,5 @@
-//! Liveness: a slow node, partition or poll does not delay other records, every stall has a reported cause, and an idle
-//! consumer does almost no work.
+//! Liveness: a slow node, partition or poll does not delay other records, every stall has a
+//! reported cause, and an idle consumer does almost no work.
 
 mod fault_matrix;
 mod healed;
@@ -44,7 +44,8 @@ async fn warm_up(broker: &TestBroker, consumer: &mut Consumer, partitions: &[i32
     settle().await;
 }
 
-/// Produces a record every 10 ms, to these partitions in turn, and returns the longest delivery delay.
+/// Produces a record every 10 ms, to these partitions in turn, and returns the longest delivery
+/// delay.
 async fn longest_delay(
     broker: &TestBroker,
     consumer: &mut Consumer,

@@ -1,5 +1,6 @@
-//! Hermetic tests of the whole consumer: it runs with its actors and the test broker in one process, on a paused clock.
-//! The tests assert on counts and simulated time, so the machine's speed does not affect them.
+//! Hermetic tests of the whole consumer: it runs with its actors and the test broker in one
+//! process, on a paused clock. The tests assert on counts and simulated time, so the machine's
+//! speed does not affect them.
 
 mod addresses;
 mod admin;

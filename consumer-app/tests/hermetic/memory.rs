@@ -1,5 +1,5 @@
-//! The memory budget (`buffer.memory`, KIP-81): it bounds the fetched bytes, and a full buffer never stalls a partition
-//! permanently.
+//! The memory budget (`buffer.memory`, KIP-81): it bounds the fetched bytes, and a full buffer
+//! never stalls a partition permanently.
 
 mod large_batch;
 mod traffic;
@@ -44,8 +44,8 @@ async fn metrics(consumer: &Consumer) -> Metrics {
     consumer.metrics().await.unwrap()
 }
 
-/// Returns the allowed memory use: the budget, plus the largest batch and its framing if a response was admitted beyond
-/// the budget.
+/// Returns the allowed memory use: the budget, plus the largest batch and its framing if a response
+/// was admitted beyond the budget.
 fn allowed(metrics: &Metrics, largest: usize) -> u64 {
     let overdraw = if metrics.overdrawn_replies > 0 {
         largest + 64 * 1024
@@ -77,7 +77,8 @@ fn batches_as_large_as_the_budget_and_larger_reach_an_application_that_slept() {
             }
             let after = metrics(&consumer).await;
             assert!(after.overdrawn_replies > 0);
-            // Each node was connected once, so discarding a response cost neither its connection nor its session.
+            // Each node was connected once, so discarding a response cost neither its connection
+            // nor its session.
             assert_eq!(
                 (after.fetch_connections, after.sessions_lost),
                 (3, 0),
@@ -88,7 +89,8 @@ fn batches_as_large_as_the_budget_and_larger_reach_an_application_that_slept() {
     }
 }
 
-/// With small batches and a slow application, all records are delivered and the budget is never exceeded.
+/// With small batches and a slow application, all records are delivered and the budget is never
+/// exceeded.
 #[test]
 fn small_batches_never_exceed_the_budget() {
     run(async {
@@ -141,7 +143,8 @@ fn a_buffer_full_of_paused_partitions_does_not_block_an_active_one() {
         fill_each(&broker, 0..8, 50, 50_000);
         let mut consumer = small_consumer(&broker);
         consumer.assign(partitions(8)).await.unwrap();
-        // These steps fill the buffer with records of partitions 0 to 6, and then pause those partitions.
+        // These steps fill the buffer with records of partitions 0 to 6, and then pause those
+        // partitions.
         consumer.pause([&tp(7)]).await.unwrap();
         tokio::time::sleep(Duration::from_secs(5)).await;
         consumer.pause(&partitions(7)).await.unwrap();
@@ -171,8 +174,8 @@ fn a_buffer_full_of_paused_partitions_does_not_block_an_active_one() {
     });
 }
 
-/// One response holds the records of many partitions. Evicting some of them frees no memory while the others still
-/// reference the response.
+/// One response holds the records of many partitions. Evicting some of them frees no memory while
+/// the others still reference the response.
 #[test]
 fn evicted_records_count_until_their_response_is_freed() {
     run(async {
@@ -235,8 +238,8 @@ fn decompression_exceeds_the_budget_by_one_batch_at_most() {
     }
 }
 
-/// Records that the application keeps count against the budget until they are dropped, but each node can still have one
-/// Fetch in flight.
+/// Records that the application keeps count against the budget until they are dropped, but each
+/// node can still have one Fetch in flight.
 #[test]
 fn kept_records_count_against_the_budget_without_stopping_fetches() {
     run(async {

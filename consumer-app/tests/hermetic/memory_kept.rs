@@ -1,5 +1,5 @@
-//! Records that the application keeps count against the budget (KIP-81). They never stop fetching, and the error and
-//! the warning name their partition.
+//! Records that the application keeps count against the budget (KIP-81). They never stop fetching,
+//! and the error and the warning name their partition.
 
 use std::time::Duration;
 
@@ -139,7 +139,8 @@ fn keeping_records_logs_one_warning_that_names_the_partition() {
     assert_eq!(log.matches("holds more than half").count(), 1, "{log}");
 }
 
-/// Once the application keeps much of the budget, batches are copied, so a kept record pins only its own batch.
+/// Once the application keeps much of the budget, batches are copied, so a kept record pins only
+/// its own batch.
 #[test]
 fn a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
     run(async {
@@ -162,8 +163,8 @@ fn a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
         }
         drop(poll(&mut consumer).await);
         let held = metrics(&consumer).await.memory_kept;
-        // The limit is a quarter of the budget, plus one response of at most half the budget, plus one batch per kept
-        // record.
+        // The limit is a quarter of the budget, plus one response of at most half the budget, plus
+        // one batch per kept record.
         assert!(
             held <= (MIB / 4 + MIB / 2 + kept.len() * 1200) as u64,
             "{held}"
@@ -175,7 +176,8 @@ fn a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
     });
 }
 
-/// One poll may return the whole budget. The application has not kept those records yet, so they are not copied.
+/// One poll may return the whole budget. The application has not kept those records yet, so they
+/// are not copied.
 #[test]
 fn a_poll_that_returns_the_whole_budget_copies_nothing() {
     run(async {
@@ -206,7 +208,8 @@ fn a_poll_that_returns_the_whole_budget_copies_nothing() {
     });
 }
 
-/// Copies made with `to_owned` do not count against the budget, whether or not the batch was compressed.
+/// Copies made with `to_owned` do not count against the budget, whether or not the batch was
+/// compressed.
 #[test]
 fn owned_copies_do_not_count_as_kept_memory() {
     for codec in [Compression::None, Compression::Lz4] {
@@ -237,7 +240,8 @@ fn owned_copies_do_not_count_as_kept_memory() {
     }
 }
 
-/// A large decompressed batch that takes many polls to deliver does not count as kept by the application.
+/// A large decompressed batch that takes many polls to deliver does not count as kept by the
+/// application.
 #[test]
 fn a_partly_delivered_batch_does_not_count_as_kept_memory() {
     run(async {

@@ -1,4 +1,5 @@
-//! Compares the metrics with the requests that the broker received and the records that the application read.
+//! Compares the metrics with the requests that the broker received and the records that the
+//! application read.
 
 #[cfg(feature = "metrics")]
 mod export;
@@ -34,7 +35,8 @@ fn of_partition(metrics: &Metrics, name: &str, partition: i32) -> Option<f64> {
     metrics.iter().find(sought).map(|metric| metric.value)
 }
 
-/// The Java consumer (4.4) reports 20 records and 191 bytes after reading `v1` to `v20` from the console producer.
+/// The Java consumer (4.4) reports 20 records and 191 bytes after reading `v1` to `v20` from the
+/// console producer.
 #[test]
 fn records_and_bytes_consumed_are_what_the_java_client_counts() {
     for codec in [Compression::None, Compression::Lz4, Compression::Zstd] {
@@ -116,8 +118,8 @@ fn fetches_are_counted_as_the_broker_counts_them() {
     });
 }
 
-/// The size is recorded once per response, however many partitions it has. Java records it when the partitions are
-/// drained, and this client when the response arrives.
+/// The size is recorded once per response, however many partitions it has. Java records it when the
+/// partitions are drained, and this client when the response arrives.
 #[test]
 fn the_size_of_a_response_is_recorded_once() {
     run(async {
@@ -252,7 +254,8 @@ fn deleted_records_do_not_count_as_lag() {
     });
 }
 
-/// A partition without a position or an end offset has no lag metric, and does not affect the maximum.
+/// A partition without a position or an end offset has no lag metric, and does not affect the
+/// maximum.
 #[test]
 fn an_unknown_lag_is_left_out() {
     run(async {
@@ -266,8 +269,8 @@ fn an_unknown_lag_is_left_out() {
     });
 }
 
-/// The metrics stay in range before the first connection, and after pauses, seeks and unassignments have dropped
-/// buffered records.
+/// The metrics stay in range before the first connection, and after pauses, seeks and unassignments
+/// have dropped buffered records.
 #[test]
 fn no_value_is_huge_and_memory_returns_to_zero() {
     run(async {
@@ -395,8 +398,8 @@ fn polls_are_timed() {
     });
 }
 
-/// After records have been read, each entry of `metric_definitions` has one value per client, topic or partition,
-/// according to its scope.
+/// After records have been read, each entry of `metric_definitions` has one value per client, topic
+/// or partition, according to its scope.
 #[test]
 fn every_defined_metric_has_its_values() {
     run(async {

@@ -5,7 +5,8 @@ use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
 use crate::support::{broker_with, builder, poll_error, reader_of, run, tp};
 
-/// `(is_retriable, needs_operator)` for the error that a poll returns while every Fetch meets `fault`.
+/// `(is_retriable, needs_operator)` for the error that a poll returns while every Fetch meets
+/// `fault`.
 fn classify(fault: Fault) -> (bool, bool) {
     run(async {
         let broker = broker_with(&[1]);

@@ -1,5 +1,5 @@
-//! Fetching overlaps with the application's work. On the paused clock both take fixed times, so the total time depends
-//! only on their overlap.
+//! Fetching overlaps with the application's work. On the paused clock both take fixed times, so the
+//! total time depends only on their overlap.
 
 use std::time::Duration;
 
@@ -12,11 +12,12 @@ const PARTITIONS: i32 = 4;
 const BUFFERS: usize = 20;
 /// The duration of a fetch. Each fetch fills the buffer with one batch per partition.
 const FETCH: Duration = Duration::from_millis(20);
-/// The time to process one record. A buffer holds four records, so processing it takes as long as fetching it.
+/// The time to process one record. A buffer holds four records, so processing it takes as long as
+/// fetching it.
 const WORK: Duration = Duration::from_millis(5);
 
-/// Reads and processes all records. Returns the time taken, excluding the first fetch, which cannot overlap with any
-/// work.
+/// Reads and processes all records. Returns the time taken, excluding the first fetch, which cannot
+/// overlap with any work.
 fn time_to_read(policy: Policy) -> Duration {
     run(async move {
         let broker = broker(PARTITIONS);
@@ -49,8 +50,8 @@ fn fetching_overlaps_completely_with_processing() {
     assert!((work..=work + grain).contains(&ours), "{ours:?}");
 }
 
-/// From 4.0 on, Java sends no Fetch until the application has received the last buffered record. A fetch then overlaps
-/// with only the last of four polls.
+/// From 4.0 on, Java sends no Fetch until the application has received the last buffered record. A
+/// fetch then overlaps with only the last of four polls.
 #[test]
 fn with_javas_rule_a_fetch_overlaps_with_the_last_poll_alone() {
     let work = WORK * BUFFERS as u32 * PARTITIONS as u32;

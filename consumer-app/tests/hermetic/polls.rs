@@ -29,7 +29,8 @@ fn far_consumer(broker: &TestBroker) -> Consumer {
         .unwrap()
 }
 
-/// Polls the future of `poll` up to `times` times, yielding to the other tasks in between, and then drops it.
+/// Polls the future of `poll` up to `times` times, yielding to the other tasks in between, and then
+/// drops it.
 async fn poll_times(consumer: &mut Consumer, times: usize) -> Option<Records> {
     let mut poll = pin!(consumer.poll(Duration::from_secs(1)));
     for _ in 0..times {
@@ -160,7 +161,8 @@ fn polls_cancelled_at_random_times_lose_no_record() {
     }
 }
 
-/// A cancelled poll leaves a request for records with a long deadline. The next poll must still keep its own timeout.
+/// A cancelled poll leaves a request for records with a long deadline. The next poll must still
+/// keep its own timeout.
 #[test]
 fn a_poll_keeps_its_timeout_after_a_longer_poll_was_cancelled() {
     run(async {

@@ -88,7 +88,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::support::{broker, builder};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// A broker writes the markers of the final transaction after its response, and only they make the offsets visible.
+/// A broker writes the markers of the final transaction after its response, and only they make the
+/// offsets visible.
 const MARKERS: Duration = Duration::from_millis(4);
 
 /// Eager, cooperative and KIP-848 rebalances.
@@ -265,7 +266,8 @@ impl Journal {
 type BoxedHandler<T> =
     Box<dyn Fn(Delivery) -> BoxFuture<'static, Result<T, BoxError>> + Send + Sync>;
 
-/// Hides the handler's type, so that the processor's generic code is compiled once and not for each test.
+/// Hides the handler's type, so that the processor's generic code is compiled once and not for each
+/// test.
 fn boxed<T, F: Future<Output = Result<T, BoxError>> + Send + 'static>(
     handler: impl Fn(Delivery) -> F + Send + Sync + 'static,
 ) -> BoxedHandler<T> {
@@ -324,7 +326,8 @@ impl Service {
     }
 }
 
-/// Runs a new member until partition 0 is committed up to `end`, and returns the offsets that it handled, sorted.
+/// Runs a new member until partition 0 is committed up to `end`, and returns the offsets that it
+/// handled, sorted.
 async fn finish(broker: &TestBroker, end: i64) -> Vec<i64> {
     let service = Service::start(processor(broker), succeed);
     until(|| committed(broker, 0) == end).await;

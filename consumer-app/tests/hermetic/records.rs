@@ -1,4 +1,5 @@
-//! Record formats through the whole consumer: the test vectors of `record-batch`, codecs, timestamps and headers.
+//! Record formats through the whole consumer: the test vectors of `record-batch`, codecs,
+//! timestamps and headers.
 
 use std::time::Duration;
 
@@ -61,7 +62,8 @@ async fn valid_vector_is_delivered(vector: &Vector) {
     assert_eq!(fetched[..2], [vector.first, vector.next], "{name}");
 }
 
-/// Asserts that each poll returns an error for the partition until the application seeks past the corrupt bytes.
+/// Asserts that each poll returns an error for the partition until the application seeks past the
+/// corrupt bytes.
 async fn broken_vector_is_an_error(vector: &Vector) {
     let name = vector.name;
     let broker = serving(&vector.bytes, 50);
@@ -139,7 +141,8 @@ fn a_batch_with_a_compacted_tail_is_delivered_once() {
         assert_eq!(offsets(&poll(&mut consumer).await), [103]);
         assert_eq!(consumer.position(&tp(0)), Some(110));
         assert!(poll(&mut consumer).await.is_empty());
-        // A Fetch inside the gap returns the same batch, whose only record, 103, is before the position.
+        // A Fetch inside the gap returns the same batch, whose only record, 103, is before the
+        // position.
         consumer.seek(&tp(0), 104).await.unwrap();
         assert!(poll(&mut consumer).await.is_empty());
         assert_eq!(consumer.position(&tp(0)), Some(110));
@@ -162,7 +165,8 @@ fn a_compacted_log_delivers_its_remaining_records() {
         broker.produce("t", 0, ["no key"]).unwrap();
         assert!(broker.compact("t", 0).unwrap() > 250);
         let mut consumer = reader_of(&broker, 1, &[]).await;
-        // Compaction keeps the last record of each key. Keys 0, 1 and 2 recur in the last compressed batch.
+        // Compaction keeps the last record of each key. Keys 0, 1 and 2 recur in the last
+        // compressed batch.
         let expected = [193, 194, 198, 199, 297, 298, 299, 300];
         let mut returned = Vec::new();
         while consumer.position(&tp(0)) != Some(301) {
@@ -299,7 +303,8 @@ fn a_log_with_mixed_message_formats_is_read() {
     });
 }
 
-/// The wrapper message has only the offset of its last record, so earlier records must be skipped after decompression.
+/// The wrapper message has only the offset of its last record, so earlier records must be skipped
+/// after decompression.
 #[test]
 fn a_position_within_a_compressed_message_of_the_old_format_is_kept() {
     run(async {

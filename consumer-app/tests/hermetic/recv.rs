@@ -1,4 +1,5 @@
-//! `recv` returns one record at a time. Whatever happens between two calls, it returns no stale record and loses none.
+//! `recv` returns one record at a time. Whatever happens between two calls, it returns no stale
+//! record and loses none.
 
 mod group;
 
@@ -95,8 +96,8 @@ fn a_message_has_the_fields_of_its_record_and_outlives_its_consumer() {
     }
 }
 
-/// Fills two partitions with batches of all sizes and codecs, gaps, markers and aborted records. Returns the offsets that a
-/// `read_committed` consumer receives from each.
+/// Fills two partitions with batches of all sizes and codecs, gaps, markers and aborted records.
+/// Returns the offsets that a `read_committed` consumer receives from each.
 fn mixed_log(broker: &TestBroker, random: &mut fastrand::Rng) -> [Vec<i64>; 2] {
     [0, 1].map(|partition| {
         let (mut end, mut visible) = (0, Vec::new());
@@ -408,7 +409,8 @@ fn a_full_budget_causes_no_actor_message_per_compressed_batch() {
     });
 }
 
-/// fede1024/rust-rdkafka#490 asks whether `select!` loses records, and in #665 a later call was never woken.
+/// fede1024/rust-rdkafka#490 asks whether `select!` loses records, and in #665 a later call was
+/// never woken.
 #[test]
 fn a_call_that_is_cancelled_as_its_record_arrives_loses_nothing() {
     run(async {
@@ -430,8 +432,8 @@ fn a_call_that_is_cancelled_as_its_record_arrives_loses_nothing() {
     });
 }
 
-/// tulios/kafkajs#367: after a seek, `eachMessage` continued with the rest of its batch. confluentinc/librdkafka#3471: a
-/// pause after the seek undid it.
+/// tulios/kafkajs#367: after a seek, `eachMessage` continued with the rest of its batch.
+/// confluentinc/librdkafka#3471: a pause after the seek undid it.
 #[test]
 fn a_seek_discards_the_rest_of_the_batch_even_across_a_pause() {
     run(async {
@@ -448,7 +450,8 @@ fn a_seek_discards_the_rest_of_the_batch_even_across_a_pause() {
     });
 }
 
-/// confluentinc/confluent-kafka-dotnet#672: after a pause and a resume, the end of the partition arrived without its record.
+/// confluentinc/confluent-kafka-dotnet#672: after a pause and a resume, the end of the partition
+/// arrived without its record.
 #[test]
 fn a_resumed_partition_returns_its_records_before_its_end() {
     for read_before in [0, 2] {
@@ -497,7 +500,8 @@ fn empty_assignment_waits_in_the_librdkafka_dialect() {
     });
 }
 
-/// Returns a consumer with prefetched records from offset 1 on. Each takes a whole turn, as when the application is slow.
+/// Returns a consumer with prefetched records from offset 1 on. Each takes a whole turn, as when
+/// the application is slow.
 async fn with_backlog(broker: &TestBroker) -> Consumer {
     let mut consumer = reader_of(broker, 1, &[("max.poll.records", "1")]).await;
     next(&mut consumer).await;

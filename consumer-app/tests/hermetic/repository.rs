@@ -7,8 +7,8 @@ pub(crate) fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Collects the workspace-relative path and the text of each file whose name ends in `suffix`. Skips `target`,
-/// `node_modules` and hidden directories.
+/// Collects the workspace-relative path and the text of each file whose name ends in `suffix`.
+/// Skips `target`, `node_modules` and hidden directories.
 pub(crate) fn files(folder: &Path, suffix: &str, found: &mut Vec<(String, String)>) {
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();

@@ -93,7 +93,8 @@ fn a_spurious_out_of_range_error_skips_nothing_under_earliest() {
         );
         let mut consumer = consumer(&broker);
         consumer.assign_at([(tp(0), 50)]).await.unwrap();
-        // As in Java, `earliest` resets to the log start offset and not to the nearest offset, so no record is skipped.
+        // As in Java, `earliest` resets to the log start offset and not to the nearest offset, so
+        // no record is skipped.
         assert_eq!(read(&mut consumer, 100).await, (0..100).collect::<Vec<_>>());
     });
 }
@@ -219,7 +220,8 @@ fn a_lookup_ends_at_its_deadline() {
     });
 }
 
-/// The cached topic id belongs to the deleted topic, and must not cause a reset of the new assignment.
+/// The cached topic id belongs to the deleted topic, and must not cause a reset of the new
+/// assignment.
 #[test]
 fn an_offset_assigned_after_a_topic_was_recreated_is_kept() {
     run(async {

@@ -1,4 +1,5 @@
-//! Runs a consumer on its own thread, in a service's arbiter and under a foreign executor, over TCP and in real time.
+//! Runs a consumer on its own thread, in a service's arbiter and under a foreign executor, over TCP
+//! and in real time.
 
 mod build_blocking;
 mod stopped_arbiter;

@@ -1,4 +1,5 @@
-//! With many partitions, idle ones add no requests or messages, and the cost of active ones grows at most linearly.
+//! With many partitions, idle ones add no requests or messages, and the cost of active ones grows
+//! at most linearly.
 
 use actor_kit::{Sweep, sweep};
 use consumer_app::{Consumer, Metrics, TopicPartition};
@@ -17,7 +18,8 @@ fn sizes(sweep: &Sweep) -> Vec<(i32, i32)> {
     [(1, 1), (100, 1)].into_iter().chain(large).collect()
 }
 
-/// Returns a broker, and a consumer that has already fetched from each of its `count` empty partitions.
+/// Returns a broker, and a consumer that has already fetched from each of its `count` empty
+/// partitions.
 async fn idle(nodes: i32, count: i32) -> (TestBroker, Consumer) {
     let broker = broker_of(nodes, count);
     let mut consumer = reader_of(&broker, count, &[("max.poll.records", "10000")]).await;
@@ -71,8 +73,8 @@ fn startup_lists_each_partition_once_in_a_few_requests_per_node(sweep: &Sweep) {
     }
 }
 
-/// Delivers 100 records one at a time, each from one of `count` partitions. Returns the numbers of actor messages,
-/// Fetch requests, partitions in those requests, and bytes received.
+/// Delivers 100 records one at a time, each from one of `count` partitions. Returns the numbers of
+/// actor messages, Fetch requests, partitions in those requests, and bytes received.
 async fn cost_of_100(nodes: i32, count: i32) -> [u64; 4] {
     let (broker, mut consumer) = idle(nodes, count).await;
     broker.clear_requests();
@@ -107,8 +109,8 @@ fn a_record_costs_the_same_among_many_idle_partitions(sweep: &Sweep) {
     let alone = run(cost_of_100(1, 1));
     for (count, nodes) in sizes(sweep) {
         let cost = run(cost_of_100(nodes, count));
-        // The 10 % margin covers a partition being listed once more after its offset moves, and the other nodes' long
-        // polls.
+        // The 10 % margin covers a partition being listed once more after its offset moves, and the
+        // other nodes' long polls.
         let most = alone.map(|alone| alone + alone / 10);
         let more = cost.iter().zip(most).any(|(&cost, most)| cost > most);
         assert!(
@@ -167,8 +169,9 @@ fn concurrent_offset_lookups_share_a_few_requests_per_node() {
     }
 }
 
-/// One failed lookup sends the buffer a message for each partition. Actix handles at most 256 of them before it runs
-/// the other actors, whose responses, offers and leader changes must keep their order.
+/// One failed lookup sends the buffer a message for each partition. Actix handles at most 256 of
+/// them before it runs the other actors, whose responses, offers and leader changes must keep their
+/// order.
 #[test]
 fn fetching_continues_while_1000_messages_wait_for_the_buffer() {
     run(async {
@@ -183,7 +186,8 @@ fn fetching_continues_while_1000_messages_wait_for_the_buffer() {
         let before = metrics(&consumer).await.messages;
         consumer.assign(denied.chain([tp(0), tp(1)])).await.unwrap();
         broker.move_leader("t", 0, 2).unwrap();
-        // The paused clock stands still meanwhile, so some responses arrive in the middle of the burst.
+        // The paused clock stands still meanwhile, so some responses arrive in the middle of the
+        // burst.
         for _ in 0..50 {
             produce_each(&broker, 0..2, 1);
             yield_now().await;

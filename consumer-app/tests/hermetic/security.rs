@@ -1,5 +1,5 @@
-//! TLS and SASL, as users configure them and as they fail. The `certificates` test target and `session-actor` cover the
-//! details of certificate validation.
+//! TLS and SASL, as users configure them and as they fail. The `certificates` test target and
+//! `session-actor` cover the details of certificate validation.
 
 mod check;
 mod credentials;
@@ -34,8 +34,8 @@ fn certificate(validity: Validity) -> Certificate {
     CA.issue(&["node-1", "node-2"], validity).unwrap()
 }
 
-/// Returns a broker with two nodes and two partitions of topic `t`. It requires SASL, offers all mechanisms, and has
-/// the user `alice`.
+/// Returns a broker with two nodes and two partitions of topic `t`. It requires SASL, offers all
+/// mechanisms, and has the user `alice`.
 fn sasl_broker(
     encrypted: bool,
     settings: fn(test_broker::Builder) -> test_broker::Builder,
@@ -74,7 +74,8 @@ impl TokenSource for Tokens {
     }
 }
 
-/// Returns a builder that authenticates as `alice` with this `security.protocol` and `sasl.mechanism`.
+/// Returns a builder that authenticates as `alice` with this `security.protocol` and
+/// `sasl.mechanism`.
 fn alice(broker: &TestBroker, protocol: &str, mechanism: &str) -> ConsumerBuilder {
     let builder = builder(broker)
         .set("security.protocol", protocol)
@@ -174,7 +175,8 @@ fn an_unsupported_mechanism_is_reported_with_the_enabled_ones() {
     });
 }
 
-/// With SCRAM the broker must prove that it knows the password. PLAIN has no such proof, so it is not tested.
+/// With SCRAM the broker must prove that it knows the password. PLAIN has no such proof, so it is
+/// not tested.
 #[test]
 fn scram_detects_an_impostor_that_accepts_any_password() {
     run(async {
@@ -364,7 +366,8 @@ fn incomplete_sasl_settings_are_reported_before_connecting() {
     );
 }
 
-/// Reads a fixed workload, and returns the metrics and the number of requests for it, excluding connection setup.
+/// Reads a fixed workload, and returns the metrics and the number of requests for it, excluding
+/// connection setup.
 async fn steady(broker: &TestBroker, builder: ConsumerBuilder) -> (Metrics, usize) {
     let mut consumer = builder.spawn_local().unwrap();
     consumer.assign(partitions(2)).await.unwrap();

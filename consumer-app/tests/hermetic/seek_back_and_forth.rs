@@ -1,4 +1,5 @@
-//! Ten thousand seeks in both directions leak no resources, and each costs only a few actor messages.
+//! Ten thousand seeks in both directions leak no resources, and each costs only a few actor
+//! messages.
 
 use std::time::Duration;
 
@@ -24,7 +25,8 @@ struct Held {
     sessions_evicted: u64,
 }
 
-/// Seeks to the end, waits until all partitions are back in their fetch sessions, and returns the resources in use.
+/// Seeks to the end, waits until all partitions are back in their fetch sessions, and returns the
+/// resources in use.
 async fn at_rest(consumer: &mut Consumer, broker: &TestBroker) -> Held {
     for partition in &consumer.assignment() {
         consumer.seek(partition, RECORDS).await.unwrap();

@@ -1,4 +1,5 @@
-//! Seek, pause, resume and assign, including calls from other tasks and a comparison with a simple model.
+//! Seek, pause, resume and assign, including calls from other tasks and a comparison with a simple
+//! model.
 
 mod refetching;
 
@@ -51,15 +52,16 @@ fn a_seek_discards_the_response_to_a_fetch_in_flight() {
     });
 }
 
-/// The sought partition does not wait for the other partitions' long poll, because the second fetch connection serves
-/// it.
+/// The sought partition does not wait for the other partitions' long poll, because the second fetch
+/// connection serves it.
 #[test]
 fn a_seek_in_the_middle_of_a_long_poll_is_served_at_once() {
     run(async {
         let broker = broker_with(&[10, 0, 0]);
         let mut consumer = reader_of(&broker, 3, &[]).await;
         read(&mut consumer, 10).await;
-        // The last seek happens while the second connection is still in a 50 ms poll for the previous one.
+        // The last seek happens while the second connection is still in a 50 ms poll for the
+        // previous one.
         for (to, rest, most) in [(3, 137, 2), (9, 1137, 2), (0, 1137, 2), (5, 137, 52)] {
             tokio::time::sleep(Duration::from_millis(rest)).await;
             let begun = tokio::time::Instant::now();
@@ -129,7 +131,8 @@ fn a_partition_paused_from_the_start_gets_a_position_and_resumes() {
     });
 }
 
-/// Resuming a partition that is not paused changes nothing, and a seek in one partition does not affect another.
+/// Resuming a partition that is not paused changes nothing, and a seek in one partition does not
+/// affect another.
 #[test]
 fn seeks_and_redundant_resumes_do_not_affect_other_partitions() {
     run(async {
@@ -149,8 +152,8 @@ fn seeks_and_redundant_resumes_do_not_affect_other_partitions() {
     });
 }
 
-/// A paused partition leaves the session only with a Fetch for another partition, so pausing all of them keeps the
-/// session intact.
+/// A paused partition leaves the session only with a Fetch for another partition, so pausing all of
+/// them keeps the session intact.
 #[test]
 fn pausing_everything_keeps_the_session() {
     run(async {

@@ -1,4 +1,5 @@
-//! The cost of the steady state in actor messages, socket calls and wake-ups: a few per Fetch response, and none per poll.
+//! The cost of the steady state in actor messages, socket calls and wake-ups: a few per Fetch
+//! response, and none per poll.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -24,8 +25,8 @@ async fn metrics(consumer: &Consumer) -> Metrics {
     consumer.metrics().await.unwrap()
 }
 
-/// The five messages are the reservation, the grant, the fetch job, its result and the idle notice. The reader's
-/// request for records needs a message only after the reader was away for long.
+/// The five messages are the reservation, the grant, the fetch job, its result and the idle notice.
+/// The reader's request for records needs a message only after the reader was away for long.
 #[test]
 fn a_response_with_data_costs_5_messages() {
     run(async {
@@ -54,7 +55,8 @@ fn a_response_with_data_costs_5_messages() {
     });
 }
 
-/// Awaits `future`, and adds to `wake_ups` how often it was woken. On another thread, each wake-up is a context switch.
+/// Awaits `future`, and adds to `wake_ups` how often it was woken. On another thread, each wake-up
+/// is a context switch.
 async fn counting_wake_ups<F: Future>(wake_ups: &Arc<AtomicU64>, future: F) -> F::Output {
     struct Counting(Arc<AtomicU64>, Waker);
     impl Wake for Counting {
@@ -71,7 +73,8 @@ async fn counting_wake_ups<F: Future>(wake_ups: &Arc<AtomicU64>, future: F) -> F
     .await
 }
 
-/// Returns a consumer that has read one record and waits at the log end, and the counter of its socket calls.
+/// Returns a consumer that has read one record and waits at the log end, and the counter of its
+/// socket calls.
 async fn caught_up(broker: &TestBroker) -> (Consumer, Arc<Mutex<Calls>>) {
     let calls = Arc::default();
     let pipe = CountingPipe {
@@ -128,8 +131,9 @@ fn a_record_at_the_log_end_costs_one_write_one_read_and_one_wake_up_of_each_thre
                 RECORDS,
                 "{interval_ms} ms"
             );
-            // The read causes five messages. Any other one is a take from the application or an expired timer, and
-            // wakes the actors' thread again. There may be two of those per poll timeout.
+            // The read causes five messages. Any other one is a take from the application or an
+            // expired timer, and wakes the actors' thread again. There may be two of those per poll
+            // timeout.
             let others = after.messages - before.messages - 5 * RECORDS;
             let timeouts = (RECORDS * interval_ms).div_ceil(TIMEOUT_MS);
             assert!(others <= 2 * timeouts, "{interval_ms} ms: {others}");
@@ -232,8 +236,8 @@ fn compressed_batches_of_one_record_cost_no_message_under_a_full_budget() {
             let counts = metrics(&consumer).await;
             assert!(!counts.budget_depleted.is_zero());
             let (messages, responses) = (counts.messages, counts.fetch_responses);
-            // Each response costs six messages as in any backlog, plus a release, a request for new partitions and two
-            // timers. The constant covers the startup.
+            // Each response costs six messages as in any backlog, plus a release, a request for new
+            // partitions and two timers. The constant covers the startup.
             assert!(
                 messages <= 10 * responses + 20,
                 "{max_poll_records}: {messages} for {responses}"

@@ -1,4 +1,5 @@
-//! Shared helpers that run a consumer and the test broker on one paused clock, connected by in-memory pipes.
+//! Shared helpers that run a consumer and the test broker on one paused clock, connected by
+//! in-memory pipes.
 
 pub(crate) mod crafted;
 pub(crate) mod delivered;
@@ -89,8 +90,9 @@ pub(crate) fn broker_of(nodes: i32, partitions: i32) -> TestBroker {
         .expect("a broker")
 }
 
-/// Runs a test in a `LocalSet` on one thread. The clock is paused, so time advances only when all tasks wait. The
-/// environment variable `SEED` (default 1) determines the jitter, which makes runs repeatable.
+/// Runs a test in a `LocalSet` on one thread. The clock is paused, so time advances only when all
+/// tasks wait. The environment variable `SEED` (default 1) determines the jitter, which makes runs
+/// repeatable.
 pub(crate) fn run<F: Future>(test: F) -> F::Output {
     let seed = std::env::var("SEED").ok();
     fastrand::seed(seed.map_or(1, |seed| seed.parse().expect("SEED is a number")));
@@ -159,7 +161,8 @@ pub(crate) async fn poll_error(consumer: &mut Consumer) -> Error {
     panic!("no poll returned an error");
 }
 
-/// Polls until `count` records have been delivered, and returns their offsets. Panics after 40 consecutive empty polls.
+/// Polls until `count` records have been delivered, and returns their offsets. Panics after 40
+/// consecutive empty polls.
 pub(crate) async fn read(consumer: &mut Consumer, count: usize) -> Vec<i64> {
     let mut read = Vec::new();
     let mut empty = 0;

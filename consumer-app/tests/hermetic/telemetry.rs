@@ -1,4 +1,5 @@
-//! Client telemetry (KIP-714): what is pushed and when, the reactions to errors, and that it delays nothing.
+//! Client telemetry (KIP-714): what is pushed and when, the reactions to errors, and that it delays
+//! nothing.
 
 mod otlp;
 

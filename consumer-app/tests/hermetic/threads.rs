@@ -1,4 +1,5 @@
-//! The application and the actors run on different threads in real time, so these tests cover arbitrary interleavings.
+//! The application and the actors run on different threads in real time, so these tests cover
+//! arbitrary interleavings.
 
 use std::future::Future;
 use std::time::Duration;
@@ -15,7 +16,8 @@ fn on_threads<F: Future>(test: F) -> F::Output {
         .block_on(test)
 }
 
-/// A poll that starts after a seek or a pause has completed returns no stale records, however many the reader holds.
+/// A poll that starts after a seek or a pause has completed returns no stale records, however many
+/// the reader holds.
 #[test]
 fn seeks_and_pauses_apply_to_the_next_poll_across_threads() {
     on_threads(async {

@@ -1,5 +1,5 @@
-//! Transactions (KIP-98): under `read_committed`, aborted and open transactions are not delivered, and cause no errors
-//! or extra requests.
+//! Transactions (KIP-98): under `read_committed`, aborted and open transactions are not delivered,
+//! and cause no errors or extra requests.
 
 use std::time::Duration;
 
@@ -86,7 +86,8 @@ fn a_marker_without_its_transactions_data_is_skipped() {
         produce(&broker, 0, 1);
         let mut consumer = committed(&broker, 7).await;
         assert_eq!(read(&mut consumer, 1).await, [8]);
-        // Retention deletes this transaction's data but not its marker. The records after the marker are delivered.
+        // Retention deletes this transaction's data but not its marker. The records after the
+        // marker are delivered.
         Log::at(9)
             .data(5, &["gone"])
             .end(5, false)
@@ -311,8 +312,8 @@ fn every_fetch_carries_the_isolation_level() {
     });
 }
 
-/// A pause returns the reader's batches to the buffer. They are later read again from their start, including the
-/// markers.
+/// A pause returns the reader's batches to the buffer. They are later read again from their start,
+/// including the markers.
 #[test]
 fn committed_records_are_not_treated_as_aborted_after_a_pause() {
     run(async {
@@ -337,9 +338,9 @@ fn committed_records_are_not_treated_as_aborted_after_a_pause() {
     });
 }
 
-/// While the second fetch connection serves a partition, the session keeps that partition at a placeholder offset.
-/// During an open transaction this must not be the high watermark, because a broker responds at once to a
-/// `read_committed` Fetch there.
+/// While the second fetch connection serves a partition, the session keeps that partition at a
+/// placeholder offset. During an open transaction this must not be the high watermark, because a
+/// broker responds at once to a `read_committed` Fetch there.
 #[test]
 fn an_open_transaction_does_not_end_the_long_polls_of_others() {
     run(async {
@@ -360,8 +361,8 @@ fn an_open_transaction_does_not_end_the_long_polls_of_others() {
             assert_eq!(read(&mut consumer, 1).await, [0]);
             consumer.poll(Duration::from_millis(900)).await.unwrap();
         }
-        // Each second has one seek, the Fetch for it, and short polls on the second connection until the session's long
-        // poll ends.
+        // Each second has one seek, the Fetch for it, and short polls on the second connection
+        // until the session's long poll ends.
         let requests = fetches(&broker).len();
         assert!(requests <= 150, "{requests} requests in 10 s");
     });

@@ -103,7 +103,8 @@ fn with_a_reset_policy_reading_resumes_at_the_divergence_offset() {
     }
 }
 
-/// A worker finishes the old record at offset 9 when the new ones at 7 to 9 have been delivered, but not processed.
+/// A worker finishes the old record at offset 9 when the new ones at 7 to 9 have been delivered,
+/// but not processed.
 #[test]
 fn a_record_that_a_truncation_has_removed_cannot_be_stored() {
     for reset in ["earliest", "none"] {
@@ -445,7 +446,8 @@ fn partitions_that_move_together_are_validated_together() {
         }
         read(&mut consumer, 40).await;
         let validations = count(&broker, 2, ENDS);
-        // The partitions that node 2 already led learn their new epochs separately, which can add requests.
+        // The partitions that node 2 already led learn their new epochs separately, which can add
+        // requests.
         assert!((1..=4).contains(&validations), "{validations}");
         assert_eq!(count(&broker, 1, ENDS), 0);
     });
@@ -471,8 +473,8 @@ fn a_seek_with_an_epoch_is_validated_before_the_first_fetch() {
     });
 }
 
-/// As with Java's `seek(TopicPartition, OffsetAndMetadata)`, the result of `committed` can be passed to a seek,
-/// including its leader epoch.
+/// As with Java's `seek(TopicPartition, OffsetAndMetadata)`, the result of `committed` can be
+/// passed to a seek, including its leader epoch.
 #[test]
 fn a_seek_to_a_committed_offset_is_validated() {
     run(async {
@@ -526,7 +528,8 @@ fn a_seek_to_a_committed_offset_is_validated() {
     });
 }
 
-/// The result of a validation is ignored if the application has sought elsewhere since the request was sent.
+/// The result of a validation is ignored if the application has sought elsewhere since the request
+/// was sent.
 #[test]
 fn a_seek_overrides_a_validation_in_flight() {
     run(async {
@@ -552,8 +555,8 @@ fn a_seek_overrides_a_validation_in_flight() {
     });
 }
 
-/// A commit includes the leader epoch of the last record. The next consumer validates that offset before its first
-/// Fetch.
+/// A commit includes the leader epoch of the last record. The next consumer validates that offset
+/// before its first Fetch.
 #[test]
 fn a_committed_position_in_a_truncated_log_is_not_trusted() {
     for reset in ["earliest", "none"] {
@@ -594,8 +597,9 @@ fn a_committed_position_in_a_truncated_log_is_not_trusted() {
     }
 }
 
-/// Java's `CompletedFetch` takes the position's epoch from every batch that it passes. An older epoch would look like a truncation to
-/// the next owner, and without an epoch that owner would not detect one.
+/// Java's `CompletedFetch` takes the position's epoch from every batch that it passes. An older
+/// epoch would look like a truncation to the next owner, and without an epoch that owner would not
+/// detect one.
 #[test]
 fn a_commit_has_the_leader_epoch_of_the_last_batch_even_if_it_was_skipped() {
     let transactional = |producer| BatchBuilder::new().producer(producer, 0, 0).transactional();

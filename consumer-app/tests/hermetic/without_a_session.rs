@@ -1,5 +1,5 @@
-//! A broker without a free fetch session slot. Each request then lists every partition, so the consumer should send few
-//! requests without delaying any record.
+//! A broker without a free fetch session slot. Each request then lists every partition, so the
+//! consumer should send few requests without delaying any record.
 
 use std::time::Duration;
 
@@ -25,8 +25,8 @@ fn broker(slots: usize) -> TestBroker {
         .unwrap()
 }
 
-/// Returns a consumer that has read one record from each partition but the last, and has had no fetch session for 100
-/// s.
+/// Returns a consumer that has read one record from each partition but the last, and has had no
+/// fetch session for 100 s.
 async fn sessionless(broker: &TestBroker, keys: &[(&str, &str)]) -> Consumer {
     let mut builder = builder(broker);
     for (key, value) in keys {
@@ -46,7 +46,8 @@ async fn sessionless(broker: &TestBroker, keys: &[(&str, &str)]) -> Consumer {
     consumer
 }
 
-/// With ordinary 500 ms long polls, these two minutes would cost 240 requests of 24 partitions each.
+/// With ordinary 500 ms long polls, these two minutes would cost 240 requests of 24 partitions
+/// each.
 #[test]
 fn an_application_that_is_busy_for_long_costs_few_requests() {
     run(async {
@@ -62,7 +63,8 @@ fn an_application_that_is_busy_for_long_costs_few_requests() {
         }
         assert_eq!(read, PARTITIONS as usize);
         let requests = fetches(&broker);
-        // The limit allows one long poll per 10 s, plus the attempts to create a session, which are a minute apart.
+        // The limit allows one long poll per 10 s, plus the attempts to create a session, which are
+        // a minute apart.
         assert!(
             requests.len() <= 12 + 2 * 2 + 1,
             "{} requests",
@@ -143,8 +145,8 @@ fn the_next_attempt_creates_a_session_once_a_slot_is_free() {
     });
 }
 
-/// With `fetch.min.bytes` above 1, a few bytes arrive only when the long poll ends, so the consumer must not lengthen
-/// it.
+/// With `fetch.min.bytes` above 1, a few bytes arrive only when the long poll ends, so the consumer
+/// must not lengthen it.
 #[test]
 fn fetch_max_wait_is_kept_when_fetch_min_bytes_is_set() {
     run(async {
@@ -157,7 +159,8 @@ fn fetch_max_wait_is_kept_when_fetch_min_bytes_is_set() {
     });
 }
 
-/// Only the first of three successive failures finds a session to lose, and none does without a slot.
+/// Only the first of three successive failures finds a session to lose, and none does without a
+/// slot.
 #[test]
 fn a_failed_fetch_counts_as_a_lost_session_only_if_there_was_one() {
     let rejection = || Fault::error(ResponseError::InvalidFetchSessionEpoch);

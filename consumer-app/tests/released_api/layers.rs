@@ -1,4 +1,5 @@
-//! The direction of dependencies between the workspace's crates, the modules of `consumer-app`, and the processor's folders.
+//! The direction of dependencies between the workspace's crates, the modules of `consumer-app`, and
+//! the processor's folders.
 
 mod imports;
 

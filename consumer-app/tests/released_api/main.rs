@@ -1,8 +1,9 @@
 //! Programs, configurations, dashboards and scripts written for a release keep working.
 //!
-//! `guard.rs` uses the Rust API of every library crate in every release, and only has to compile. `generate.py` extends it.
-//! The parts behind optional features need `cargo check --all-features --test released_api`.
-//! cargo-semver-checks cannot do this, because it does not follow re-exports from other crates.
+//! `guard.rs` uses the Rust API of every library crate in every release, and only has to compile.
+//! `generate.py` extends it. The parts behind optional features need `cargo check --all-features
+//! --test released_api`. cargo-semver-checks cannot do this, because it does not follow re-exports
+//! from other crates.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 

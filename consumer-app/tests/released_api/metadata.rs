@@ -1,4 +1,5 @@
-//! A processor resumes from the commit metadata that a release wrote. The lines of `metadata.txt` are such commits.
+//! A processor resumes from the commit metadata that a release wrote. The lines of `metadata.txt`
+//! are such commits.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
@@ -25,7 +26,8 @@ fn expected(name: &str, metadata: &str) -> (i64, BTreeSet<i64>) {
     match name {
         "few" => (1_000, [10, 700].into()),
         "last" => (5, [4].into()),
-        // Every second record was finished, and the metadata lists as many as fit into 4,096 characters.
+        // Every second record was finished, and the metadata lists as many as fit into 4,096
+        // characters.
         "long" => {
             let listed_until = if metadata.starts_with("done.v1:") {
                 3_260
@@ -42,7 +44,8 @@ fn expected(name: &str, metadata: &str) -> (i64, BTreeSet<i64>) {
     }
 }
 
-/// Each record has its own key, apart from those of a stuck key. None has a timestamp, so a delay counts from its sighting.
+/// Each record has its own key, apart from those of a stuck key. None has a timestamp, so a delay
+/// counts from its sighting.
 fn record(name: &str, offset: i64) -> ProducerRecord {
     let key = match name.ends_with("key") && offset >= 10 && offset % 2 == 0 {
         true => "stuck".to_owned(),
@@ -116,8 +119,8 @@ fn released_metadata_keeps_the_time_for_which_delayed_records_have_waited() {
     }
 }
 
-/// The fixtures of version 2 and `failing-key` date the first failure to January 2025. The others have no such time, so
-/// their deadline starts again.
+/// The fixtures of version 2 and `failing-key` date the first failure to January 2025. The others
+/// have no such time, so their deadline starts again.
 #[test]
 fn released_metadata_keeps_the_time_of_the_first_failure() {
     for (name, offset, metadata) in fixtures() {

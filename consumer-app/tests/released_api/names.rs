@@ -1,7 +1,8 @@
-//! Cargo features, configuration keys, metrics, commands and their options, and the inspector's routes and series.
-//! Each line of `names.txt` is one released name.
+//! Cargo features, configuration keys, metrics, commands and their options, and the inspector's
+//! routes and series. Each line of `names.txt` is one released name.
 //!
-//! At a release, `UPDATE_RELEASED=1 cargo test --test released_api` adds the new names. It never removes one.
+//! At a release, `UPDATE_RELEASED=1 cargo test --test released_api` adds the new names. It never
+//! removes one.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -140,7 +141,8 @@ fn options(command: &str, names: &mut BTreeSet<String>) {
     }
 }
 
-/// Requests each route from the inspector of an exactly-once processor, which has every kind of processor series.
+/// Requests each route from the inspector of an exactly-once processor, which has every kind of
+/// processor series.
 fn routes_and_series(names: &mut BTreeSet<String>) {
     testing::run(async {
         let broker = TestBroker::builder().topic("in", 1).topic("out", 1);

@@ -1,4 +1,5 @@
-//! Runs each file of `cases/` through the command line. A file holds the registry's schemas, one record and the right result.
+//! Runs each file of `cases/` through the command line. A file holds the registry's schemas, one
+//! record and the right result.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -90,7 +91,8 @@ impl Outcome {
     }
 }
 
-/// As in Confluent's registry, an id is found in any context through its subject, and otherwise only in the default context.
+/// As in Confluent's registry, an id is found in any context through its subject, and otherwise
+/// only in the default context.
 fn serve(registry: &Registry, schemas: Vec<Registered>) {
     let routes = &mut registry.state().routes;
     routes.clear();

@@ -131,7 +131,8 @@ async fn serve_https(tls: rustls::ServerConfig, body: Value) -> String {
     url
 }
 
-/// Only one server of each case has TLS. It accepts one cipher suite, so the supplied provider decides the outcome.
+/// Only one server of each case has TLS. It accepts one cipher suite, so the supplied provider
+/// decides the outcome.
 #[tokio::test]
 async fn supplied_crypto_provider_serves_the_registry_and_its_token_endpoint() {
     let with_only = |suite| CryptoProvider {

@@ -1,4 +1,5 @@
-//! Decoding through a schema registry: against a scripted one, and against Apicurio (`.ci/full schema-registry`).
+//! Decoding through a schema registry: against a scripted one, and against Apicurio
+//! (`.ci/full schema-registry`).
 
 mod apicurio;
 #[cfg(unix)]

@@ -10,9 +10,9 @@ use tokio::time::{Sleep, sleep};
 
 /// An actor's timer, which is armed only once there is a deadline.
 ///
-/// Most deadlines move later with each request. The timer is not reset for that: it fires early, the state machine
-/// finds nothing due, and the actor arms it for the next deadline. A new timer is therefore created after each expiry,
-/// and not for each request.
+/// Most deadlines move later with each request. The timer is not reset for that: it fires early,
+/// the state machine finds nothing due, and the actor arms it for the next deadline. A new timer is
+/// therefore created after each expiry, and not for each request.
 #[derive(Debug, Default)]
 pub struct Alarm(Option<(Instant, SpawnHandle)>);
 
@@ -59,8 +59,8 @@ pub fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> 
     }
 }
 
-/// Calls `ring` when `sleep` ends. Actix polls all of an actor's futures after every message, so unlike the future of
-/// `run_later`, this one registers with Tokio's timer only once.
+/// Calls `ring` when `sleep` ends. Actix polls all of an actor's futures after every message, so
+/// unlike the future of `run_later`, this one registers with Tokio's timer only once.
 struct Timer<A: Actor> {
     sleep: Pin<Box<Sleep>>,
     /// The waker that `sleep` holds.
@@ -82,7 +82,8 @@ impl<A: Actor> ActorFuture<A> for Timer<A> {
         {
             return Poll::Pending;
         }
-        // A task that has used up its cooperative budget would get `Pending` without a registration.
+        // A task that has used up its cooperative budget would get `Pending` without a
+        // registration.
         if pin!(unconstrained(&mut self.sleep)).poll(task).is_pending() {
             self.registered = Some(task.waker().clone());
             return Poll::Pending;

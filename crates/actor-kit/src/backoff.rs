@@ -1,12 +1,13 @@
-//! Exponential backoff with jitter (KIP-580), as a pure function of the attempt and a random number.
+//! Exponential backoff with jitter (KIP-580), as a pure function of the attempt and a random
+//! number.
 
 use std::time::{Duration, Instant};
 
 /// The jitter factor is between 80 % and 120 %, in this many steps of 0.1 %.
 const JITTER_STEPS: u64 = 400;
 
-/// The backoff between `retry.backoff.ms` and `retry.backoff.max.ms`, or their `reconnect.` counterparts. The delay
-/// doubles with each attempt, with a jitter of ±20 %.
+/// The backoff between `retry.backoff.ms` and `retry.backoff.max.ms`, or their `reconnect.`
+/// counterparts. The delay doubles with each attempt, with a jitter of ±20 %.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Backoff {
     /// The delay before the first retry.
@@ -16,8 +17,8 @@ pub struct Backoff {
 }
 
 impl Backoff {
-    /// The delay before retry number `attempt`, counted from 0. `random` is a uniformly distributed number that selects
-    /// the jitter.
+    /// The delay before retry number `attempt`, counted from 0. `random` is a uniformly distributed
+    /// number that selects the jitter.
     pub fn delay(&self, attempt: u32, random: u64) -> Duration {
         let base = u64::try_from(self.base.as_micros()).unwrap_or(u64::MAX);
         let max = u64::try_from(self.max.as_micros())
@@ -40,10 +41,12 @@ impl Backoff {
     }
 }
 
-/// Returns the end of a backoff that begins `now`. It is the time of another retry if the jitter allows that, so that
-/// partitions that fail together are retried in one request. Jitter must spread the requests of different clients only.
+/// Returns the end of a backoff that begins `now`. It is the time of another retry if the jitter
+/// allows that, so that partitions that fail together are retried in one request. Jitter must
+/// spread the requests of different clients only.
 ///
-/// `delay` maps a random number to a [`Backoff::delay`]. `next_retry` returns the first retry at or after a time.
+/// `delay` maps a random number to a [`Backoff::delay`]. `next_retry` returns the first retry at or
+/// after a time.
 #[doc(hidden)]
 pub fn shared_retry_time(
     now: Instant,
@@ -56,8 +59,8 @@ pub fn shared_retry_time(
         .unwrap_or_else(|| now + delay(random))
 }
 
-/// A pseudo-random generator for jitter. It reads neither entropy nor a clock, so a state machine that holds one stays
-/// deterministic.
+/// A pseudo-random generator for jitter. It reads neither entropy nor a clock, so a state machine
+/// that holds one stays deterministic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Jitter(u64);
 

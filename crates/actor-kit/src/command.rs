@@ -1,4 +1,5 @@
-//! Ordered commands from handles to actors. A command runs even if its caller does not await the result.
+//! Ordered commands from handles to actors. A command runs even if its caller does not await the
+//! result.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -14,12 +15,12 @@ use tokio::sync::{Notify, oneshot};
 /// Shorter bursts would spread the offset lookups of concurrent seeks over more requests.
 const BURST: u64 = 1_024;
 
-/// A message from a handle that an actor must execute. An actor that handles `M` implements `Handler<Command<M>>` with
-/// [`handle_by`](Self::handle_by).
+/// A message from a handle that an actor must execute. An actor that handles `M` implements
+/// `Handler<Command<M>>` with [`handle_by`](Self::handle_by).
 ///
-/// `Addr::send` suits only queries: actix skips a message whose response future has been dropped, and while the mailbox
-/// is full it sends nothing until that future is polled. An application may call `seek` or `pause` without awaiting the
-/// result, so commands are sent with `do_send`.
+/// `Addr::send` suits only queries: actix skips a message whose response future has been dropped,
+/// and while the mailbox is full it sends nothing until that future is polled. An application may
+/// call `seek` or `pause` without awaiting the result, so commands are sent with `do_send`.
 #[derive(Debug)]
 pub struct Command<M: Message> {
     message: M,
@@ -46,8 +47,8 @@ where
 
 /// The queue of one consumer's commands to all its actors. Cheap to clone.
 ///
-/// Each command is sent only after the previous one has been handled. Commands therefore run in call order, regardless
-/// of the order in which the actors read their mailboxes.
+/// Each command is sent only after the previous one has been handled. Commands therefore run in
+/// call order, regardless of the order in which the actors read their mailboxes.
 #[derive(Debug, Clone, Default)]
 pub struct Commands(Arc<Inner>);
 
@@ -73,8 +74,8 @@ struct Queue {
 }
 
 impl Commands {
-    /// Sends `message` to `actor` once all earlier commands have completed. The receiver returns an error if the actor
-    /// has stopped.
+    /// Sends `message` to `actor` once all earlier commands have completed. The receiver returns an
+    /// error if the actor has stopped.
     pub fn send<A, M>(&self, actor: &Addr<A>, message: M) -> oneshot::Receiver<M::Result>
     where
         A: Actor + Handler<Command<M>>,
@@ -98,22 +99,24 @@ impl Commands {
         self.0.done.load(Ordering::Acquire) >= self.0.begun.load(Ordering::Acquire)
     }
 
-    /// Counts a message that needs no ordering, and returns whether it may go straight to its actor's mailbox. One in
-    /// 1,024 must be a command, so that a sender that waits for [`done`](Self::done) cannot fill that mailbox without limit.
+    /// Counts a message that needs no ordering, and returns whether it may go straight to its
+    /// actor's mailbox. One in 1,024 must be a command, so that a sender that waits for
+    /// [`done`](Self::done) cannot fill that mailbox without limit.
     #[doc(hidden)]
     pub fn allow_bypass(&self) -> bool {
         self.0.bypasses.fetch_add(1, Ordering::Relaxed) % BURST != BURST - 1
     }
 
-    /// Waits until all commands submitted before this call have been handled. The wait depends only on the actors'
-    /// thread, never on a broker's response.
+    /// Waits until all commands submitted before this call have been handled. The wait depends only
+    /// on the actors' thread, never on a broker's response.
     pub fn done(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         let inner = Arc::clone(&self.0);
         let last = inner.begun.load(Ordering::Acquire);
         async move {
             while inner.done.load(Ordering::Acquire) < last {
                 let mut ended = pin!(inner.ended.notified());
-                // Register before the second check, or a completion between the two would be missed.
+                // Register before the second check, or a completion between the two would be
+                // missed.
                 ended.as_mut().enable();
                 if inner.done.load(Ordering::Acquire) >= last {
                     return;
@@ -135,8 +138,8 @@ impl Inner {
 
     /// Sends the next command, unless one is in flight.
     ///
-    /// A command to a stopped actor completes immediately and calls this function again. `is_sending` turns that
-    /// recursion into a loop, so a long queue cannot overflow the stack.
+    /// A command to a stopped actor completes immediately and calls this function again.
+    /// `is_sending` turns that recursion into a loop, so a long queue cannot overflow the stack.
     fn send_next(&self) {
         let mut queue = self.queue();
         if queue.is_sending {
@@ -161,8 +164,8 @@ impl Inner {
     }
 }
 
-/// Clears `is_sending` if sending panics; otherwise the guard is forgotten. Sending can panic because an undeliverable
-/// command drops its result channel, which runs the caller's waker.
+/// Clears `is_sending` if sending panics; otherwise the guard is forgotten. Sending can panic
+/// because an undeliverable command drops its result channel, which runs the caller's waker.
 struct SendGuard<'a>(&'a Inner);
 
 impl Drop for SendGuard<'_> {
@@ -180,8 +183,8 @@ impl fmt::Debug for Inner {
     }
 }
 
-/// Completes a command when dropped, which happens after the command is handled or when its actor has stopped. The next
-/// command is then sent.
+/// Completes a command when dropped, which happens after the command is handled or when its actor
+/// has stopped. The next command is then sent.
 #[derive(Debug)]
 struct CommandGuard(Arc<Inner>);
 

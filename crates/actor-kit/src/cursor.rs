@@ -5,7 +5,8 @@ use std::collections::btree_map::Range;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// A position in a map by topic name. Among 20,000 topics, a search from the root compares about 30 names.
+/// A position in a map by topic name. Among 20,000 topics, a search from the root compares about 30
+/// names.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Cursor<'a, V> {

@@ -3,8 +3,8 @@
 use std::hash::{Hash, Hasher};
 use std::ops::{Deref, DerefMut};
 
-/// A value that is cached only to avoid recomputing it. Equality and hashing ignore it, so two state machines that
-/// differ only in such values are equal.
+/// A value that is cached only to avoid recomputing it. Equality and hashing ignore it, so two
+/// state machines that differ only in such values are equal.
 #[doc(alias = "Cached")]
 #[derive(Debug, Clone, Default)]
 pub struct Derived<T>(pub T);

@@ -2,8 +2,8 @@
 
 use std::marker::PhantomData;
 
-/// Requests a report of type `R`. An actor builds the report on demand, so reports cost nothing until they are
-/// requested.
+/// Requests a report of type `R`. An actor builds the report on demand, so reports cost nothing
+/// until they are requested.
 #[derive(Debug)]
 pub struct Inspect<R>(PhantomData<fn() -> R>);
 

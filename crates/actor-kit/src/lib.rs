@@ -1,4 +1,5 @@
-//! Building blocks for actix actors: ordered commands, timers, backoff, panic detection and sampled metrics.
+//! Building blocks for actix actors: ordered commands, timers, backoff, panic detection and sampled
+//! metrics.
 
 mod alarm;
 mod backoff;
@@ -35,7 +36,8 @@ pub use streak::Streak;
 pub use sweep::Sweep;
 pub use vital::{ActorFailed, Vital};
 
-/// The current time on Tokio's clock, which tests can pause. Shells read it and pass it to their state machines.
+/// The current time on Tokio's clock, which tests can pause. Shells read it and pass it to their
+/// state machines.
 #[inline]
 pub fn now() -> std::time::Instant {
     tokio::time::Instant::now().into_std()

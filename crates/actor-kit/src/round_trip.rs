@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// The round trip to a broker. A response time may include a wait in the broker, so each estimate is a minimum.
+/// The round trip to a broker. A response time may include a wait in the broker, so each estimate
+/// is a minimum.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct RoundTrip {
     latest: [Duration; 2],
@@ -17,13 +18,15 @@ impl RoundTrip {
         self.shortest = Some(self.shortest.map_or(time, |shortest| shortest.min(time)));
     }
 
-    /// The shorter of the latest two times, because one may have been a long poll. It is zero until there are two.
+    /// The shorter of the latest two times, because one may have been a long poll. It is zero until
+    /// there are two.
     #[inline]
     pub fn recent(&self) -> Duration {
         self.latest[0].min(self.latest[1])
     }
 
-    /// The shortest of all times, which a broker that has become slow does not raise. It is zero until there is one.
+    /// The shortest of all times, which a broker that has become slow does not raise. It is zero
+    /// until there is one.
     pub fn shortest(&self) -> Duration {
         self.shortest.unwrap_or_default()
     }

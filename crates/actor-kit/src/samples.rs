@@ -1,5 +1,5 @@
-//! Averages, extremes and rates of the last minute. Like the Java client with its default `metrics.num.samples` and
-//! `metrics.sample.window.ms`, this module keeps two windows of 30 s.
+//! Averages, extremes and rates of the last minute. Like the Java client with its default
+//! `metrics.num.samples` and `metrics.sample.window.ms`, this module keeps two windows of 30 s.
 
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,8 @@ struct Window {
     max: f64,
 }
 
-/// A snapshot of [`Samples`]. The mean, minimum and maximum are `None` without a value in the last minute.
+/// A snapshot of [`Samples`]. The mean, minimum and maximum are `None` without a value in the last
+/// minute.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Sampled {
     /// The sample count.

@@ -2,10 +2,12 @@
 
 use crate::Derived;
 
-/// A larger vector is freed. Its allocation is cheap beside the work on its entries, and no budget covers it.
+/// A larger vector is freed. Its allocation is cheap beside the work on its entries, and no budget
+/// covers it.
 const MAX_BYTES: usize = 16 << 10;
 
-/// Keeps a small vector's allocation for reuse. All spares are equal, so they do not distinguish a machine's states.
+/// Keeps a small vector's allocation for reuse. All spares are equal, so they do not distinguish a
+/// machine's states.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Spare<T>(Derived<Option<Vec<T>>>);
 

@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 /// A longer period could overflow an [`Instant`].
 const LONGEST_PERIOD: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
-/// A series of failures without a success between them, with the latest cause and the time of the next report.
+/// A series of failures without a success between them, with the latest cause and the time of the
+/// next report.
 ///
-/// Retries hide a short failure from the application. One that lasts is reported once per period. The owner decides what counts as a
-/// failure, and drops the streak on success.
+/// Retries hide a short failure from the application. One that lasts is reported once per period.
+/// The owner decides what counts as a failure, and drops the streak on success.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Streak<E> {

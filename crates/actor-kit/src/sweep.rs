@@ -1,10 +1,11 @@
-//! Tests with many cases, such as every error code or 300 seeds. `cargo test` runs a sample of them, and
-//! `cargo test -- --ignored exhaustive` runs them all.
+//! Tests with many cases, such as every error code or 300 seeds. `cargo test` runs a sample of
+//! them, and `cargo test -- --ignored exhaustive` runs them all.
 
 use std::cell::Cell;
 
-/// Declares the tests `NAME::sample` and `NAME::exhaustive` for the function `NAME`, which takes a [`&Sweep`](Sweep).
-/// `sweep!(long, NAME)` omits the sample, for a sweep whose single case is already [long](crate::long_test).
+/// Declares the tests `NAME::sample` and `NAME::exhaustive` for the function `NAME`, which takes a
+/// [`&Sweep`](Sweep). `sweep!(long, NAME)` omits the sample, for a sweep whose single case is
+/// already [long](crate::long_test).
 #[doc(hidden)]
 #[macro_export]
 macro_rules! sweep {
@@ -27,7 +28,8 @@ macro_rules! sweep {
     };
 }
 
-/// Declares the test `NAME::long_test` for a function whose scenario takes about a second or more, and cannot be made smaller.
+/// Declares the test `NAME::long_test` for a function whose scenario takes about a second or more,
+/// and cannot be made smaller.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! long_test {
@@ -66,8 +68,8 @@ impl Sweep {
 
     /// Returns all `cases`, or for a sample one in every `step`, and at least one.
     ///
-    /// Each call begins one case later than the previous one. A sampled inner loop therefore has other values in each
-    /// round of the outer loop.
+    /// Each call begins one case later than the previous one. A sampled inner loop therefore has
+    /// other values in each round of the outer loop.
     pub fn one_in<T>(&self, step: usize, cases: impl IntoIterator<Item = T>) -> Vec<T> {
         let cases = Vec::from_iter(cases);
         assert!(!cases.is_empty(), "a sweep needs a case");

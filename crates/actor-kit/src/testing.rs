@@ -18,8 +18,8 @@ pub fn paused_runtime() -> Runtime {
     builder.build().expect("failed to start the test runtime")
 }
 
-/// Runs `test` in an actix `System`, and thus in a `LocalSet`, on a [`paused_runtime`]. Call it from `#[test]`, not from
-/// `#[tokio::test]`.
+/// Runs `test` in an actix `System`, and thus in a `LocalSet`, on a [`paused_runtime`]. Call it
+/// from `#[test]`, not from `#[tokio::test]`.
 pub fn run<F: Future>(test: F) -> F::Output {
     let mut output = None;
     block_on(Box::pin(async { output = Some(test.await) }));

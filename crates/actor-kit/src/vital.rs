@@ -16,9 +16,9 @@ pub struct ActorFailed {
 
 /// Detects the panic of the actor that holds it.
 ///
-/// A panic in a handler or future ends the actor, and its callers would wait indefinitely: actix sends no notification,
-/// and its `Supervisor` does not see panics. The actor must call [`stopped`](Self::stopped) on an orderly stop, and
-/// [`dropped`](Self::dropped) from `Drop`.
+/// A panic in a handler or future ends the actor, and its callers would wait indefinitely: actix
+/// sends no notification, and its `Supervisor` does not see panics. The actor must call
+/// [`stopped`](Self::stopped) on an orderly stop, and [`dropped`](Self::dropped) from `Drop`.
 #[doc(alias = "PanicGuard")]
 #[derive(Debug, Default)]
 pub struct Vital(Option<(&'static str, Recipient<ActorFailed>)>);
@@ -29,12 +29,14 @@ impl Vital {
         Self(Some((actor, failed)))
     }
 
-    /// Marks the stop as intended. Do not call this from `Actor::stopped`, which actix also calls after a panic.
+    /// Marks the stop as intended. Do not call this from `Actor::stopped`, which actix also calls
+    /// after a panic.
     pub fn stopped(&mut self) {
         self.0 = None;
     }
 
-    /// Sends [`ActorFailed`] with the state of `machine`, unless [`stopped`](Self::stopped) was called.
+    /// Sends [`ActorFailed`] with the state of `machine`, unless [`stopped`](Self::stopped) was
+    /// called.
     pub fn dropped(&mut self, machine: &dyn Debug) {
         if let Some((actor, failed)) = self.0.take() {
             let state = format!("{machine:?}");

@@ -1,4 +1,5 @@
-//! Counts a program's instructions with Valgrind's callgrind, which simulates the CPU. Virtual machines often lack the CPU's own counters.
+//! Counts a program's instructions with Valgrind's callgrind, which simulates the CPU. Virtual
+//! machines often lack the CPU's own counters.
 
 #![expect(clippy::missing_errors_doc, reason = "any error ends the measurement")]
 
@@ -9,7 +10,8 @@ use std::process::{self, Command};
 
 use anyhow::{Context, Result, ensure};
 
-/// With [`Span::FromStart`], callgrind writes a part of the profile after this many basic blocks, so that the count is known while it grows.
+/// With [`Span::FromStart`], callgrind writes a part of the profile after this many basic blocks,
+/// so that the count is known while it grows.
 const BLOCKS_PER_PART: u64 = 100_000_000;
 
 const ALLOCATORS: [&str; 4] = [
@@ -57,7 +59,8 @@ impl Profile {
     /// A command that runs `program` under callgrind.
     pub fn command(&self, span: Span<'_>, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("valgrind");
-        // The environment is stored on the stack, so its size would shift stack addresses and could change the count.
+        // The environment is stored on the stack, so its size would shift stack addresses and could
+        // change the count.
         let kept = std::env::vars_os().filter(|(key, _)| key == "PATH" || key == "VALGRIND_LIB");
         command.env_clear().envs(kept);
         command.args(["--quiet", "--tool=callgrind", "--compress-strings=no"]);
@@ -87,7 +90,8 @@ impl Profile {
     }
 }
 
-/// The line `calls=COUNT POSITION` follows the line that names the called function, and the totals end a part.
+/// The line `calls=COUNT POSITION` follows the line that names the called function, and the totals
+/// end a part.
 fn cost(part: &str) -> Option<Cost> {
     let number = |line: &str, prefix| {
         line.strip_prefix(prefix)?

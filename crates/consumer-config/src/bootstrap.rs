@@ -77,7 +77,8 @@ impl fmt::Display for IgnoredServer {
 }
 
 impl BootstrapServers {
-    /// Parses a list like `a:9092, [::1]:9092, PLAINTEXT://b:9092`. Blanks, empty entries and duplicates are ignored.
+    /// Parses a list like `a:9092, [::1]:9092, PLAINTEXT://b:9092`. Blanks, empty entries and
+    /// duplicates are ignored.
     ///
     /// # Errors
     /// The problem with each entry, if none is valid.

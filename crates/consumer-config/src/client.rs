@@ -25,8 +25,8 @@ section! {
     "bootstrap.servers" => pub bootstrap_servers: BootstrapServers as &BootstrapServers
         = Servers, BootstrapServers::default();
 
-    /// Identifies the client in broker logs and quotas. If empty, it is Java's `consumer-GROUP-N`: `group.id` or `null`,
-    /// then `group.instance.id` or a per-process counter.
+    /// Identifies the client in broker logs and quotas. If empty, it is Java's `consumer-GROUP-N`:
+    /// `group.id` or `null`, then `group.instance.id` or a per-process counter.
     "client.id" => pub client_id: String as &str = Text::SENT, String::new();
 
     /// The rack or zone of this client, so that it may read from the nearest replica (KIP-392).
@@ -36,11 +36,12 @@ section! {
     "security.protocol" => pub security_protocol: SecurityProtocol
         = Protocol, SecurityProtocol::Plaintext;
 
-    /// Timeout for the start of a response, and then for more of its bytes; on expiry the connection is closed.
+    /// Timeout for the start of a response, and then for more of its bytes; on expiry the
+    /// connection is closed.
     "request.timeout.ms" => pub request_timeout: Duration = Span::int_ms(0), Duration::from_secs(30);
 
-    /// Timeout for calls such as commits and offset lookups, including retries; also how long the cluster may be
-    /// unreachable before `poll` returns an error.
+    /// Timeout for calls such as commits and offset lookups, including retries; also how long the
+    /// cluster may be unreachable before `poll` returns an error.
     "default.api.timeout.ms" => pub default_api_timeout: Duration = Span::int_ms(0), Duration::from_secs(60);
 
     /// Initial backoff before retrying a request; doubles with each failure (KIP-580).
@@ -68,40 +69,44 @@ section! {
     "connections.max.idle.ms" => pub connections_max_idle: Option<Duration>
         = OrMinusOne::new(Span::long_ms(0), "never"), Some(Duration::from_secs(540));
 
-    /// The socket's send buffer in bytes. Java's default of 131072 would limit writes to about 2 MB/s per broker at a round trip of
-    /// 100 ms.
+    /// The socket's send buffer in bytes. Java's default of 131072 would limit writes to about
+    /// 2 MB/s per broker at a round trip of 100 ms.
     "send.buffer.bytes" => pub send_buffer_bytes: Option<u32>
         = OrMinusOne::new(Number::int(1), "OS default"), None;
 
-    /// The socket's receive buffer in bytes. Java's default of 65536 would limit throughput to about 1 MB/s at a round
-    /// trip of 100 ms.
+    /// The socket's receive buffer in bytes. Java's default of 65536 would limit throughput to
+    /// about 1 MB/s at a round trip of 100 ms.
     "receive.buffer.bytes" => pub receive_buffer_bytes: Option<u32>
         = OrMinusOne::new(Number::int(1), "OS default"), None;
 
-    /// Metadata refresh interval; also how long a preferred read replica is used before returning to the leader.
+    /// Metadata refresh interval; also how long a preferred read replica is used before returning
+    /// to the leader.
     "metadata.max.age.ms" => pub metadata_max_age: Duration = Span::long_ms(0), Duration::from_secs(300);
 
     /// What happens when none of the known brokers can be reached (KIP-899).
     "metadata.recovery.strategy" => pub metadata_recovery_strategy: MetadataRecoveryStrategy
         = OneOf::<MetadataRecoveryStrategy>::in_any_case(), MetadataRecoveryStrategy::Rebootstrap;
 
-    /// Whether brokers since Kafka 4.4 reject a connection that was meant for another node or cluster, so that the client bootstraps
-    /// again (KIP-1242). It needs `metadata.recovery.strategy=rebootstrap`.
+    /// Whether brokers since Kafka 4.4 reject a connection that was meant for another node or
+    /// cluster, so that the client bootstraps again (KIP-1242). It needs
+    /// `metadata.recovery.strategy=rebootstrap`.
     "metadata.cluster.check.enable" => pub metadata_cluster_check_enable: bool = Flag, false;
 
     /// Time without metadata before the client reconnects through `bootstrap.servers` (KIP-1102).
     "metadata.recovery.rebootstrap.trigger.ms" => pub metadata_recovery_rebootstrap_trigger: Duration
         = Span::long_ms(0), Duration::from_secs(300);
 
-    /// Whether a metadata request may create a missing topic, if the broker allows it. Off by default for a consumer with a librdkafka configuration.
+    /// Whether a metadata request may create a missing topic, if the broker allows it. Off by
+    /// default for a consumer with a librdkafka configuration.
     "allow.auto.create.topics" => pub allow_auto_create_topics: bool = LibrdkafkaFlag, true;
 }
 
 impl ConsumerConfig {
-    /// Generates a `client.id` if there is none: brokers do not apply default client quotas to an empty one.
+    /// Generates a `client.id` if there is none: brokers do not apply default client quotas to an
+    /// empty one.
     pub(crate) fn ensure_client_id(&mut self) {
-        /// Limits the group's part of the id, because `group.id` alone may have the maximum length of a protocol
-        /// string.
+        /// Limits the group's part of the id, because `group.id` alone may have the maximum length
+        /// of a protocol string.
         const GROUP_CHARS: usize = 1024;
         static SEQUENCE: AtomicU64 = AtomicU64::new(1);
 

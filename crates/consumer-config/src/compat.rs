@@ -1,6 +1,8 @@
-//! Keys of other clients that have no field of their own. Each is an alias, is skipped, or is rejected.
+//! Keys of other clients that have no field of their own. Each is an alias, is skipped, or is
+//! rejected.
 //!
-//! A key that affects the security of broker connections, or which records are delivered or committed, is never skipped.
+//! A key that affects the security of broker connections, or which records are delivered or
+//! committed, is never skipped.
 
 pub(super) mod java;
 pub(super) mod kerberos;
@@ -30,7 +32,8 @@ pub(super) fn keys() -> impl Iterator<Item = &'static ConfigKey> {
     .flatten()
 }
 
-/// A key without effect. The `accepted` values request nothing and pass silently; `status` decides about the others.
+/// A key without effect. The `accepted` values request nothing and pass silently; `status` decides
+/// about the others.
 const fn row(
     name: &'static str,
     type_name: &'static str,
@@ -58,12 +61,14 @@ const fn alias(name: &'static str, target: &'static str) -> ConfigKey {
     }
 }
 
-/// A key that takes any value and is named in the summary warning. A name that ends in `*` is a prefix.
+/// A key that takes any value and is named in the summary warning. A name that ends in `*` is a
+/// prefix.
 const fn skipped(name: &'static str, reason: &'static str) -> ConfigKey {
     row(name, "string", &[], KeyStatus::Skipped(reason), "")
 }
 
-/// A key for the acknowledgements of a write, which is skipped unless it asks for all in-sync replicas.
+/// A key for the acknowledgements of a write, which is skipped unless it asks for all in-sync
+/// replicas.
 const fn acks(name: &'static str) -> ConfigKey {
     let reason = "a producer always uses `acks=all`; that value causes no warning";
     row(

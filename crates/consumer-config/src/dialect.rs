@@ -1,8 +1,9 @@
 //! The settings that librdkafka and the Java client interpret differently.
 //!
-//! One key that only librdkafka knows selects its `read_committed`, even beside Java's keys. That is the safer guess,
-//! because it hides aborted records instead of delivering them. Environment variables do not affect the guess, because
-//! an application may define `KAFKA_SASL_USERNAME` for itself.
+//! One key that only librdkafka knows selects its `read_committed`, even beside Java's keys. That
+//! is the safer guess, because it hides aborted records instead of delivering them. Environment
+//! variables do not affect the guess, because an application may define `KAFKA_SASL_USERNAME` for
+//! itself.
 
 pub(super) mod values;
 
@@ -13,7 +14,8 @@ use std::time::Duration;
 use super::key::{self, ConfigKey, KeyStatus, Slot};
 use super::{ConfigErrors, ConsumerConfig, GroupProtocol, compat};
 
-/// The client for which a configuration was written. Of several sources, the greatest value applies.
+/// The client for which a configuration was written. Of several sources, the greatest value
+/// applies.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Dialect {
     #[default]
@@ -35,8 +37,8 @@ impl Dialect {
         }
     }
 
-    /// The status of a key without a field, if this dialect changes it. Unsigned tokens are never sent, and OAUTHBEARER
-    /// without another source of tokens is still rejected.
+    /// The status of a key without a field, if this dialect changes it. Unsigned tokens are never
+    /// sent, and OAUTHBEARER without another source of tokens is still rejected.
     pub(super) fn status_of(self, name: &str) -> Option<KeyStatus> {
         let is_for_tokens = matches!(
             name,
@@ -47,13 +49,15 @@ impl Dialect {
     }
 }
 
-/// librdkafka's defaults that differ from Java's and change which records are delivered or which topics exist.
+/// librdkafka's defaults that differ from Java's and change which records are delivered or which
+/// topics exist.
 pub(super) const LIBRDKAFKA_DEFAULTS: [(&str, &str); 2] = [
     ("isolation.level", "read_committed"),
     ("allow.auto.create.topics", "false"),
 ];
 
-/// librdkafka's keys for features of this crate. Java-style configurations use them too, so they select no dialect.
+/// librdkafka's keys for features of this crate. Java-style configurations use them too, so they
+/// select no dialect.
 pub(super) const ADOPTED: [&str; 2] = ["enable.auto.offset.store", "enable.partition.eof"];
 
 /// The topic properties of librdkafka's legacy consumer, which do not affect a group member there.
@@ -68,8 +72,8 @@ const MAX_AGE: &str = "metadata.max.age.ms";
 const REFRESH_INTERVAL: &str = "topic.metadata.refresh.interval.ms";
 const DEFAULT_REFRESH_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Stands for librdkafka's `auto.commit.interval.ms=0`. It is the largest valid value, so it survives serialization, and is beyond
-/// librdkafka's range.
+/// Stands for librdkafka's `auto.commit.interval.ms=0`. It is the largest valid value, so it
+/// survives serialization, and is beyond librdkafka's range.
 const NO_COMMIT_INTERVAL: Duration = Duration::from_millis(i32::MAX as u64);
 
 /// The TLS and SASL keys that only librdkafka has.
@@ -132,13 +136,14 @@ pub(super) fn is_legacy(name: &str) -> bool {
     LEGACY_KEYS.contains(&name)
 }
 
-/// Whether two different keys of one field name the same setting, so that their values must agree within a source.
+/// Whether two different keys of one field name the same setting, so that their values must agree
+/// within a source.
 pub(super) fn are_synonyms(one: &str, other: &str) -> bool {
     one != other && is_legacy(one) == is_legacy(other) && ![one, other].contains(&REFRESH_INTERVAL)
 }
 
-/// The two keys that set the metadata refresh interval. In librdkafka, `metadata.max.age.ms` only limits the age of the cache, so it
-/// can shorten the interval but not extend it.
+/// The two keys that set the metadata refresh interval. In librdkafka, `metadata.max.age.ms` only
+/// limits the age of the cache, so it can shorten the interval but not extend it.
 #[derive(Clone, Copy, Default)]
 pub(super) struct RefreshKeys {
     interval: Option<Duration>,
@@ -213,7 +218,8 @@ impl ConsumerConfig {
         config
     }
 
-    /// Overrides this configuration with a source that `read` adds to an empty one of the same chosen dialect.
+    /// Overrides this configuration with a source that `read` adds to an empty one of the same
+    /// chosen dialect.
     pub(super) fn with_source(
         self,
         read: impl FnOnce(Self) -> Result<Self, ConfigErrors>,

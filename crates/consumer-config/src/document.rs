@@ -1,4 +1,5 @@
-//! Serde support: a configuration as a TOML, JSON or similar table, with flat dotted keys, nested tables, or both.
+//! Serde support: a configuration as a TOML, JSON or similar table, with flat dotted keys, nested
+//! tables, or both.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -18,8 +19,8 @@ impl Serialize for ConsumerConfig {
     }
 }
 
-/// Reads a table. Its values are strings, numbers, booleans, and lists of these; null means unset. The error
-/// lists every invalid key and value.
+/// Reads a table. Its values are strings, numbers, booleans, and lists of these; null means unset.
+/// The error lists every invalid key and value.
 impl<'de> Deserialize<'de> for ConsumerConfig {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Self::from_pairs(pairs_of(deserializer)?).map_err(D::Error::custom)
@@ -27,8 +28,8 @@ impl<'de> Deserialize<'de> for ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    /// Overrides this configuration with a TOML or JSON table. After [`librdkafka`](Self::librdkafka), it is read in that
-    /// dialect.
+    /// Overrides this configuration with a TOML or JSON table. After
+    /// [`librdkafka`](Self::librdkafka), it is read in that dialect.
     ///
     /// # Errors
     /// The document is no table, or has invalid keys or values.
@@ -54,7 +55,8 @@ fn pairs_of<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<(String, S
 /// The nesting limit. No key has more parts, and deeper tables could overflow the stack.
 const DEEPEST: usize = 16;
 
-/// Every entry of a table copies the table's path, so a long one would multiply the size of the document.
+/// Every entry of a table copies the table's path, so a long one would multiply the size of the
+/// document.
 const LONGEST_PATH: usize = 256;
 
 /// A visitor for the table or value at `path`, which appends its entries to `pairs`.

@@ -8,11 +8,13 @@ use super::source::Finding;
 use super::{ConsumerConfig, compat, dialect, providers};
 
 impl ConsumerConfig {
-    /// Reads the variables with this prefix, usually `KAFKA_`, from a source such as [`std::env::vars_os`]. The rest of the
-    /// name is the key, in capitals and with `_` for `.`: `KAFKA_GROUP_ID` sets `group.id`.
+    /// Reads the variables with this prefix, usually `KAFKA_`, from a source such as
+    /// [`std::env::vars_os`]. The rest of the name is the key, in capitals and with `_` for `.`:
+    /// `KAFKA_GROUP_ID` sets `group.id`.
     ///
-    /// Other programs use the prefix too (`KAFKA_HOME`, `KAFKA_OPTS`), so an unknown variable is ignored, unless it
-    /// looks like a misspelt key. For the same reason, librdkafka's keys do not select librdkafka's defaults here.
+    /// Other programs use the prefix too (`KAFKA_HOME`, `KAFKA_OPTS`), so an unknown variable is
+    /// ignored, unless it looks like a misspelt key. For the same reason, librdkafka's keys do not
+    /// select librdkafka's defaults here.
     ///
     /// ```
     /// # use consumer_config::ConsumerConfig;
@@ -85,8 +87,8 @@ impl ConsumerConfig {
         Ok(())
     }
 
-    /// A near miss of a librdkafka key is only a warning (`KAFKA_SSL_PASSWORD` is one letter from `sasl.password`), except for a
-    /// typo within the security keys.
+    /// A near miss of a librdkafka key is only a warning (`KAFKA_SSL_PASSWORD` is one letter from
+    /// `sasl.password`), except for a typo within the security keys.
     fn check_spelling(&mut self, variable: &str, name: &str) -> Result<(), ConfigError> {
         let did_you_mean = key::nearest(name, key::all().filter(|key| is_consumer_key(key)));
         if did_you_mean.is_some() {
@@ -119,8 +121,9 @@ impl ConsumerConfig {
     }
 }
 
-/// Whether the key is the Java consumer's or this crate's own. The monitoring keys and the safe reset do not count, because
-/// applications may already have variables with similar names, such as `KAFKA_AUTO_OFFSET_RESET_MODE`.
+/// Whether the key is the Java consumer's or this crate's own. The monitoring keys and the safe
+/// reset do not count, because applications may already have variables with similar names, such as
+/// `KAFKA_AUTO_OFFSET_RESET_MODE`.
 pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
     let mut others = compat::producer::KEYS
         .iter()
@@ -139,8 +142,9 @@ fn has_effect(key: &ConfigKey) -> bool {
     !key.is_deferred() && matches!(key.status(), KeyStatus::Supported | KeyStatus::Alias(_))
 }
 
-/// Whether a variable only coincides with another client's key: a blank in a deployment template, a Kubernetes service link
-/// (`KAFKA_PROXY_PORT=tcp://…`), or a common word that librdkafka reserves for its C API (`KAFKA_INTERCEPTORS`).
+/// Whether a variable only coincides with another client's key: a blank in a deployment template, a
+/// Kubernetes service link (`KAFKA_PROXY_PORT=tcp://…`), or a common word that librdkafka reserves
+/// for its C API (`KAFKA_INTERCEPTORS`).
 fn is_unrelated(key: &ConfigKey, value: &OsStr) -> bool {
     let is_foreign = value.to_str().is_none_or(|text| text.starts_with("tcp://"));
     value.is_empty()

@@ -43,7 +43,8 @@ pub enum ConfigError {
         /// The values that are accepted, because they need no support.
         accepted: &'static [&'static str],
     },
-    /// The key, or this value, needs a feature that is not implemented, or a Cargo feature that this build lacks.
+    /// The key, or this value, needs a feature that is not implemented, or a Cargo feature that
+    /// this build lacks.
     #[error("{key}: not supported{}: {what}{}", yet(.what), accepted_note(.accepted))]
     NotYetSupported {
         /// The key.
@@ -171,12 +172,14 @@ pub(super) const MOST_SHOWN: usize = 20;
 /// Limits the work for such a file.
 pub(super) const MOST_COLLECTED: usize = 1000;
 
-/// All errors of a configuration; the first 20 are displayed, one per line. Never empty when returned as an error.
+/// All errors of a configuration; the first 20 are displayed, one per line. Never empty when
+/// returned as an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConfigErrors(Vec<ConfigError>);
 
 impl ConfigErrors {
-    /// Creates an empty list; [`extend`](Extend::extend) it, then call [`into_result`](Self::into_result).
+    /// Creates an empty list; [`extend`](Extend::extend) it, then call
+    /// [`into_result`](Self::into_result).
     #[must_use]
     pub const fn new() -> Self {
         Self(Vec::new())
@@ -300,7 +303,8 @@ pub enum ConfigWarning {
         /// The current key.
         replacement: &'static str,
     },
-    /// Keys of librdkafka are set that do not select its defaults, and nothing sets `isolation.level`.
+    /// Keys of librdkafka are set that do not select its defaults, and nothing sets
+    /// `isolation.level`.
     #[error(
         "isolation.level is not set, so aborted records are delivered; librdkafka's default is read_committed"
     )]
@@ -326,19 +330,22 @@ pub enum ConfigWarning {
         "SASL PLAIN over SASL_PLAINTEXT sends the password unencrypted; use SASL_SSL or a SCRAM mechanism"
     )]
     PasswordInTheOpen,
-    /// `enable.ssl.certificate.verification` is `false`, which needs the Cargo feature `tls-insecure`.
+    /// `enable.ssl.certificate.verification` is `false`, which needs the Cargo feature
+    /// `tls-insecure`.
     #[error(
         "enable.ssl.certificate.verification is false, so anyone on the network path can impersonate a broker and read credentials; put the broker's certificate or its CA in ssl.ca.location instead"
     )]
     CertificatesNotVerified,
 }
 
-/// Cuts a value after its first `=`: a lost line break may have appended another entry, with a secret.
+/// Cuts a value after its first `=`: a lost line break may have appended another entry, with a
+/// secret.
 pub(super) fn without_joined_entry(value: &str) -> &str {
     value.split_inclusive('=').next().unwrap_or_default()
 }
 
-/// Makes untrusted text safe for a message: escapes unprintable characters, and cuts it after 80 characters.
+/// Makes untrusted text safe for a message: escapes unprintable characters, and cuts it after 80
+/// characters.
 pub(super) fn excerpt(text: &str) -> String {
     const LONGEST: usize = 80;
     let mut shown = String::new();

@@ -10,7 +10,8 @@ use super::{ConfigError, ConfigErrors, ConsumerConfig};
 pub const MAX_FILE_BYTES: usize = 1 << 20;
 
 impl ConsumerConfig {
-    /// Reads a Java or librdkafka properties file of any name, with [`read_text`] and [`from_properties`](Self::from_properties).
+    /// Reads a Java or librdkafka properties file of any name, with [`read_text`] and
+    /// [`from_properties`](Self::from_properties).
     ///
     /// # Errors
     /// [`ConfigError::File`], or the errors in the file's entries.
@@ -27,7 +28,8 @@ impl ConsumerConfig {
     }
 }
 
-/// Reads a configuration file or pipe as UTF-16 if it has that byte order mark, else as UTF-8, else as ISO 8859-1.
+/// Reads a configuration file or pipe as UTF-16 if it has that byte order mark, else as UTF-8, else
+/// as ISO 8859-1.
 ///
 /// # Errors
 /// The file cannot be read, is larger than [`MAX_FILE_BYTES`], or is not text.

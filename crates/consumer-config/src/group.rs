@@ -23,7 +23,8 @@ section! {
     "group.instance.id" => pub group_instance_id: Option<String> as Option<&str>
         = Optional(Text::LEGAL_NAME), None;
 
-    /// Who computes the assignment: the members (`classic`) or the coordinator (`consumer`, KIP-848).
+    /// Who computes the assignment: the members (`classic`) or the coordinator (`consumer`,
+    /// KIP-848).
     "group.protocol" => pub group_protocol: GroupProtocol
         = OneOf::<GroupProtocol>::in_any_case(), GroupProtocol::Classic;
 
@@ -35,11 +36,13 @@ section! {
     "partition.assignment.strategy" => pub partition_assignment_strategy: Vec<Assignor> as &[Assignor]
         = Assignors, vec![Assignor::Range, Assignor::CooperativeSticky];
 
-    /// Time without a heartbeat until the member is removed from the group. With `group.protocol=consumer` the broker decides
-    /// that, and this key states the broker's value, after which deliveries stop. If it is not set, the member estimates it.
+    /// Time without a heartbeat until the member is removed from the group. With
+    /// `group.protocol=consumer` the broker decides that, and this key states the broker's value,
+    /// after which deliveries stop. If it is not set, the member estimates it.
     "session.timeout.ms" => pub session_timeout: Duration = Span::int_ms(1), Duration::from_secs(45);
 
-    /// The time between heartbeats, less than `session.timeout.ms`, for `group.protocol=classic` only.
+    /// The time between heartbeats, less than `session.timeout.ms`, for `group.protocol=classic`
+    /// only.
     "heartbeat.interval.ms" => pub heartbeat_interval: Duration = Span::int_ms(1), Duration::from_secs(3);
 
     /// Maximum time between polls before the member leaves the group; also the rebalance timeout.
@@ -48,21 +51,24 @@ section! {
     /// Whether offsets are committed periodically. Off without `group.id`.
     "enable.auto.commit" => pub(super) auto_commit_setting: bool = LibrdkafkaFlag, true;
 
-    /// Whether delivered records count as processed without a call of `store_offset`. If `false`, automatic commits, `commit` and
-    /// `close` commit only stored offsets, as in librdkafka.
+    /// Whether delivered records count as processed without a call of `store_offset`. If `false`,
+    /// automatic commits, `commit` and `close` commit only stored offsets, as in librdkafka.
     "enable.auto.offset.store" => pub enable_auto_offset_store: bool = LibrdkafkaFlag, true;
 
-    /// The time between automatic commits. In a librdkafka configuration, 0 leaves only those at revocation and on close.
+    /// The time between automatic commits. In a librdkafka configuration, 0 leaves only those at
+    /// revocation and on close.
     "auto.commit.interval.ms" => pub auto_commit_interval: Duration = Span::int_ms(0), Duration::from_secs(5);
 
     /// Whether a pattern subscription excludes internal topics.
     "exclude.internal.topics" => pub exclude_internal_topics: bool = Flag, true;
 
-    /// For share consumers only: with `implicit`, the next poll or commit accepts the delivered records.
+    /// For share consumers only: with `implicit`, the next poll or commit accepts the delivered
+    /// records.
     "share.acknowledgement.mode" => pub share_acknowledgement_mode: ShareAcknowledgementMode
         = OneOf::<ShareAcknowledgementMode>::in_any_case(), ShareAcknowledgementMode::Implicit;
 
-    /// For share consumers only: `batch_optimized`, Java's default, is cheaper but may exceed `max.poll.records`.
+    /// For share consumers only: `batch_optimized`, Java's default, is cheaper but may exceed
+    /// `max.poll.records`.
     "share.acquire.mode" => pub share_acquire_mode: ShareAcquireMode
         = OneOf::<ShareAcquireMode>::in_any_case(), ShareAcquireMode::RecordLimit;
 }

@@ -156,8 +156,8 @@ pub fn has_registry(config: &ConsumerConfig) -> bool {
         .is_some_and(|urls| !urls.expose().is_empty())
 }
 
-/// Adds the errors of [`ConsumerConfig::validate`] to those of the setters. A key whose value was rejected is not also reported as
-/// missing.
+/// Adds the errors of [`ConsumerConfig::validate`] to those of the setters. A key whose value was
+/// rejected is not also reported as missing.
 pub fn add_validation_errors(errors: &mut ConfigErrors, found: ConfigErrors) {
     for error in found {
         if !matches!(&error, ConfigError::Missing { key, .. } if errors.rejects_value_of(key)) {

@@ -9,16 +9,19 @@ section! {
     /// Kerberos.
     Kerberos in kerberos, None;
 
-    /// The first part of the brokers' principals. Defaults to `serviceName` in `sasl.jaas.config`, then to `kafka`.
+    /// The first part of the brokers' principals. Defaults to `serviceName` in `sasl.jaas.config`,
+    /// then to `kafka`.
     "sasl.kerberos.service.name" => pub sasl_kerberos_service_name: Option<String> as Option<&str> = Optional(Text::ANY), None;
 
-    /// The client's principal (librdkafka). Defaults to the keytab's first principal, or that of the ticket cache.
+    /// The client's principal (librdkafka). Defaults to the keytab's first principal, or that of
+    /// the ticket cache.
     "sasl.kerberos.principal" => pub sasl_kerberos_principal: Option<String> as Option<&str> = Optional(Text::ANY), None;
 
     /// The keytab to log in with (librdkafka). Without one, the default ticket cache is used.
     "sasl.kerberos.keytab" => pub sasl_kerberos_keytab: Option<String> as Option<&str> = Optional(Text::ANY), None;
 
-    /// Never run, because the client logs in from the keytab itself. A command with arguments is an error if there is no keytab.
+    /// Never run, because the client logs in from the keytab itself. A command with arguments is an
+    /// error if there is no keytab.
     "sasl.kerberos.kinit.cmd" => pub sasl_kerberos_kinit_cmd: String as &str = Command, "/usr/bin/kinit".to_owned();
 }
 

@@ -77,7 +77,8 @@ pub enum KeyStatus {
     Refused(&'static str),
     /// The key is an alias of the named key.
     Alias(&'static str),
-    /// The key is ignored for this reason, and named in [`ConfigWarning::Skipped`](super::ConfigWarning::Skipped).
+    /// The key is ignored for this reason, and named in
+    /// [`ConfigWarning::Skipped`](super::ConfigWarning::Skipped).
     Skipped(&'static str),
 }
 
@@ -216,7 +217,8 @@ pub(super) fn lookup(name: &str) -> Option<&'static ConfigKey> {
             name.starts_with("config.providers.")
                 .then(|| named("config.providers"))?
         })
-        // librdkafka's optional prefix for topic properties; those with a field are declared as aliases.
+        // librdkafka's optional prefix for topic properties; those with a field are declared as
+        // aliases.
         .or_else(|| {
             under("topic.")
                 .filter(|key| key.is_deferred() || matches!(key.slot, Slot::Nowhere { .. }))

@@ -16,7 +16,8 @@ pub(super) use named::{Assignors, Protocol, Reset, Servers};
 pub(super) use number::{Flag, LibrdkafkaFlag, Number, OrMinusOne, Span};
 pub(super) use text::{OneOf, Password, Text};
 
-/// The specific reason why a value is invalid; `None` if the description of the valid values explains it.
+/// The specific reason why a value is invalid; `None` if the description of the valid values
+/// explains it.
 pub(super) type ParseFailure = Option<String>;
 
 /// A kind of value. The caller trims the text before parsing.
@@ -33,7 +34,8 @@ pub(super) trait Kind {
     /// Parses and validates a value.
     fn parse(&self, text: &str) -> Result<Self::Value, ParseFailure>;
 
-    /// Formats a value as text that `parse` accepts; `None` if it is not set. A secret is replaced by a placeholder.
+    /// Formats a value as text that `parse` accepts; `None` if it is not set. A secret is replaced
+    /// by a placeholder.
     fn write(&self, value: &Self::Value) -> Option<String>;
 }
 

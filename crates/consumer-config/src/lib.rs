@@ -1,10 +1,11 @@
-//! The configuration of a Kafka consumer: the keys of the Java client and of librdkafka, and the TLS and SASL connectors that they
-//! describe. Applications use it through `consumer_app::config`.
+//! The configuration of a Kafka consumer: the keys of the Java client and of librdkafka, and the
+//! TLS and SASL connectors that they describe. Applications use it through `consumer_app::config`.
 //!
 //! [`ConsumerConfig`] holds the settings, and `docs/configuration.md` lists every key.
 
-// Each key is declared once, in the module of its subject, or in `compat` if it can have no effect. The getters, the checks and the
-// reference page are generated from these declarations. Checks that involve several keys are in `rules`.
+// Each key is declared once, in the module of its subject, or in `compat` if it can have no effect.
+// The getters, the checks and the reference page are generated from these declarations. Checks that
+// involve several keys are in `rules`.
 
 mod bootstrap;
 mod choice;
@@ -62,17 +63,18 @@ use key::Slot;
 /// A typed consumer configuration.
 ///
 /// The defaults are the Java client's. Values come from [`set`](Self::set), from pairs, from the
-/// text of a `.properties` file, from `KAFKA_` environment variables, or through serde from a TOML or JSON table (flat
-/// dotted keys or nested tables; strings, numbers, booleans and lists). A value is checked against its key at once;
-/// conflicts between keys are checked by [`validate`](Self::validate), so the order of the keys does not matter.
-/// Sources are layered with [`overridden_by`](Self::overridden_by).
+/// text of a `.properties` file, from `KAFKA_` environment variables, or through serde from a TOML
+/// or JSON table (flat dotted keys or nested tables; strings, numbers, booleans and lists). A value
+/// is checked against its key at once; conflicts between keys are checked by
+/// [`validate`](Self::validate), so the order of the keys does not matter. Sources are layered with
+/// [`overridden_by`](Self::overridden_by).
 ///
-/// A key that only librdkafka has selects librdkafka's defaults `isolation.level=read_committed` and
-/// `allow.auto.create.topics=false`, except in [`from_env`](Self::from_env). [`librdkafka`](Self::librdkafka) selects
-/// that dialect whatever the keys.
+/// A key that only librdkafka has selects librdkafka's defaults `isolation.level=read_committed`
+/// and `allow.auto.create.topics=false`, except in [`from_env`](Self::from_env).
+/// [`librdkafka`](Self::librdkafka) selects that dialect whatever the keys.
 ///
-/// `Debug` and serde show only those defaults and the keys that were set, and no password or key material at all: a
-/// configuration written and read back lacks its secrets.
+/// `Debug` and serde show only those defaults and the keys that were set, and no password or key
+/// material at all: a configuration written and read back lacks its secrets.
 ///
 /// ```
 /// # use consumer_config::ConsumerConfig;
@@ -98,12 +100,15 @@ pub struct ConsumerConfig {
     kerberos: kerberos::Kerberos,
     tokens: tokens::Tokens,
     registry: registry::Registry,
-    /// The registry's headers and further TLS settings, by prefix key and name. Placeholders are expanded when a client is built.
+    /// The registry's headers and further TLS settings, by prefix key and name. Placeholders are
+    /// expanded when a client is built.
     registry_families: BTreeMap<(&'static str, String), Secret>,
-    /// The keys that were set, even to their defaults. Some keys must not be set together with others.
+    /// The keys that were set, even to their defaults. Some keys must not be set together with
+    /// others.
     given: BTreeSet<&'static str>,
     skipped: BTreeSet<String>,
-    /// For each deferred key, the name under which it was last set, and its text. Placeholders are expanded when a producer starts.
+    /// For each deferred key, the name under which it was last set, and its text. Placeholders are
+    /// expanded when a producer starts.
     deferred: BTreeMap<&'static str, (&'static str, Secret)>,
     findings: BTreeMap<&'static str, source::Finding>,
     source: source::Source,
@@ -113,14 +118,15 @@ pub struct ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    /// Sets a key by its Java or librdkafka name, replacing any earlier value. The value is trimmed, as in Java.
+    /// Sets a key by its Java or librdkafka name, replacing any earlier value. The value is
+    /// trimmed, as in Java.
     ///
-    /// Errors in a value with a `${provider:…}` placeholder are left to [`validate`](Self::validate), because
-    /// `config.providers` may be set later.
+    /// Errors in a value with a `${provider:…}` placeholder are left to
+    /// [`validate`](Self::validate), because `config.providers` may be set later.
     ///
     /// # Errors
-    /// The key is unknown or unsupported, the value is invalid, or an earlier call gave an alias of the key a different value. The
-    /// configuration is then unchanged.
+    /// The key is unknown or unsupported, the value is invalid, or an earlier call gave an alias of
+    /// the key a different value. The configuration is then unchanged.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         self.insert(key, value)?;
         self.source.dialect.notice(key);
@@ -138,8 +144,8 @@ impl ConsumerConfig {
         Self::default().read_pairs(pairs)
     }
 
-    /// Overrides this configuration with a source like that of [`from_pairs`](Self::from_pairs). After
-    /// [`librdkafka`](Self::librdkafka), it is read in that dialect.
+    /// Overrides this configuration with a source like that of [`from_pairs`](Self::from_pairs).
+    /// After [`librdkafka`](Self::librdkafka), it is read in that dialect.
     ///
     /// # Errors
     /// As `from_pairs`.
@@ -166,7 +172,8 @@ impl ConsumerConfig {
         self.finish(errors)
     }
 
-    /// Checks for missing keys, conflicts between keys and unavailable features, and returns the warnings.
+    /// Checks for missing keys, conflicts between keys and unavailable features, and returns the
+    /// warnings.
     ///
     /// # Errors
     /// All errors found.
@@ -189,7 +196,8 @@ impl ConsumerConfig {
         self.given.contains(key)
     }
 
-    /// The keys that were set, with their values as text that parses to the same value. Secrets are hidden.
+    /// The keys that were set, with their values as text that parses to the same value. Secrets are
+    /// hidden.
     fn given_values(&self) -> impl Iterator<Item = (&'static ConfigKey, String)> {
         key::all()
             .filter(|key| self.is_given(key.name) || self.has_librdkafka_default(key.name))

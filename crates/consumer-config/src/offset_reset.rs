@@ -22,7 +22,8 @@ const BY_DURATION: &str = "by_duration:";
 impl OffsetReset {
     /// Parses a value of the key; `None` if it is invalid.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        // The first name in each arm is Java's. The others, and the case insensitivity, are librdkafka's.
+        // The first name in each arm is Java's. The others, and the case insensitivity, are
+        // librdkafka's.
         match text.to_ascii_lowercase().as_str() {
             "latest" | "largest" | "end" => Some(Self::Latest),
             "earliest" | "smallest" | "beginning" => Some(Self::Earliest),
@@ -50,9 +51,9 @@ impl fmt::Display for OffsetReset {
     }
 }
 
-/// Parses an ISO 8601 duration as `java.time.Duration` does: `PnDTnHnMn.nS`, with 24-hour days, letters of either case,
-/// and an optional sign before the whole and before each number. Returns `None` for a negative duration, which Kafka
-/// rejects.
+/// Parses an ISO 8601 duration as `java.time.Duration` does: `PnDTnHnMn.nS`, with 24-hour days,
+/// letters of either case, and an optional sign before the whole and before each number. Returns
+/// `None` for a negative duration, which Kafka rejects.
 pub(super) fn parse_duration(text: &str) -> Option<Duration> {
     let (negated, unsigned) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),

@@ -1,6 +1,7 @@
 //! The keys of a producer, and of a processor's outputs.
 //!
-//! A consumer may share its file with any other producer, so their values stay text until a producer or such a processor starts.
+//! A consumer may share its file with any other producer, so their values stay text until a
+//! producer or such a processor starts.
 //!
 //! The keys are unset by default. A description ends with `Default: ` and the value that applies
 //! then, which the configuration reference shows in its column of defaults.
@@ -47,7 +48,8 @@ section! {
     "transactional.id" => pub transactional_id: Option<String> as Option<&str> = Unchecked(Text::SENT), None;
 }
 
-/// Declares the keys that a consumer skips, whatever their values, and their fields in [`ProducerSettings`].
+/// Declares the keys that a consumer skips, whatever their values, and their fields in
+/// [`ProducerSettings`].
 macro_rules! deferred {
     ($($(#[doc = $meaning:literal])+ $key:literal => $field:ident: $typed:ty = $kind:expr;)+) => {
         pub(super) static DEFERRED_KEYS: &[ConfigKey] = &[$(ConfigKey {
@@ -56,7 +58,8 @@ macro_rules! deferred {
             slot: Slot::Deferred(|| KindInfo::of(&$kind)),
         },)+];
 
-        /// The values of the keys that only a producer applies. `None` means that the key is not set.
+        /// The values of the keys that only a producer applies. `None` means that the key is not
+        /// set.
         #[derive(Debug, Clone, Copy)]
         #[non_exhaustive]
         pub struct ProducerSettings {
@@ -190,7 +193,8 @@ pub fn partitioner(config: &ConsumerConfig) -> Result<Option<Partitioner>, Confi
     typed("partitioner", config.partitioner(), &PARTITIONER)
 }
 
-/// `max.request.size`, or else `message.max.bytes`. A processor skips an invalid value of the latter.
+/// `max.request.size`, or else `message.max.bytes`. A processor skips an invalid value of the
+/// latter.
 pub fn request_size(config: &ConsumerConfig) -> Result<Option<usize>, ConfigError> {
     let size = typed("max.request.size", config.max_request_size(), &REQUEST_SIZE)?;
     let default = config.source.dialect.is_librdkafka().then_some(1_000_000);
@@ -216,7 +220,8 @@ fn typed<K: Kind>(
     value.map_err(|detail| ConfigError::invalid(key, text, detail))
 }
 
-/// Expands and parses a deferred key. An error shows the value before its expansion, because a provider's value may be a secret.
+/// Expands and parses a deferred key. An error shows the value before its expansion, because a
+/// provider's value may be a secret.
 fn deferred<K: Kind>(
     config: &ConsumerConfig,
     name: &str,
@@ -237,7 +242,8 @@ fn deferred<K: Kind>(
         .map_err(|detail| ConfigError::invalid(key, template, detail))
 }
 
-/// The key that `name` sets. Unlike other aliases, the two names of the codec may disagree, and the later one applies.
+/// The key that `name` sets. Unlike other aliases, the two names of the codec may disagree, and the
+/// later one applies.
 pub(super) fn field_of(name: &str) -> &str {
     match name {
         "compression.codec" => "compression.type",

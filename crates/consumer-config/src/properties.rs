@@ -12,21 +12,25 @@ use super::error::{ConfigError, ConfigErrors, ConfigWarning, MOST_COLLECTED};
 use super::key;
 use super::{ConsumerConfig, dialect};
 
-/// INI sections whose keys all apply to a consumer. Confluent's examples for librdkafka's bindings have them.
+/// INI sections whose keys all apply to a consumer. Confluent's examples for librdkafka's bindings
+/// have them.
 const SECTIONS: [&str; 2] = ["[default]", "[consumer]"];
 
 impl ConsumerConfig {
-    /// Parses the text of a properties file, in Java's syntax: comments, escapes, continued lines, and `=`, `:` or blanks between
-    /// key and value. In a file written for librdkafka, backslashes in text values are literal, as kcat reads them.
+    /// Parses the text of a properties file, in Java's syntax: comments, escapes, continued lines,
+    /// and `=`, `:` or blanks between key and value. In a file written for librdkafka, backslashes
+    /// in text values are literal, as kcat reads them.
     ///
     /// # Errors
-    /// The errors in the syntax and the values, up to 1000. An unknown key that may be part of a secret is reported by its line number.
+    /// The errors in the syntax and the values, up to 1000. An unknown key that may be part of a
+    /// secret is reported by its line number.
     pub fn from_properties(text: &str) -> Result<Self, ConfigErrors> {
         Self::default().read_properties(text)
     }
 
-    /// Overrides this configuration with a source like that of [`from_properties`](Self::from_properties). After
-    /// [`librdkafka`](Self::librdkafka), it is read in that dialect.
+    /// Overrides this configuration with a source like that of
+    /// [`from_properties`](Self::from_properties). After [`librdkafka`](Self::librdkafka), it is
+    /// read in that dialect.
     ///
     /// # Errors
     /// As `from_properties`.
@@ -126,7 +130,8 @@ impl ConsumerConfig {
     }
 }
 
-/// Whether a backslash could be part of the value. In a number, a list or PEM text it can only be Java's syntax.
+/// Whether a backslash could be part of the value. In a number, a list or PEM text it can only be
+/// Java's syntax.
 fn is_free_text(name: &str, value: &str) -> bool {
     let is_text =
         key::lookup(name).is_some_and(|key| matches!(key.type_name(), "string" | "password"));

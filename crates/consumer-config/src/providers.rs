@@ -1,6 +1,7 @@
 //! `config.providers` (KIP-421): placeholders for values in the environment or in other files.
 //!
-//! Java leaves a placeholder that it cannot resolve in the value. Here that is an error, so that none is sent as a password.
+//! Java leaves a placeholder that it cannot resolve in the value. Here that is an error, so that
+//! none is sent as a password.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -148,7 +149,8 @@ impl Providers {
         placeholders(template).any(|placeholder| !self.is_enabled(placeholder.provider))
     }
 
-    /// Replaces the placeholders of enabled providers. Their values are not expanded again, and appear in no error.
+    /// Replaces the placeholders of enabled providers. Their values are not expanded again, and
+    /// appear in no error.
     pub(super) fn expand(&self, template: &str) -> Result<String, String> {
         if placeholders(template).count() > MOST_PLACEHOLDERS {
             return Err(format!(

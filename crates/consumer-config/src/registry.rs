@@ -17,7 +17,8 @@ section! {
     /// Schema registry.
     Registry in registry, None;
 
-    /// Comma-separated base URLs, tried in turn. Treated as a secret, since a URL may contain `user:password@`.
+    /// Comma-separated base URLs, tried in turn. Treated as a secret, since a URL may contain
+    /// `user:password@`.
     "schema.registry.url" => pub(crate) registry_url: Option<Secret> as Option<&Secret>
         = Password, None;
 
@@ -29,7 +30,8 @@ section! {
     "basic.auth.user.info" => pub(crate) registry_user_info: Option<Secret> as Option<&Secret>
         = Password, None;
 
-    /// `STATIC_TOKEN`, `OAUTHBEARER`, or `SASL_OAUTHBEARER_INHERIT` for the brokers' token provider. If unset, the other keys decide.
+    /// `STATIC_TOKEN`, `OAUTHBEARER`, or `SASL_OAUTHBEARER_INHERIT` for the brokers' token
+    /// provider. If unset, the other keys decide.
     "bearer.auth.credentials.source" => pub(crate) registry_bearer_source: Option<String> as Option<&str>
         = Optional(Text::ANY), None;
 
@@ -113,7 +115,8 @@ section! {
     "http.read.timeout.ms" => pub(crate) registry_timeout: Option<Duration>
         = Optional(Span::int_ms(0)), None;
 
-    /// With `RecordNameStrategy` or `TopicRecordNameStrategy`, lookups for keys send no subject, as in Java.
+    /// With `RecordNameStrategy` or `TopicRecordNameStrategy`, lookups for keys send no subject, as
+    /// in Java.
     "key.subject.name.strategy" => pub(crate) registry_key_strategy: Option<String> as Option<&str>
         = Optional(Text::ANY), None;
 
@@ -128,6 +131,7 @@ section! {
     /// Whether JSON data must match its JSON Schema. Java's default is `false`.
     "json.fail.invalid.schema" => pub(crate) registry_validates_json: bool = Flag, true;
 
-    /// Decodes the stored values, including ciphertext, of a schema whose rules encrypt or transform data. Otherwise it is an error.
+    /// Decodes the stored values, including ciphertext, of a schema whose rules encrypt or
+    /// transform data. Otherwise it is an error.
     "rule.executors._default_.disabled" => pub(crate) registry_ignores_rules: bool = Flag, false;
 }

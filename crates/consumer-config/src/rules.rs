@@ -109,8 +109,8 @@ fn check_security(config: &ConsumerConfig, errors: &mut ConfigErrors) {
     }
 }
 
-/// Programs for librdkafka set token keys whatever the mechanism. A provider that this build lacks still fails when it
-/// is selected.
+/// Programs for librdkafka set token keys whatever the mechanism. A provider that this build lacks
+/// still fails when it is selected.
 fn is_unused(config: &ConsumerConfig, feature: Feature) -> bool {
     feature == Feature::Tokens
         && !feature.is_built()
@@ -168,7 +168,8 @@ fn warnings(config: &ConsumerConfig) -> Vec<ConfigWarning> {
         .into_iter()
         .filter(|(_, first, _, longest)| first > longest)
         .map(|(key, _, maximum, _)| ConfigWarning::AboveMaximum { key, maximum });
-    // A user who sets a certificate or a password expects it to be used, and may have forgotten `security.protocol`.
+    // A user who sets a certificate or a password expects it to be used, and may have forgotten
+    // `security.protocol`.
     let protocol = config.security_protocol();
     let idle = given_for_security(config).filter(|(_, feature)| match feature {
         Feature::Tls => !protocol.uses_tls(),

@@ -17,7 +17,8 @@ section! {
     /// SASL.
     Sasl in sasl, Some(Feature::Sasl);
 
-    /// The SASL mechanism. `GSSAPI` requires the Cargo feature `kerberos`, and `AWS_MSK_IAM` requires `aws-msk-iam`.
+    /// The SASL mechanism. `GSSAPI` requires the Cargo feature `kerberos`, and `AWS_MSK_IAM`
+    /// requires `aws-msk-iam`.
     "sasl.mechanism" => pub sasl_mechanism: SaslMechanism
         = OneOf::<SaslMechanism>::exactly(), SaslMechanism::Gssapi;
 

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// A password, key or other secret. `Debug` redacts it, and it implements neither `Display` nor serde's traits, so it cannot reach a
-/// log, an error or a file by accident.
+/// A password, key or other secret. `Debug` redacts it, and it implements neither `Display` nor
+/// serde's traits, so it cannot reach a log, an error or a file by accident.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 

@@ -1,5 +1,5 @@
-//! The macro that declares keys. One entry per key generates the field, its default, its documented getter, and the
-//! table row that parses, formats and describes it.
+//! The macro that declares keys. One entry per key generates the field, its default, its documented
+//! getter, and the table row that parses, formats and describes it.
 //!
 //! A map of settings would find type errors only at run time.
 

@@ -2,15 +2,17 @@
 //!
 //! A setting such as `ssl.truststore.location=ca.p12` reaches a connection in these steps:
 //!
-//! 1. `properties.rs` parses the line. `source.rs` looks the key up, under an alias if necessary, and stores it in the field that
-//!    `tls.rs` declares.
-//! 2. `rules.rs` checks the keys against each other. This module then stacks TCP, TLS and SASL, and every actor connects through
-//!    that one stack.
-//! 3. `security/tls/stores.rs` resolves the keys to one trust store and one key store, whose format `security/store.rs` detects from
-//!    the content. An unreadable store fails the consumer's `build`.
+//! 1. `properties.rs` parses the line. `source.rs` looks the key up, under an alias if necessary,
+//!    and stores it in the field that `tls.rs` declares.
+//! 2. `rules.rs` checks the keys against each other. This module then stacks TCP, TLS and SASL, and
+//!    every actor connects through that one stack.
+//! 3. `security/tls/stores.rs` resolves the keys to one trust store and one key store, whose format
+//!    `security/store.rs` detects from the content. An unreadable store fails the consumer's
+//!    `build`.
 //! 4. In `kafka-wire`, `connect/tls.rs` turns the certificates into a rustls configuration.
-//! 5. Before each new connection, `security/tls/reload.rs` applies renewed files. In `kafka-wire`, `connect/tls/verifier.rs` verifies
-//!    the broker's chain and name, and `connect/tls/explain.rs` adds the remedy to a failure.
+//! 5. Before each new connection, `security/tls/reload.rs` applies renewed files. In `kafka-wire`,
+//!    `connect/tls/verifier.rs` verifies the broker's chain and name, and `connect/tls/explain.rs`
+//!    adds the remedy to a failure.
 //! 6. ApiVersions and SASL follow on the encrypted stream, in `connection.rs` of `kafka-wire`.
 
 mod jaas;
@@ -31,8 +33,8 @@ use kafka_wire::sasl::TokenSource;
 
 use crate::{ConfigError, ConfigErrors, ConsumerConfig, MetadataRecoveryStrategy};
 
-/// Returns a connector that encrypts and authenticates the connections of `connector` within the setup timeout. Reads
-/// the files that the configuration names.
+/// Returns a connector that encrypts and authenticates the connections of `connector` within the
+/// setup timeout. Reads the files that the configuration names.
 pub fn secured(
     mut connector: Arc<dyn Connect>,
     config: &ConsumerConfig,

@@ -1,8 +1,8 @@
 //! The rules that all sources share: aliases, skipped keys, placeholders and layering.
 //!
-//! A source is a file, the environment, a list of pairs, or a run of `set` calls. Within one, the order of different keys does not matter
-//! and aliases must agree. A later source overrides an earlier one under any name, except for the keys that librdkafka keeps apart;
-//! see [`dialect`].
+//! A source is a file, the environment, a list of pairs, or a run of `set` calls. Within one, the
+//! order of different keys does not matter and aliases must agree. A later source overrides an
+//! earlier one under any name, except for the keys that librdkafka keeps apart; see [`dialect`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,8 @@ use super::key::{self, ConfigKey, KeyStatus, Slot};
 use super::{ConsumerConfig, Secret, compat, dialect, providers, verification};
 use crate::producer;
 
-/// librdkafka has both keys, so their values may differ. The first has the meaning that the second has here.
+/// librdkafka has both keys, so their values may differ. The first has the meaning that the second
+/// has here.
 const PRECEDENCE: (&str, &str) = ("socket.timeout.ms", "request.timeout.ms");
 
 /// The state of the source that is being read.
@@ -61,7 +62,8 @@ pub(super) enum Finding {
     Error(ConfigError),
 }
 
-/// Alternative keys for the trusted certificates, the client key and its chain. A later source replaces each as a whole.
+/// Alternative keys for the trusted certificates, the client key and its chain. A later source
+/// replaces each as a whole.
 const STORE_KEYS: [&[&str]; 3] = [
     &[
         "ssl.truststore.location",
@@ -345,8 +347,8 @@ impl ConsumerConfig {
             .retain(|_, (key, _)| key.canonical().name != field);
     }
 
-    /// Overrides this configuration with the keys set in `later`, under whichever alias. A legacy key of librdkafka, such as
-    /// `auto.commit.enable`, does not override the current key.
+    /// Overrides this configuration with the keys set in `later`, under whichever alias. A legacy
+    /// key of librdkafka, such as `auto.commit.enable`, does not override the current key.
     #[must_use]
     pub fn overridden_by(mut self, later: &Self) -> Self {
         self.source.end();

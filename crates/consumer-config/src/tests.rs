@@ -1,5 +1,5 @@
-//! Tests of the configuration. `tests/java` has the Java client's results for the same input, and the program that
-//! wrote them.
+//! Tests of the configuration. `tests/java` has the Java client's results for the same input, and
+//! the program that wrote them.
 
 mod bootstrap;
 mod clients;

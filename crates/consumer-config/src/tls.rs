@@ -17,14 +17,16 @@ section! {
     /// TLS.
     Tls in tls, Some(Feature::Tls);
 
-    /// Accepted for Java compatibility; the highest common version of `ssl.enabled.protocols` is negotiated.
+    /// Accepted for Java compatibility; the highest common version of `ssl.enabled.protocols` is
+    /// negotiated.
     "ssl.protocol" => pub ssl_protocol: TlsVersion = CONTEXT, TlsVersion::Tls13;
 
     /// Enabled TLS versions; older ones in the list are skipped with a warning.
     "ssl.enabled.protocols" => pub ssl_enabled_protocols: Versions as &[TlsVersion]
         = VersionList, Versions::of(&[TlsVersion::Tls12, TlsVersion::Tls13]);
 
-    /// Enabled cipher suites, as IANA names or an OpenSSL cipher list; unsupported ones are skipped. Empty enables all.
+    /// Enabled cipher suites, as IANA names or an OpenSSL cipher list; unsupported ones are
+    /// skipped. Empty enables all.
     "ssl.cipher.suites" => pub ssl_cipher_suites: Vec<String> as &[String]
         = ListOf(Text::NOT_EMPTY), Vec::new();
 
@@ -57,7 +59,8 @@ section! {
     "ssl.truststore.type" => pub ssl_truststore_type: StoreType
         = OneOf::<StoreType>::in_any_case(), StoreType::Jks;
 
-    /// File or directory with the trusted CA or broker certificates; defaults to the system trust store.
+    /// File or directory with the trusted CA or broker certificates; defaults to the system trust
+    /// store.
     "ssl.truststore.location" => pub ssl_truststore_location: Option<String> as Option<&str>
         = Optional(Text::ANY), None;
 
@@ -93,7 +96,8 @@ section! {
     "ssl.key.pem" => pub ssl_key_pem: Option<Secret> as Option<&Secret>
         = OrEmpty(Password), None;
 
-    /// File with certificate revocation lists; a broker's certificate then needs a current CRL from its issuer (librdkafka).
+    /// File with certificate revocation lists; a broker's certificate then needs a current CRL from
+    /// its issuer (librdkafka).
     "ssl.crl.location" => pub ssl_crl_location: Option<String> as Option<&str>
         = OrEmpty(Optional(Text::ANY)), None;
 

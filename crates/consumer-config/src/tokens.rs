@@ -71,7 +71,8 @@ section! {
     "sasl.oauthbearer.client.credentials.client.secret" => pub sasl_oauthbearer_client_secret: Option<Secret> as Option<&Secret>
         = Password, None;
 
-    /// Whether the client id and secret are URL-encoded (RFC 6749, section 2.3.1). If unset, Strimzi's handler encodes them.
+    /// Whether the client id and secret are URL-encoded (RFC 6749, section 2.3.1). If unset,
+    /// Strimzi's handler encodes them.
     "sasl.oauthbearer.header.urlencode" => pub sasl_oauthbearer_header_urlencode: bool = Flag, false;
 
     /// The claim that holds a token's scope. Only the broker's setting has an effect.
@@ -143,7 +144,8 @@ section! {
     "sasl.oauthbearer.assertion.jwt.template.file" => pub(crate) assertion_jwt_template: Option<String> as Option<&str>
         = OrEmpty(Optional(Text::ANY)), None;
 
-    /// File or directory with the CAs of the token endpoint (librdkafka); defaults to the system trust store.
+    /// File or directory with the CAs of the token endpoint (librdkafka); defaults to the system
+    /// trust store.
     "https.ca.location" => pub(crate) https_ca_location: Option<String> as Option<&str>
         = OrEmpty(Optional(Text::ANY)), None;
 
@@ -153,7 +155,8 @@ section! {
 }
 
 impl ConsumerConfig {
-    /// Resets the endpoint, the grant and the credentials. The scope, extensions, CAs and timing stay.
+    /// Resets the endpoint, the grant and the credentials. The scope, extensions, CAs and timing
+    /// stay.
     pub(super) fn clear_oidc_client(&mut self) {
         let defaults = Self::default();
         for key in KEYS {

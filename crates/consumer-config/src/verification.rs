@@ -1,4 +1,5 @@
-//! `enable.ssl.certificate.verification`, whose value `false` needs the Cargo feature `tls-insecure`.
+//! `enable.ssl.certificate.verification`, whose value `false` needs the Cargo feature
+//! `tls-insecure`.
 
 use super::ConsumerConfig;
 use super::kind::{Kind, LibrdkafkaFlag};

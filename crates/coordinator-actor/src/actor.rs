@@ -1,5 +1,5 @@
-//! The actor around the state machine. It passes messages and broker responses to the machine, and performs the
-//! machine's effects on a dedicated connection to the group coordinator.
+//! The actor around the state machine. It passes messages and broker responses to the machine, and
+//! performs the machine's effects on a dedicated connection to the group coordinator.
 
 mod assignor;
 mod commits;
@@ -36,8 +36,9 @@ use crate::messages::{Committed, GroupFailed, Rebalance};
 use crate::model::{CallId, Connection, Effect, Note, Request, RequestId, Response};
 use crate::poll_clock::PollClock;
 
-/// The idle time after which the second connection to the coordinator is closed. That connection carries only
-/// heartbeats and commits, while a JoinGroup or SyncGroup request blocks the main connection.
+/// The idle time after which the second connection to the coordinator is closed. That connection
+/// carries only heartbeats and commits, while a JoinGroup or SyncGroup request blocks the main
+/// connection.
 const SPARE_IDLE: Duration = Duration::from_secs(30);
 
 /// The recipients of the coordinator actor's messages.
@@ -47,22 +48,26 @@ pub struct Neighbours {
     pub assign: Recipient<Assign>,
     /// The address at which the buffer receives the committed offsets that it requested.
     pub found: Recipient<CommittedFound>,
-    /// The address at which the buffer receives the error when a partition's committed offset cannot be fetched.
+    /// The address at which the buffer receives the error when a partition's committed offset
+    /// cannot be fetched.
     pub report: Recipient<ReportError>,
-    /// The address at which the buffer is asked to wake a waiting poll after a rebalance event or a failure.
+    /// The address at which the buffer is asked to wake a waiting poll after a rebalance event or a
+    /// failure.
     pub wake_reader: Recipient<WakeReader>,
     /// The address at which the metadata actor receives the topics that the group needs.
     pub watch: Recipient<WatchTopics>,
-    /// The address at which the facade receives group errors. Each of these errors makes one call of `poll` fail.
+    /// The address at which the facade receives group errors. Each of these errors makes one call
+    /// of `poll` fail.
     pub failed: Recipient<GroupFailed>,
-    /// The shared memory through which the actor passes two kinds of group error to `poll`: a fatal error, and a
-    /// failure that the actor is still retrying.
+    /// The shared memory through which the actor passes two kinds of group error to `poll`: a fatal
+    /// error, and a failure that the actor is still retrying.
     pub lasting: LastingFailure,
     /// The channel that carries rebalance events to the reader.
     pub events: mpsc::UnboundedSender<Rebalance>,
 }
 
-/// The actor that manages group membership and offsets. With manual assignment it only commits and fetches offsets.
+/// The actor that manages group membership and offsets. With manual assignment it only commits and
+/// fetches offsets.
 pub struct CoordinatorActor {
     machine: CoordinatorMachine,
     config: Arc<GroupConfig>,
@@ -73,8 +78,8 @@ pub struct CoordinatorActor {
     metadata_stale: Option<Recipient<MetadataStale>>,
     pool: Pool,
     turnstile: Arc<Turnstile>,
-    /// The pool for a second connection to the coordinator, which carries heartbeats and commits while JoinGroup or
-    /// SyncGroup blocks the main connection.
+    /// The pool for a second connection to the coordinator, which carries heartbeats and commits
+    /// while JoinGroup or SyncGroup blocks the main connection.
     spare_pool: Pool,
     max_idle: Option<Duration>,
     /// The requests in flight to the coordinator.
@@ -90,14 +95,14 @@ pub struct CoordinatorActor {
     preparation: Option<SpawnHandle>,
     alarm: Alarm,
     vital: Vital,
-    /// If this actor panics, this channel passes the request for leaving the group to a separate task, which sends it
-    /// to the coordinator.
+    /// If this actor panics, this channel passes the request for leaving the group to a separate
+    /// task, which sends it to the coordinator.
     last_request: Option<oneshot::Sender<(Peer, Request)>>,
 }
 
 impl CoordinatorActor {
-    /// Creates the actor. `member_id` is the id with which the member joins under KIP-848, and `seed` seeds the backoff
-    /// jitter.
+    /// Creates the actor. `member_id` is the id with which the member joins under KIP-848, and
+    /// `seed` seeds the backoff jitter.
     ///
     /// # Errors
     /// The configured assignors have no rebalance protocol (eager or cooperative) in common.
@@ -143,8 +148,8 @@ impl CoordinatorActor {
         self
     }
 
-    /// Closes the connection to the coordinator after it has been idle for this long (`connections.max.idle.ms`). `None`, the
-    /// default, keeps it open.
+    /// Closes the connection to the coordinator after it has been idle for this long
+    /// (`connections.max.idle.ms`). `None`, the default, keeps it open.
     #[must_use]
     pub fn with_max_idle(mut self, max_idle: Option<Duration>) -> Self {
         self.max_idle = max_idle;
@@ -164,7 +169,8 @@ impl CoordinatorActor {
         self.holdings.reset_safely();
     }
 
-    /// Makes commits carry only offsets that were consumed or stored, and fail promptly for an unknown topic.
+    /// Makes commits carry only offsets that were consumed or stored, and fail promptly for an
+    /// unknown topic.
     #[doc(hidden)]
     pub fn commit_like_librdkafka(&mut self) {
         self.shared.commit_like_librdkafka();
@@ -180,7 +186,8 @@ impl CoordinatorActor {
         self
     }
 
-    /// Makes the actor request a refresh from the metadata actor when a topic may have been deleted or recreated.
+    /// Makes the actor request a refresh from the metadata actor when a topic may have been deleted
+    /// or recreated.
     #[must_use]
     pub fn reporting_stale_metadata(mut self, metadata: Recipient<MetadataStale>) -> Self {
         self.metadata_stale = Some(metadata);
@@ -223,8 +230,9 @@ impl CoordinatorActor {
 
     fn ring(&mut self, ctx: &mut Context<Self>) {
         self.alarm.rang();
-        // The application can change a manual assignment without notifying this actor. Each time the timer fires, the
-        // actor therefore cancels the committed-offset lookups of partitions that are no longer assigned.
+        // The application can change a manual assignment without notifying this actor. Each time
+        // the timer fires, the actor therefore cancels the committed-offset lookups of partitions
+        // that are no longer assigned.
         self.machine
             .assigned(|name| self.shared.get(name).is_some());
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
@@ -265,8 +273,8 @@ impl CoordinatorActor {
                     self.shared.notify();
                     self.neighbours.wake_reader.do_send(WakeReader);
                 } else {
-                    // The reader no longer exists, so no poll will handle the rebalance event. The actor marks the
-                    // event as handled itself, so that the rebalance can proceed.
+                    // The reader no longer exists, so no poll will handle the rebalance event. The
+                    // actor marks the event as handled itself, so that the rebalance can proceed.
                     self.machine.confirmed(now, id, more);
                 }
             }
@@ -309,8 +317,8 @@ impl CoordinatorActor {
                 self.neighbours.failed.do_send(GroupFailed(error));
             }
             Effect::Report(error) => {
-                // The error is logged only at debug level, because the next poll returns it to the application, and
-                // because it recurs for as long as the request keeps failing.
+                // The error is logged only at debug level, because the next poll returns it to the
+                // application, and because it recurs for as long as the request keeps failing.
                 debug!(%error, "consumer group error; retrying with backoff");
                 self.neighbours.lasting.set_retried(Some(error));
                 self.neighbours.wake_reader.do_send(WakeReader);
@@ -383,8 +391,8 @@ impl CoordinatorActor {
         let link = self.pool_of(connection).link(peer.clone(), &options);
         let kept = (!finds).then(|| link.clone());
         if let Some(link) = &kept {
-            // The connection is put into the pool before it is established, so that all requests to the coordinator
-            // share one connection and keep their order.
+            // The connection is put into the pool before it is established, so that all requests to
+            // the coordinator share one connection and keep their order.
             self.pool_of(connection).keep(now(), link.clone());
         }
         let turnstile = match connection {
@@ -490,8 +498,8 @@ impl Drop for CoordinatorActor {
         if let Some(sender) = self.last_request.take()
             && let Some(leave) = self.machine.last_request()
         {
-            // An error on this channel is ignored. The receiving task, which sends the request to leave the group, can
-            // be gone only if the whole runtime is shutting down.
+            // An error on this channel is ignored. The receiving task, which sends the request to
+            // leave the group, can be gone only if the whole runtime is shutting down.
             let _ = sender.send(leave);
         }
     }

@@ -1,7 +1,8 @@
 //! Partition assignors and the embedded consumer protocol of classic groups.
 //!
-//! Each member joins with one [`Subscription`] per supported assignor. The broker selects an [`Assignor`] that all support, the
-//! group leader runs it, and each member receives its [`Assignment`].
+//! Each member joins with one [`Subscription`] per supported assignor. The broker selects an
+//! [`Assignor`] that all support, the group leader runs it, and each member receives its
+//! [`Assignment`].
 //!
 //! ```
 //! use coordinator_actor::assign::{Assignor, Member, PartitionMetadata, RoundRobin, Subscription, TopicsMetadata};
@@ -53,7 +54,8 @@ pub use topics::{PartitionMetadata, TopicsMetadata};
 pub enum RebalanceProtocol {
     /// Every member revokes all its partitions before it joins.
     Eager,
-    /// Members keep their partitions while joining, then revoke those that move. A second rebalance assigns them (KIP-429).
+    /// Members keep their partitions while joining, then revoke those that move. A second rebalance
+    /// assigns them (KIP-429).
     Cooperative,
 }
 
@@ -87,24 +89,26 @@ impl Member {
     }
 }
 
-/// A partition assignment strategy; Java's `ConsumerPartitionAssignor`. All members must configure an assignor of the same name.
-/// The enum `consumer_app::config::Assignor` names the built-in ones in a configuration.
+/// A partition assignment strategy; Java's `ConsumerPartitionAssignor`. All members must configure
+/// an assignor of the same name. The enum `consumer_app::config::Assignor` names the built-in ones
+/// in a configuration.
 ///
 /// Assignors are stateless: the subscriptions carry previous ownership.
 pub trait Assignor: Any + fmt::Debug + Send + Sync + 'static {
     /// The protocol name, as in `partition.assignment.strategy`.
     fn name(&self) -> &str;
 
-    /// The supported rebalance protocols. A [`Cooperative`](RebalanceProtocol::Cooperative) assignor must not assign a partition
-    /// that another member still owns.
+    /// The supported rebalance protocols. A [`Cooperative`](RebalanceProtocol::Cooperative)
+    /// assignor must not assign a partition that another member still owns.
     fn supported_protocols(&self) -> &[RebalanceProtocol] {
         &[RebalanceProtocol::Eager]
     }
 
     /// Data for the leader's assignor, sent with this member's subscription.
     ///
-    /// `owned` is the member's last assignment, even if those partitions have been revoked since. `generation` is the
-    /// generation of that assignment, or -1 before the first one. `topics` are the subscribed topics.
+    /// `owned` is the member's last assignment, even if those partitions have been revoked since.
+    /// `generation` is the generation of that assignment, or -1 before the first one. `topics` are
+    /// the subscribed topics.
     fn user_data(
         &self,
         owned: &[TopicPartition],
@@ -115,20 +119,21 @@ pub trait Assignor: Any + fmt::Debug + Send + Sync + 'static {
         None
     }
 
-    /// Computes the assignment. Returns one list of partitions per member, in the order of the members in `group`. A
-    /// topic that is missing from `cluster` has no partitions to assign.
+    /// Computes the assignment. Returns one list of partitions per member, in the order of the
+    /// members in `group`. A topic that is missing from `cluster` has no partitions to assign.
     ///
-    /// The consumer calls a custom assignor on one of Tokio's blocking threads, and keeps sending heartbeats meanwhile.
-    /// The group waits for the result for up to `max.poll.interval.ms`.
+    /// The consumer calls a custom assignor on one of Tokio's blocking threads, and keeps sending
+    /// heartbeats meanwhile. The group waits for the result for up to `max.poll.interval.ms`.
     fn assign(&self, cluster: &TopicsMetadata, group: &[Member]) -> Vec<Vec<TopicPartition>>;
 }
 
-/// Returns the rebalance protocol that all these assignors support, preferring cooperative to eager. Java's default
-/// list, `range` and `cooperative-sticky`, is therefore eager, and migrating to cooperative takes two rolling restarts
-/// (KIP-429).
+/// Returns the rebalance protocol that all these assignors support, preferring cooperative to
+/// eager. Java's default list, `range` and `cooperative-sticky`, is therefore eager, and migrating
+/// to cooperative takes two rolling restarts (KIP-429).
 ///
 /// # Errors
-/// [`AssignError::NoCommonProtocol`] if the assignors have no protocol in common, or the list is empty.
+/// [`AssignError::NoCommonProtocol`] if the assignors have no protocol in common, or the list is
+/// empty.
 pub fn common_protocol(assignors: &[Arc<dyn Assignor>]) -> Result<RebalanceProtocol, AssignError> {
     if assignors.is_empty() {
         return Err(AssignError::NoCommonProtocol {

@@ -20,20 +20,24 @@ impl OffsetReading {
     }
 }
 
-/// The offsets of the partitions that have changed since their last acknowledged commit, or that are due for renewal.
+/// The offsets of the partitions that have changed since their last acknowledged commit, or that
+/// are due for renewal.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Changes {
     pub(crate) unsettled: OffsetReading,
-    /// One or two unchanged partitions, for a commit that has no other. Only a request shows whether the member is still in the group.
+    /// One or two unchanged partitions, for a commit that has no other. Only a request shows
+    /// whether the member is still in the group.
     pub(crate) probe: OffsetReading,
 }
 
 impl Changes {
-    /// Reads the offsets for a manual commit, like [`BoundOffset::delivered`]. It includes all partitions that are being revoked.
+    /// Reads the offsets for a manual commit, like [`BoundOffset::delivered`]. It includes all
+    /// partitions that are being revoked.
     pub fn delivered(shared: &SharedState, now: Instant) -> Self {
         let mut changes = Self::read(shared, now, PartitionState::begin_commit);
-        // They are read last, because a revocation lists a partition here before it removes it from the assigned ones.
+        // They are read last, because a revocation lists a partition here before it removes it from
+        // the assigned ones.
         for (name, offset) in BoundOffset::delivered(&shared.revoked()) {
             changes.unsettled.offsets.entry(name).or_insert(offset);
         }
@@ -42,7 +46,8 @@ impl Changes {
 
     /// Reads the offsets for a periodic automatic commit.
     pub(crate) fn processed(shared: &SharedState, now: Instant) -> Self {
-        // The buffer removes revoked partitions asynchronously, so they can still appear among the assigned ones.
+        // The buffer removes revoked partitions asynchronously, so they can still appear among the
+        // assigned ones.
         Self::read(shared, now, |state| {
             let offset = state.auto_commit_offset()?;
             if state.is_revoked() {

@@ -1,5 +1,5 @@
-//! Converts the state machine's requests and responses to and from Kafka's messages, in the version that the broker
-//! supports.
+//! Converts the state machine's requests and responses to and from Kafka's messages, in the version
+//! that the broker supports.
 
 mod commit;
 mod describe;
@@ -32,7 +32,8 @@ use crate::model::{
 
 /// The protocol type of consumer groups.
 const PROTOCOL_TYPE: &str = "consumer";
-/// The first version of JoinGroup that responds to a new dynamic member at once, with its id (KIP-394).
+/// The first version of JoinGroup that responds to a new dynamic member at once, with its id
+/// (KIP-394).
 const TWO_STEP_JOIN: i16 = 4;
 /// The first version of JoinGroup that carries `group.instance.id` (KIP-345).
 const STATIC_JOIN: i16 = 5;
@@ -43,9 +44,10 @@ const PATTERN_HEARTBEAT: i16 = 1;
 /// How long a group leader delays its SyncGroup request to librdkafka's mock cluster.
 const FOLLOWERS_HEAD_START: Duration = Duration::from_millis(200);
 
-/// A lock that keeps other requests to the coordinator from overtaking a commit. A commit may first have to check its
-/// topic ids with a Metadata request. If a JoinGroup request were sent during that check, it would block the
-/// connection, and the OffsetCommit behind it, for a whole rebalance.
+/// A lock that keeps other requests to the coordinator from overtaking a commit. A commit may first
+/// have to check its topic ids with a Metadata request. If a JoinGroup request were sent during
+/// that check, it would block the connection, and the OffsetCommit behind it, for a whole
+/// rebalance.
 pub(crate) type Turnstile = Mutex<()>;
 
 /// Sends a request and decodes the response.
@@ -56,8 +58,9 @@ pub(crate) async fn send(
     config: &GroupConfig,
     limit: Duration,
 ) -> Result<Response, WireError> {
-    // A commit holds the `turnstile` lock while it checks its topic ids, so waiting for the lock keeps this request
-    // from overtaking the commit. FindCoordinator does not wait, because it uses another connection.
+    // A commit holds the `turnstile` lock while it checks its topic ids, so waiting for the lock
+    // keeps this request from overtaking the commit. FindCoordinator does not wait, because it uses
+    // another connection.
     if !matches!(
         request,
         Request::OffsetCommit { .. } | Request::FindCoordinator
@@ -150,8 +153,9 @@ fn joined(
             member.metadata,
         )
     });
-    // Before KIP-814, a restarted static leader gets its former member id as the leader's, so that it computes no assignment. It
-    // must still watch the topics. The coordinator builds such an id from the instance id, a hyphen and a UUID.
+    // Before KIP-814, a restarted static leader gets its former member id as the leader's, so that
+    // it computes no assignment. It must still watch the topics. The coordinator builds such an id
+    // from the instance id, a hyphen and a UUID.
     let instance_id = config.instance_id.as_deref();
     let suffix = instance_id.and_then(|id| response.leader.strip_prefix(id)?.strip_prefix('-'));
     let was_leader = response.leader != response.member_id
@@ -190,8 +194,9 @@ async fn sync_group(
         request.protocol_type = Some(StrBytes::from_static_str(PROTOCOL_TYPE));
         request.protocol_name = Some(text(&sync.protocol));
     }
-    // librdkafka's mock cluster ends the rebalance at the leader's SyncGroup, and rejects a follower's that arrives later with
-    // INVALID_REQUEST. That follower must rejoin, as in librdkafka, and the next rebalance would be the same race.
+    // librdkafka's mock cluster ends the rebalance at the leader's SyncGroup, and rejects a
+    // follower's that arrives later with INVALID_REQUEST. That follower must rejoin, as in
+    // librdkafka, and the next rebalance would be the same race.
     let is_mock = client.versions().is_librdkafka_mock();
     if is_mock && request.assignments.len() > 1 {
         tokio::time::sleep(FOLLOWERS_HEAD_START).await;
@@ -278,7 +283,8 @@ async fn consumer_heartbeat(
     if heartbeat.is_full {
         request.rack_id = config.rack.as_deref().map(text);
     }
-    // An older version has no pattern to remove. A pattern that is not empty stays, so that encoding fails.
+    // An older version has no pattern to remove. A pattern that is not empty stays, so that
+    // encoding fails.
     let regex = heartbeat.regex.as_deref();
     let regex = regex.filter(|regex| version >= PATTERN_HEARTBEAT || !regex.is_empty());
     request.subscribed_topic_regex = regex.map(text);

@@ -10,14 +10,15 @@ use uuid::Uuid;
 use crate::error::GroupError;
 use crate::model::{OffsetAndMetadata, Offsets};
 
-/// An offset that may be committed only to the topic that it was read from, and not to a later one of the same name (KIP-516).
+/// An offset that may be committed only to the topic that it was read from, and not to a later one
+/// of the same name (KIP-516).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BoundOffset {
     /// The offset to commit, which is the next one to read, with its leader epoch and metadata.
     pub next: OffsetAndMetadata,
-    /// The id of the topic that the offset was read from. `None` if the partition is not assigned or has no topic id,
-    /// in which case the commit identifies the topic by name only.
+    /// The id of the topic that the offset was read from. `None` if the partition is not assigned
+    /// or has no topic id, in which case the commit identifies the topic by name only.
     pub topic_id: Option<Uuid>,
 }
 
@@ -27,7 +28,8 @@ pub type BoundOffsets = BTreeMap<TopicPartition, BoundOffset>;
 /// The partitions whose offsets a renewal must look up, each with its topic id before the lookup.
 pub(crate) type Lookups = BTreeMap<TopicPartition, Option<Uuid>>;
 
-/// The offset that the group has for a partition, if any, and the id of the topic that it belongs to.
+/// The offset that the group has for a partition, if any, and the id of the topic that it belongs
+/// to.
 #[derive(Debug)]
 pub(crate) struct GroupOffset {
     pub(crate) topic_id: Option<Uuid>,
@@ -35,14 +37,15 @@ pub(crate) struct GroupOffset {
 }
 
 impl BoundOffset {
-    /// Pairs an offset with a [topic id](PartitionState::topic_id). The caller must read the topic id before the
-    /// offset, so that an offset of a deleted topic never gets the id of the recreated topic.
+    /// Pairs an offset with a [topic id](PartitionState::topic_id). The caller must read the topic
+    /// id before the offset, so that an offset of a deleted topic never gets the id of the
+    /// recreated topic.
     pub const fn new(topic_id: Option<Uuid>, next: OffsetAndMetadata) -> Self {
         Self { next, topic_id }
     }
 
-    /// Adds to each offset that the application passed explicitly the id of the topic that the offset belongs to, if it
-    /// is known. The next commit of all partitions does not omit these.
+    /// Adds to each offset that the application passed explicitly the id of the topic that the
+    /// offset belongs to, if it is known. The next commit of all partitions does not omit these.
     pub fn chosen(shared: &SharedState, offsets: Offsets) -> BoundOffsets {
         let offsets = offsets.into_iter().map(|(name, next)| {
             let topic_id = shared.owned(&name).and_then(|state| {
@@ -54,9 +57,9 @@ impl BoundOffset {
         offsets.collect()
     }
 
-    /// Returns, for each of these partitions, the offset after the last delivered record, for a manual commit. It also
-    /// makes those records eligible for automatic commits, so that the next automatic commit does not commit a lower
-    /// offset.
+    /// Returns, for each of these partitions, the offset after the last delivered record, for a
+    /// manual commit. It also makes those records eligible for automatic commits, so that the next
+    /// automatic commit does not commit a lower offset.
     pub fn delivered<'a>(
         states: impl IntoIterator<Item = &'a Arc<PartitionState>>,
     ) -> BoundOffsets {
@@ -95,7 +98,8 @@ pub struct CommitOutcome {
 }
 
 impl CommitOutcome {
-    /// Ends the whole commit with `error`, and marks the partitions in `pending` as failed with that error.
+    /// Ends the whole commit with `error`, and marks the partitions in `pending` as failed with
+    /// that error.
     #[must_use]
     pub fn abort(
         mut self,
@@ -108,8 +112,9 @@ impl CommitOutcome {
         self
     }
 
-    /// Picks one error to represent a failed commit, or returns `None` if the commit succeeded. It prefers an error of
-    /// the whole group or commit, then the broker's rejection of one partition's offset, and last `TopicRecreated`.
+    /// Picks one error to represent a failed commit, or returns `None` if the commit succeeded. It
+    /// prefers an error of the whole group or commit, then the broker's rejection of one
+    /// partition's offset, and last `TopicRecreated`.
     pub fn error(&self) -> Option<&GroupError> {
         let errors = self.aborted.iter().chain(self.failed.values());
         errors.min_by_key(|error| match error {

@@ -18,11 +18,13 @@ pub struct GroupConfig {
     pub instance_id: Option<Arc<str>>,
     /// `group.protocol`.
     pub protocol: GroupProtocol,
-    /// `max.poll.interval.ms`: the longest time between two polls, and how long a rebalance may take.
+    /// `max.poll.interval.ms`: the longest time between two polls, and how long a rebalance may
+    /// take.
     pub max_poll_interval: Duration,
     /// The consumer's rack (`client.rack`). If set, it is not a blank string.
     pub rack: Option<Arc<str>>,
-    /// The interval of automatic commits (`auto.commit.interval.ms`); `None` if `enable.auto.commit` is false.
+    /// The interval of automatic commits (`auto.commit.interval.ms`); `None` if
+    /// `enable.auto.commit` is false.
     pub auto_commit: Option<Duration>,
     /// Whether the application has a rebalance listener.
     pub has_listener: bool,
@@ -30,14 +32,15 @@ pub struct GroupConfig {
     pub exclude_internal_topics: bool,
     /// The backoff between retries, from `retry.backoff.ms` and `retry.backoff.max.ms`.
     pub retry: Backoff,
-    /// The backoff between connection attempts, from `reconnect.backoff.ms` and `reconnect.backoff.max.ms`.
+    /// The backoff between connection attempts, from `reconnect.backoff.ms` and
+    /// `reconnect.backoff.max.ms`.
     pub reconnect: Backoff,
     /// `request.timeout.ms`.
     pub request_timeout: Duration,
     /// `default.api.timeout.ms`.
     pub api_timeout: Duration,
-    /// `bootstrap.servers`, which receive FindCoordinator before metadata is available or when no known broker
-    /// responds.
+    /// `bootstrap.servers`, which receive FindCoordinator before metadata is available or when no
+    /// known broker responds.
     pub bootstrap: Vec<Address>,
 }
 
@@ -55,7 +58,8 @@ pub enum GroupProtocol {
     },
     /// The group coordinator computes the assignment (KIP-848).
     Consumer {
-        /// The server-side assignor to request (`group.remote.assignor`); with `None`, the coordinator chooses.
+        /// The server-side assignor to request (`group.remote.assignor`); with `None`, the
+        /// coordinator chooses.
         remote_assignor: Option<Arc<str>>,
     },
 }

@@ -12,7 +12,8 @@ use crate::model::Subscription;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
-    /// The broker rejected the member, typically because of a setting or an ACL. The consumer keeps retrying.
+    /// The broker rejected the member, typically because of a setting or an ACL. The consumer keeps
+    /// retrying.
     #[doc(alias = "Rejected")]
     #[error("group {group} rejected this member: {error}; {advice}")]
     Refused {
@@ -23,7 +24,8 @@ pub enum GroupError {
         /// Advice on how to fix the cause of the rejection, which is shown in the error message.
         advice: &'static str,
     },
-    /// Another member with the same `group.instance.id` fenced this one. This ends the subscription.
+    /// Another member with the same `group.instance.id` fenced this one. This ends the
+    /// subscription.
     #[error("{}", fenced(group, instance_id.as_deref()))]
     Fenced {
         /// `group.id`.
@@ -39,8 +41,8 @@ pub enum GroupError {
         /// The underlying error, which names the broker and the API that it does not support.
         source: WireError,
     },
-    /// `group.instance.id` is set, but the coordinator does not support static membership (KIP-345). This ends the
-    /// subscription.
+    /// `group.instance.id` is set, but the coordinator does not support static membership
+    /// (KIP-345). This ends the subscription.
     #[error(
         "group {group}: group.instance.id requires Kafka 2.3 or later, remove the setting for older brokers: {source}"
     )]
@@ -51,8 +53,9 @@ pub enum GroupError {
         /// The underlying error, which lists the JoinGroup versions that the coordinator supports.
         source: WireError,
     },
-    /// The connection to the coordinator fails for a reason that needs an operator, such as rejected credentials or an
-    /// untrusted certificate. The consumer keeps retrying, and reports the error again every `default.api.timeout.ms`.
+    /// The connection to the coordinator fails for a reason that needs an operator, such as
+    /// rejected credentials or an untrusted certificate. The consumer keeps retrying, and reports
+    /// the error again every `default.api.timeout.ms`.
     #[doc(alias = "CoordinatorUnavailable")]
     #[error("group {group}: the coordinator is unavailable: {source}")]
     #[non_exhaustive]
@@ -62,9 +65,9 @@ pub enum GroupError {
         /// The most recent connection or authentication error.
         source: WireError,
     },
-    /// A commit could not include some delivered records, because their partitions had already been revoked. The
-    /// partitions' next owner receives those records again. The error is returned once: later commits succeed, although
-    /// they do not include those records either.
+    /// A commit could not include some delivered records, because their partitions had already been
+    /// revoked. The partitions' next owner receives those records again. The error is returned
+    /// once: later commits succeed, although they do not include those records either.
     #[error(
         "group {group}: delivered records of {} were not committed and will be redelivered, because the partitions were revoked; \
          commit before each poll or in RebalanceListener::revoked, and poll within max.poll.interval.ms",
@@ -77,8 +80,8 @@ pub enum GroupError {
         /// The revoked partitions whose delivered records were not committed, sorted.
         partitions: Vec<TopicPartition>,
     },
-    /// The client is not authorized to read a subscribed topic. The consumer keeps retrying until an operator grants
-    /// the ACL.
+    /// The client is not authorized to read a subscribed topic. The consumer keeps retrying until
+    /// an operator grants the ACL.
     #[error(
         "group {group}: not authorized to read all of {subscription} (TOPIC_AUTHORIZATION_FAILED){}; grant Read and Describe on each topic",
         reason_suffix(reason)
@@ -86,13 +89,14 @@ pub enum GroupError {
     TopicAuthorizationFailed {
         /// `group.id`.
         group: Arc<str>,
-        /// The whole subscription, because the broker's error does not always say which topic is unauthorized.
+        /// The whole subscription, because the broker's error does not always say which topic is
+        /// unauthorized.
         subscription: Subscription,
         /// The broker's error message; may be empty.
         reason: String,
     },
-    /// A subscribed topic is not assigned, because access is denied or its name is invalid. The consumer keeps
-    /// retrying.
+    /// A subscribed topic is not assigned, because access is denied or its name is invalid. The
+    /// consumer keeps retrying.
     #[error(
         "group {group} subscribes to topic {topic}, which cannot be read: {error}; grant Read and Describe on it, or correct its name"
     )]
@@ -104,7 +108,8 @@ pub enum GroupError {
         /// The topic's error code.
         error: ErrorCode,
     },
-    /// The commit failed because the group is rebalancing. Poll, then commit the partitions that are still assigned.
+    /// The commit failed because the group is rebalancing. Poll, then commit the partitions that
+    /// are still assigned.
     #[error(
         "group {group}: offsets were not committed because a rebalance is in progress (REBALANCE_IN_PROGRESS); poll, then commit the partitions that are still assigned"
     )]
@@ -112,7 +117,8 @@ pub enum GroupError {
         /// `group.id`.
         group: Arc<str>,
     },
-    /// The commit failed because this member is no longer in the group. Its partitions may have been reassigned.
+    /// The commit failed because this member is no longer in the group. Its partitions may have
+    /// been reassigned.
     #[error(
         "group {group}: offsets were not committed because this member is no longer in the group{}, and its partitions may \
          have been reassigned; poll more often, lower max.poll.records or raise max.poll.interval.ms{}",
@@ -122,11 +128,12 @@ pub enum GroupError {
     CommitFailed {
         /// `group.id`.
         group: Arc<str>,
-        /// The broker's error code, or [`ErrorCode::NONE`] if the client failed the commit without sending a request.
+        /// The broker's error code, or [`ErrorCode::NONE`] if the client failed the commit without
+        /// sending a request.
         error: ErrorCode,
     },
-    /// The commit failed because the partition is not assigned to this member. Committing it could have overwritten the
-    /// offset of the partition's current owner.
+    /// The commit failed because the partition is not assigned to this member. Committing it could
+    /// have overwritten the offset of the partition's current owner.
     #[error(
         "group {group}: the offset of {partition} was not committed because the partition is not assigned to this \
          member; commit only assigned partitions, and revoked ones in RebalanceListener::revoked"
@@ -148,8 +155,8 @@ pub enum GroupError {
         /// The broker's error code.
         error: ErrorCode,
     },
-    /// The offset was not committed, because it was read from a topic that has since been deleted and recreated. In the
-    /// new topic of the same name, it would make consumers skip records.
+    /// The offset was not committed, because it was read from a topic that has since been deleted
+    /// and recreated. In the new topic of the same name, it would make consumers skip records.
     #[error(
         "group {group}: the offset of {partition} was not committed because it belongs to a topic that has been deleted and \
          recreated (UNKNOWN_TOPIC_ID); poll, and commit the offsets of the new topic"
@@ -161,7 +168,8 @@ pub enum GroupError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// A processor's final commit failed, either when it stopped or when its partitions were revoked.
+    /// A processor's final commit failed, either when it stopped or when its partitions were
+    /// revoked.
     #[error(
         "the final commit of {} failed, so records finished since the previous commit will be redelivered: {source}",
         list(partitions)
@@ -182,17 +190,20 @@ pub enum GroupError {
         /// The broker's error code.
         error: ErrorCode,
     },
-    /// A call to the coordinator, such as a commit, reached its deadline. When `poll` returns this error, background
-    /// requests to the coordinator have been failing for `default.api.timeout.ms`, and the consumer keeps retrying
-    /// them. A pending JoinGroup counts as failing only after `max.poll.interval.ms` plus 5 s.
+    /// A call to the coordinator, such as a commit, reached its deadline. When `poll` returns this
+    /// error, background requests to the coordinator have been failing for
+    /// `default.api.timeout.ms`, and the consumer keeps retrying them. A pending JoinGroup counts
+    /// as failing only after `max.poll.interval.ms` plus 5 s.
     #[error("group {group}: coordinator request timed out{}", cause_suffix(last.as_ref()))]
     TimedOut {
         /// `group.id`.
         group: Arc<str>,
-        /// The error of the most recent failed request, if any, which is the likely cause of the timeout.
+        /// The error of the most recent failed request, if any, which is the likely cause of the
+        /// timeout.
         last: Option<WireError>,
     },
-    /// A subscription or assignment cannot be encoded or decoded, or an assignor failed. This ends the subscription.
+    /// A subscription or assignment cannot be encoded or decoded, or an assignor failed. This ends
+    /// the subscription.
     #[error("group {group}: {source}")]
     ConsumerProtocol {
         /// `group.id`.
@@ -211,16 +222,16 @@ pub enum GroupError {
     InvalidPattern {
         /// The pattern.
         pattern: Arc<str>,
-        /// The description of the pattern's syntax error. It can be empty if the broker rejected the pattern without an
-        /// error message.
+        /// The description of the pattern's syntax error. It can be empty if the broker rejected
+        /// the pattern without an error message.
         reason: String,
     },
 }
 
 impl GroupError {
     /// Wraps this error in `FinalCommitFailed`, for a processor's last commit of these partitions.
-    /// [`CommitFailed`](Self::CommitFailed) is returned unwrapped, because applications match on it to detect removal
-    /// from the group.
+    /// [`CommitFailed`](Self::CommitFailed) is returned unwrapped, because applications match on it
+    /// to detect removal from the group.
     #[doc(hidden)]
     #[must_use]
     pub fn in_final_commit(self, partitions: Vec<TopicPartition>) -> Self {
@@ -252,7 +263,8 @@ impl GroupError {
     }
 }
 
-/// Formats partitions for an error message: the names of the first 20, followed by the number of the others.
+/// Formats partitions for an error message: the names of the first 20, followed by the number of
+/// the others.
 pub(crate) fn list(partitions: &[TopicPartition]) -> String {
     const SHOWN: usize = 20;
     let shown = partitions.iter().take(SHOWN).map(ToString::to_string);

@@ -21,8 +21,8 @@ use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::model::{CallId, Fetched, Offsets, RebalanceEvent};
 
-/// The longest commit metadata, in bytes, that fits a Kafka protocol string. Longer metadata is rejected locally,
-/// because a broker may close the connection on a request that it cannot decode.
+/// The longest commit metadata, in bytes, that fits a Kafka protocol string. Longer metadata is
+/// rejected locally, because a broker may close the connection on a request that it cannot decode.
 const LONGEST_METADATA: usize = i16::MAX as usize;
 
 pub(crate) struct Holdings {
@@ -30,15 +30,16 @@ pub(crate) struct Holdings {
     shared: SharedState,
     /// The partitions that the group has assigned to this member.
     assigned: BTreeSet<TopicPartition>,
-    /// Partitions that were revoked or lost, but for which the application may still start commits, for example in its
-    /// rebalance listener.
+    /// Partitions that were revoked or lost, but for which the application may still start commits,
+    /// for example in its rebalance listener.
     leaving: BTreeMap<TopicPartition, Arc<PartitionState>>,
-    /// Partitions that this member lost or gave up while some of their delivered records were uncommitted. They are
-    /// remembered until a later commit reports them to the application as `PartitionsRevoked`.
-    released: BTreeMap<TopicPartition, Arc<PartitionState>>,
-    /// For each commit in progress, the partitions that had already been revoked with uncommitted delivered records
-    /// when the commit began. If those records are still uncommitted when the commit ends, it fails with
+    /// Partitions that this member lost or gave up while some of their delivered records were
+    /// uncommitted. They are remembered until a later commit reports them to the application as
     /// `PartitionsRevoked`.
+    released: BTreeMap<TopicPartition, Arc<PartitionState>>,
+    /// For each commit in progress, the partitions that had already been revoked with uncommitted
+    /// delivered records when the commit began. If those records are still uncommitted when the
+    /// commit ends, it fails with `PartitionsRevoked`.
     accounts: HashMap<CallId, Vec<Arc<PartitionState>>>,
     renewals: Renewals,
     binding: Binding,
@@ -48,7 +49,8 @@ pub(crate) struct Holdings {
     is_classic: bool,
     /// A commit carries only stored offsets, rather than the position of every partition.
     stores_manually: bool,
-    /// `auto.offset.reset.safe`, under which an expired offset would make the group start at the end again.
+    /// `auto.offset.reset.safe`, under which an expired offset would make the group start at the
+    /// end again.
     resets_safely: bool,
     /// A commit carries only offsets that were consumed or stored.
     is_like_librdkafka: bool,
@@ -101,9 +103,10 @@ impl Holdings {
         }
     }
 
-    /// Ends the revocation of these partitions, so that the application can start no more commits for them. If they
-    /// have delivered, uncommitted records, a later commit reports that as `PartitionsRevoked`. After an unsubscribe
-    /// the caller passes `reports = false`, which suppresses that error.
+    /// Ends the revocation of these partitions, so that the application can start no more commits
+    /// for them. If they have delivered, uncommitted records, a later commit reports that as
+    /// `PartitionsRevoked`. After an unsubscribe the caller passes `reports = false`, which
+    /// suppresses that error.
     pub(crate) fn release(&mut self, partitions: &[TopicPartition], reports: bool) {
         for name in partitions {
             self.shared.release(name);
@@ -119,7 +122,8 @@ impl Holdings {
         }
     }
 
-    /// Whether any of these revoked partitions has records that were delivered to the application but not committed.
+    /// Whether any of these revoked partitions has records that were delivered to the application
+    /// but not committed.
     pub(crate) fn has_uncommitted(&self, partitions: &[TopicPartition]) -> bool {
         let mut states = partitions.iter().filter_map(|name| self.leaving.get(name));
         states.any(|state| state.has_uncommitted())
@@ -141,7 +145,8 @@ impl Holdings {
             .collect()
     }
 
-    /// Records that the coordinator has stored these offsets. `is_replaced` says whether a topic now has another id.
+    /// Records that the coordinator has stored these offsets. `is_replaced` says whether a topic
+    /// now has another id.
     pub(crate) fn acknowledge(
         &mut self,
         offsets: &BoundOffsets,
@@ -169,8 +174,8 @@ impl Holdings {
                 self.released.get(name),
             ];
             for state in states.into_iter().flatten() {
-                // The topic may have been recreated since the commit was sent, so the offset counts as committed only
-                // if the topic id still matches.
+                // The topic may have been recreated since the commit was sent, so the offset counts
+                // as committed only if the topic id still matches.
                 if offset.topic_id.is_none() || offset.topic_id == state.topic_id() {
                     state.end_commit(offset.next.offset);
                 }
@@ -178,13 +183,13 @@ impl Holdings {
         }
     }
 
-    /// Records the start of a commit of all delivered records. It notes which partitions were revoked earlier with
-    /// records still uncommitted. The commit cannot include those records, so it must report their partitions as
-    /// `PartitionsRevoked` when it ends.
+    /// Records the start of a commit of all delivered records. It notes which partitions were
+    /// revoked earlier with records still uncommitted. The commit cannot include those records, so
+    /// it must report their partitions as `PartitionsRevoked` when it ends.
     pub(crate) fn begin_commit(&mut self, call: CallId) {
-        // A revoked partition may have been assigned to this member again and have delivered records since. The commit
-        // that is starting then includes an offset for it, so that partition must not cause a `PartitionsRevoked` error
-        // for the application.
+        // A revoked partition may have been assigned to this member again and have delivered
+        // records since. The commit that is starting then includes an offset for it, so that
+        // partition must not cause a `PartitionsRevoked` error for the application.
         let is_redelivered = |name: &_, released: &Arc<_>| {
             let state = self.shared.get(name);
             state.is_some_and(|state| !Arc::ptr_eq(&state, released) && state.has_delivered())
@@ -200,9 +205,10 @@ impl Holdings {
         self.accounts.remove(&call);
     }
 
-    /// Records the end of a commit. Returns the result for the application, and the revoked partitions whose delivered
-    /// records are still uncommitted. That list is computed only now, because an earlier commit that was in flight when
-    /// this one began may have committed those records.
+    /// Records the end of a commit. Returns the result for the application, and the revoked
+    /// partitions whose delivered records are still uncommitted. That list is computed only now,
+    /// because an earlier commit that was in flight when this one began may have committed those
+    /// records.
     pub(crate) fn end_commit(
         &mut self,
         call: CallId,
@@ -235,8 +241,9 @@ impl Holdings {
         }
         let uncovered = Vec::from_iter(uncovered);
         self.released.retain(|_, state| state.has_uncommitted());
-        // A commit that failed with `CommitFailed` keeps that error even if revoked partitions have uncommitted
-        // records, because applications match on it to learn that the member was removed from the group.
+        // A commit that failed with `CommitFailed` keeps that error even if revoked partitions have
+        // uncommitted records, because applications match on it to learn that the member was
+        // removed from the group.
         if uncovered.is_empty() || matches!(result, Err(GroupError::CommitFailed { .. })) {
             return (result, uncovered);
         }
@@ -247,8 +254,8 @@ impl Holdings {
         (Err(error), uncovered)
     }
 
-    /// Returns the shared state, including the delivered offsets, of each partition in a `Revoked` or `Lost` event. The
-    /// list is empty for other events.
+    /// Returns the shared state, including the delivered offsets, of each partition in a `Revoked`
+    /// or `Lost` event. The list is empty for other events.
     pub(crate) fn going(&self, event: &RebalanceEvent) -> Vec<Arc<PartitionState>> {
         match event {
             RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
@@ -263,7 +270,8 @@ impl Holdings {
         self.is_like_librdkafka = true;
     }
 
-    /// Whether a commit of all partitions has no offset for a quiet one, which therefore needs [renewals].
+    /// Whether a commit of all partitions has no offset for a quiet one, which therefore needs
+    /// [renewals].
     const fn omits_quiet(&self) -> bool {
         self.stores_manually || self.is_like_librdkafka
     }
@@ -285,7 +293,8 @@ impl Holdings {
         }
     }
 
-    /// How the consumer owns a partition; `None` if it does not, or if the partition needs no [renewals].
+    /// How the consumer owns a partition; `None` if it does not, or if the partition needs no
+    /// [renewals].
     fn tenure(&self, name: &TopicPartition) -> Option<Tenure> {
         if self.assigned.contains(name) || self.leaving.contains_key(name) {
             return if self.is_classic {
@@ -330,7 +339,8 @@ impl Holdings {
         }
     }
 
-    /// Notes the offsets of a commit, and adds the [renewals] that are due among `states`. Returns those that need a lookup first.
+    /// Notes the offsets of a commit, and adds the [renewals] that are due among `states`. Returns
+    /// those that need a lookup first.
     fn renew(
         &mut self,
         offsets: &mut BoundOffsets,
@@ -413,7 +423,8 @@ impl Holdings {
         Ok(chosen)
     }
 
-    /// The topic id of an offset that the application passed to a commit just before its partition was assigned.
+    /// The topic id of an offset that the application passed to a commit just before its partition
+    /// was assigned.
     fn late_topic_id(&self, name: &TopicPartition, offset: i64) -> Option<Uuid> {
         match self.shared.owned(name) {
             Some(state) => state.topic_id_of(offset),
@@ -422,9 +433,9 @@ impl Holdings {
         }
     }
 
-    /// Whether an offset that the application passed to a commit refers to records delivered before the partition was
-    /// revoked and assigned to this member again. Committing it could overwrite what another member committed in
-    /// between.
+    /// Whether an offset that the application passed to a commit refers to records delivered before
+    /// the partition was revoked and assigned to this member again. Committing it could overwrite
+    /// what another member committed in between.
     fn is_stale(&self, name: &TopicPartition, offset: i64) -> bool {
         let released = self.released.get(name);
         let current = self.shared.owned(name);
@@ -439,9 +450,9 @@ impl Holdings {
     }
 }
 
-/// Returns, for each of these partitions, the offset after the last delivered record, for a manual commit. It also
-/// makes those records eligible for automatic commits, so that the next automatic commit does not commit a lower
-/// offset.
+/// Returns, for each of these partitions, the offset after the last delivered record, for a manual
+/// commit. It also makes those records eligible for automatic commits, so that the next automatic
+/// commit does not commit a lower offset.
 #[doc(alias = "delivered")]
 pub fn given<'a>(states: impl IntoIterator<Item = &'a Arc<PartitionState>>) -> Offsets {
     let offsets = BoundOffset::delivered(states).into_iter();

@@ -1,40 +1,47 @@
-//! The coordinator state machine. It finds the group coordinator, keeps the membership under either group protocol,
-//! commits offsets and fetches committed ones. It has no clock and does no I/O.
+//! The coordinator state machine. It finds the group coordinator, keeps the membership under either
+//! group protocol, commits offsets and fetches committed ones. It has no clock and does no I/O.
 //!
 //! # Inputs
 //!
-//! Each input is a method of [`CoordinatorMachine`]. All but `polled`, `assigned` and `renew` take the current time and append
-//! to a list of effects. `group_inputs` has those that concern the membership, and `offset_inputs` those for offsets.
+//! Each input is a method of [`CoordinatorMachine`]. All but `polled`, `assigned` and `renew` take
+//! the current time and append to a list of effects. `group_inputs` has those that concern the
+//! membership, and `offset_inputs` those for offsets.
 //!
-//! - From the application: `subscribe`, `unsubscribe`, `enforce_rebalance`, `commit`, `fetch_committed`, `close`,
-//!   `confirmed` and `polled`.
+//! - From the application: `subscribe`, `unsubscribe`, `enforce_rebalance`, `commit`,
+//!   `fetch_committed`, `close`, `confirmed` and `polled`.
 //! - From other actors: `cluster_changed` and `look_up`.
-//! - From the shell: `handle_response`, `computed`, `collected`, `inspected`, `renew`, `write_back`, `assigned` and
-//!   `timeout`.
+//! - From the shell: `handle_response`, `computed`, `collected`, `inspected`, `renew`,
+//!   `write_back`, `assigned` and `timeout`.
 //!
 //! # Effects
 //!
-//! An [`Effect`] is a request to send, a message for another actor, a rebalance event, a query of the application's
-//! progress, the result of a call, or a failure to report. Each `commit` and `fetch_committed` gets one result, within
-//! `default.api.timeout.ms`, unless `prune_commits` has returned the call.
+//! An [`Effect`] is a request to send, a message for another actor, a rebalance event, a query of
+//! the application's progress, the result of a call, or a failure to report. Each `commit` and
+//! `fetch_committed` gets one result, within `default.api.timeout.ms`, unless `prune_commits` has
+//! returned the call.
 //!
 //! # The caller must
 //!
-//! - Call [`CoordinatorMachine::polled`] before each input, so that `max.poll.interval.ms` counts from the latest poll.
+//! - Call [`CoordinatorMachine::polled`] before each input, so that `max.poll.interval.ms` counts
+//!   from the latest poll.
 //! - Perform the effects in order, and send the requests of one connection in that order.
-//! - Report the result of every `SendRequest` once to `handle_response`, including failures and timeouts. The machine
-//!   does not time requests out. On `Disconnect`, fail the requests in flight, except FindCoordinator, with
-//!   `WireError::ShutDown`.
-//! - Call `computed` when the job of a `Compute` has ended, and keep passing other inputs while it runs.
-//! - Call `collected` after `Collect`, `inspected` after `Inspect`, `write_back` after `LookedUp`, `assigned` when the
-//!   assignment changes, and `confirmed` when the application has handled an `Event`.
-//! - Read [`CoordinatorMachine::poll_timeout`] after each input, and call [`CoordinatorMachine::timeout`] at that time.
+//! - Report the result of every `SendRequest` once to `handle_response`, including failures and
+//!   timeouts. The machine does not time requests out. On `Disconnect`, fail the requests in
+//!   flight, except FindCoordinator, with `WireError::ShutDown`.
+//! - Call `computed` when the job of a `Compute` has ended, and keep passing other inputs while it
+//!   runs.
+//! - Call `collected` after `Collect`, `inspected` after `Inspect`, `write_back` after `LookedUp`,
+//!   `assigned` when the assignment changes, and `confirmed` when the application has handled an
+//!   `Event`.
+//! - Read [`CoordinatorMachine::poll_timeout`] after each input, and call
+//!   [`CoordinatorMachine::timeout`] at that time.
 //!
 //! # Parts
 //!
-//! `finder` finds the coordinator. `classic` and `consumer` implement `membership`, and both pass partitions to and
-//! from the application through `ownership`. `commits` and `auto_commit` write offsets, `offsets` reads them, and
-//! `write_back` renews them. `health` decides which failures reach the application. `parts` runs them all after each input.
+//! `finder` finds the coordinator. `classic` and `consumer` implement `membership`, and both pass
+//! partitions to and from the application through `ownership`. `commits` and `auto_commit` write
+//! offsets, `offsets` reads them, and `write_back` renews them. `health` decides which failures
+//! reach the application. `parts` runs them all after each input.
 
 mod auto_commit;
 mod classic;
@@ -85,7 +92,8 @@ use crate::config::{GroupConfig, GroupProtocol};
 use crate::model::{Effect, GroupMetadata, LastPoll, LeaveOption, Request, RequestId, Response};
 use crate::stats::{GroupCounts, GroupStats};
 
-/// The state of one consumer in its group. The [module's documentation](self) has the calling contract.
+/// The state of one consumer in its group. The [module's documentation](self) has the calling
+/// contract.
 #[derive(Debug)]
 pub(crate) struct CoordinatorMachine {
     config: GroupConfig,
@@ -98,21 +106,23 @@ pub(crate) struct CoordinatorMachine {
     watched: WatchTopics,
     /// The member's current id and generation.
     current_identity: GroupMetadata,
-    /// The member id and generation that the application gets for its transactional producer. After a rebalance that
-    /// revoked partitions, they keep their old values until the next poll.
+    /// The member id and generation that the application gets for its transactional producer. After
+    /// a rebalance that revoked partitions, they keep their old values until the next poll.
     known: KnownIdentity,
     last_poll: LastPoll,
-    /// The last time, other than in a poll, at which the application showed that it is alive: it called `subscribe`, or
-    /// its commit was waiting for a rebalance to end. The `max.poll.interval.ms` timer restarts at this time, as it
-    /// does at a poll.
+    /// The last time, other than in a poll, at which the application showed that it is alive: it
+    /// called `subscribe`, or its commit was waiting for a rebalance to end. The
+    /// `max.poll.interval.ms` timer restarts at this time, as it does at a poll.
     alive_at: Instant,
     /// The time since which the member has been waiting in a rebalance.
     waits_since: Option<Instant>,
     auto_commit: Option<AutoCommit>,
-    /// The subscribed topics whose non-retriable Metadata error, such as TOPIC_AUTHORIZATION_FAILED, has been reported
-    /// to the application. They are remembered so that each error is reported only once.
+    /// The subscribed topics whose non-retriable Metadata error, such as
+    /// TOPIC_AUTHORIZATION_FAILED, has been reported to the application. They are remembered so
+    /// that each error is reported only once.
     rejected_topics: BTreeMap<Arc<str>, ErrorCode>,
-    /// Whether a fatal error has stopped the membership. The member rejoins only when the application subscribes again.
+    /// Whether a fatal error has stopped the membership. The member rejoins only when the
+    /// application subscribes again.
     has_failed: bool,
     closing: Option<Closing>,
     jitter: Jitter,
@@ -124,15 +134,15 @@ pub(crate) struct CoordinatorMachine {
 #[derive(Debug, Clone, Copy)]
 struct Closing {
     until: Instant,
-    /// Whether the close is still waiting for the shell to supply the offsets of the final automatic commit, which the
-    /// machine requested with [`Effect::Collect`].
+    /// Whether the close is still waiting for the shell to supply the offsets of the final
+    /// automatic commit, which the machine requested with [`Effect::Collect`].
     collects: bool,
     is_over: bool,
 }
 
 impl CoordinatorMachine {
-    /// Creates the machine. `now` counts as the time of the last poll, and `member_id` is the id with which the member
-    /// joins under KIP-848 (KIP-1082).
+    /// Creates the machine. `now` counts as the time of the last poll, and `member_id` is the id
+    /// with which the member joins under KIP-848 (KIP-1082).
     pub(crate) fn new(
         config: GroupConfig,
         now: Instant,
@@ -196,8 +206,8 @@ impl CoordinatorMachine {
     }
 
     /// Adds a second automatic commit after the listener's `revoked` callback, because with
-    /// `enable.auto.offset.store=false` the callback may store further offsets. Has no effect without automatic
-    /// commits.
+    /// `enable.auto.offset.store=false` the callback may store further offsets. Has no effect
+    /// without automatic commits.
     pub(crate) fn store_offsets_manually(&mut self) {
         self.member.ownership_mut().commits_after_listener = self.config.auto_commit.is_some();
     }
@@ -223,14 +233,15 @@ impl CoordinatorMachine {
         self.committed.start = offsets::LookupStart::AfterMetadata;
     }
 
-    /// The request that takes the member out of the group if the actor panics, and where to send it.
+    /// The request that takes the member out of the group if the actor panics, and where to send
+    /// it.
     pub(crate) fn last_request(&self) -> Option<(Peer, Request)> {
         let leave = self.member.leave_request(FAILED, &self.config)?;
         Some((self.finder.last_known()?.clone(), leave))
     }
 
-    /// Applies one input, and then lets each component (membership, commits, offset lookups and coordinator discovery)
-    /// do the work that has become due.
+    /// Applies one input, and then lets each component (membership, commits, offset lookups and
+    /// coordinator discovery) do the work that has become due.
     fn handle<R>(
         &mut self,
         now: Instant,
@@ -281,9 +292,10 @@ impl CoordinatorMachine {
         }
     }
 
-    /// Runs after each input. It sends the metadata actor the topics that the group needs, if they changed, and records
-    /// a new member id or generation for the application's transactional producer. During a close, it emits
-    /// `Effect::Closed` once the member has left and no commit is pending.
+    /// Runs after each input. It sends the metadata actor the topics that the group needs, if they
+    /// changed, and records a new member id or generation for the application's transactional
+    /// producer. During a close, it emits `Effect::Closed` once the member has left and no commit
+    /// is pending.
     fn publish_changes(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if self.member.take_watch_change() {
             let watched = self.member.watched();
@@ -337,12 +349,14 @@ impl CoordinatorMachine {
         self.member.is_subscribed()
     }
 
-    /// Whether commits are currently held back until a rebalance, or the member's leaving, has finished.
+    /// Whether commits are currently held back until a rebalance, or the member's leaving, has
+    /// finished.
     pub(crate) fn are_commits_held(&self) -> bool {
         self.member.is_identity_pending()
     }
 
-    /// Whether a revocation or assignment is still waiting for the application's listener or for commits.
+    /// Whether a revocation or assignment is still waiting for the application's listener or for
+    /// commits.
     #[cfg(test)]
     pub(crate) fn is_handing_over(&self) -> bool {
         self.member.ownership().is_handing_over()
@@ -353,8 +367,8 @@ impl CoordinatorMachine {
         self.stats.read(now)
     }
 
-    /// Makes the final automatic commit, waits for the listener and leaves the group. [`Effect::Closed`] follows by
-    /// `until` at the latest.
+    /// Makes the final automatic commit, waits for the listener and leaves the group.
+    /// [`Effect::Closed`] follows by `until` at the latest.
     pub(crate) fn close(
         &mut self,
         now: Instant,
@@ -369,8 +383,8 @@ impl CoordinatorMachine {
             }
             closing.until = closing.until.min(until);
         } else {
-            // A separate final commit on close is needed only with manual assignment. A group member commits its
-            // partitions when the close revokes them.
+            // A separate final commit on close is needed only with manual assignment. A group
+            // member commits its partitions when the close revokes them.
             let collects = self.config.auto_commit.is_some() && !self.member.is_subscribed();
             if collects {
                 effects.push(Effect::Collect(None));
@@ -399,8 +413,8 @@ impl CoordinatorMachine {
         });
     }
 
-    /// Handles the expiry of the machine's timer: does whatever is due at `now`, such as a heartbeat, a retry, an
-    /// automatic commit or the timeout of a call.
+    /// Handles the expiry of the machine's timer: does whatever is due at `now`, such as a
+    /// heartbeat, a retry, an automatic commit or the timeout of a call.
     pub(crate) fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if let Some(auto_commit) = &mut self.auto_commit
             && self.closing.is_none()

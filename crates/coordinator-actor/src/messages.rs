@@ -1,7 +1,7 @@
 //! The messages that the coordinator actor receives and sends.
 //!
-//! Each description begins with the sender and the recipient. A message is one-way unless it has a result or a `reply`
-//! channel.
+//! Each description begins with the sender and the recipient. A message is one-way unless it has a
+//! result or a `reply` channel.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -21,14 +21,14 @@ use crate::model::{
 };
 use crate::stats::GroupCounts;
 
-/// Handle -> Coordinator: replaces the subscription, and joins the group if necessary. Fails if a classic member's
-/// pattern is invalid.
+/// Handle -> Coordinator: replaces the subscription, and joins the group if necessary. Fails if a
+/// classic member's pattern is invalid.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), GroupError>")]
 pub struct Subscribe(pub Subscription);
 
-/// Handle -> Coordinator: like [`Subscribe`], for a pattern that also covers topics that the application has named. Those keep
-/// the errors and the health of a subscription by name.
+/// Handle -> Coordinator: like [`Subscribe`], for a pattern that also covers topics that the
+/// application has named. Those keep the errors and the health of a subscription by name.
 #[doc(hidden)]
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), GroupError>")]
@@ -60,8 +60,8 @@ pub struct Unsubscribe;
 #[rtype(result = "()")]
 pub struct EnforceRebalance(pub String);
 
-/// Handle -> Coordinator: confirms that the application and its listener have handled the rebalance event with this id,
-/// and all earlier events.
+/// Handle -> Coordinator: confirms that the application and its listener have handled the rebalance
+/// event with this id, and all earlier events.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Confirm(pub EventId);
@@ -76,25 +76,27 @@ pub struct Commit {
     pub reply: oneshot::Sender<Result<(), GroupError>>,
 }
 
-/// Selects the offsets that a [`Commit`] message commits: explicit offsets, or those after the delivered records.
+/// Selects the offsets that a [`Commit`] message commits: explicit offsets, or those after the
+/// delivered records.
 #[derive(Debug)]
 pub enum ToCommit {
-    /// Offsets that the application chose. The commit fails if this member does not own one of the partitions.
+    /// Offsets that the application chose. The commit fails if this member does not own one of the
+    /// partitions.
     Chosen(Offsets),
-    /// Commits the offsets after the records that had been delivered when the application called commit, as read by
-    /// [`given`](crate::given). The actor adds partitions that are being revoked, and omits those that this member no
-    /// longer owns.
+    /// Commits the offsets after the records that had been delivered when the application called
+    /// commit, as read by [`given`](crate::given). The actor adds partitions that are being
+    /// revoked, and omits those that this member no longer owns.
     #[doc(alias = "Delivered")]
     Given(Offsets),
-    /// Commits the offsets after the records that have been delivered by the time that the actor handles the message.
-    /// It is used when the commit was queued behind earlier calls of the application, which may still change those
-    /// offsets.
+    /// Commits the offsets after the records that have been delivered by the time that the actor
+    /// handles the message. It is used when the commit was queued behind earlier calls of the
+    /// application, which may still change those offsets.
     #[doc(alias = "DeliveredByNow")]
     GivenByNow,
 }
 
-/// Handle -> Coordinator: commits offsets like [`Commit`], but each offset carries its topic id, so that it cannot be
-/// committed to a recreated topic.
+/// Handle -> Coordinator: commits offsets like [`Commit`], but each offset carries its topic id, so
+/// that it cannot be committed to a recreated topic.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -108,7 +110,8 @@ pub struct CommitBound {
 }
 
 impl CommitBound {
-    /// Creates the message from the offsets to commit, an optional timeout and the channel for the outcome.
+    /// Creates the message from the offsets to commit, an optional timeout and the channel for the
+    /// outcome.
     pub const fn new(
         offsets: Selection,
         timeout: Option<Duration>,
@@ -122,33 +125,36 @@ impl CommitBound {
     }
 }
 
-/// Selects the offsets that a [`CommitBound`] message commits: explicit offsets, or those after the delivered records.
+/// Selects the offsets that a [`CommitBound`] message commits: explicit offsets, or those after the
+/// delivered records.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Selection {
-    /// Commits offsets that the application passed explicitly. The commit fails if this member does not own one of the
-    /// partitions.
+    /// Commits offsets that the application passed explicitly. The commit fails if this member does
+    /// not own one of the partitions.
     Chosen(BoundOffsets),
-    /// Commits the offsets after the records that had been delivered when the application called commit. The actor adds
-    /// partitions that are being revoked, and omits those that this member no longer owns.
+    /// Commits the offsets after the records that had been delivered when the application called
+    /// commit. The actor adds partitions that are being revoked, and omits those that this member
+    /// no longer owns.
     Delivered(BoundOffsets),
-    /// Commits the offsets after the records that have been delivered by the time that the actor handles the message,
-    /// rather than by the time of the application's call.
+    /// Commits the offsets after the records that have been delivered by the time that the actor
+    /// handles the message, rather than by the time of the application's call.
     DeliveredByNow,
     /// Like `Delivered`, without the offsets that the group already has from this member.
     #[doc(hidden)]
     Changed(Changes),
 }
 
-/// Handle -> Coordinator: returns whether commits are currently held back because the member is joining or leaving the
-/// group. After a [`Close`], the member waits only briefly for a join, and then sends those commits.
+/// Handle -> Coordinator: returns whether commits are currently held back because the member is
+/// joining or leaving the group. After a [`Close`], the member waits only briefly for a join, and
+/// then sends those commits.
 #[derive(Debug, Default, Message)]
 #[rtype(result = "bool")]
 #[non_exhaustive]
 pub struct AreCommitsHeld;
 
-/// Handle -> Coordinator: the consumer now delivers through one stream per partition. Revocations must then wait for the
-/// reader, as they do for a listener, and commits carry only stored offsets.
+/// Handle -> Coordinator: the consumer now delivers through one stream per partition. Revocations
+/// must then wait for the reader, as they do for a listener, and commits carry only stored offsets.
 #[doc(hidden)]
 #[derive(Debug, Default, Message)]
 #[rtype(result = "()")]
@@ -180,19 +186,22 @@ pub struct Close {
     pub done: oneshot::Sender<()>,
 }
 
-/// Handle -> Coordinator: returns the member id and generation as of the last poll, for a transactional producer.
+/// Handle -> Coordinator: returns the member id and generation as of the last poll, for a
+/// transactional producer.
 #[derive(Debug, Message)]
 #[rtype(result = "GroupMetadata")]
 pub struct GetGroupMetadata;
 
-/// Processor -> Coordinator: the member's offsets are committed in transactions, with their topic ids where the brokers allow.
+/// Processor -> Coordinator: the member's offsets are committed in transactions, with their topic
+/// ids where the brokers allow.
 #[doc(hidden)]
 #[derive(Debug, Default, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub struct UseTransactions;
 
-/// Telemetry -> Coordinator: returns the member id. Unlike [`GetGroupMetadata`], it does not announce a transactional producer.
+/// Telemetry -> Coordinator: returns the member id. Unlike [`GetGroupMetadata`], it does not
+/// announce a transactional producer.
 #[doc(hidden)]
 #[derive(Debug, Default, Message)]
 #[rtype(result = "Arc<str>")]
@@ -204,28 +213,29 @@ pub struct GetMemberId;
 #[rtype(result = "GroupCounts")]
 pub struct GetGroupCounts;
 
-/// Coordinator -> reader: a rebalance event. The current or next poll handles it before delivering any record, and then
-/// sends [`Confirm`].
+/// Coordinator -> reader: a rebalance event. The current or next poll handles it before delivering
+/// any record, and then sends [`Confirm`].
 #[derive(Debug)]
 pub struct Rebalance {
     /// The id that the reader sends back in `Confirm` after it has handled the event.
     pub id: EventId,
     /// The rebalance event that the reader must handle.
     pub event: RebalanceEvent,
-    /// The shared state of each partition that the event revokes or reports as lost, from which the reader can read the
-    /// partition's delivered offsets. Empty for other events.
+    /// The shared state of each partition that the event revokes or reports as lost, from which the
+    /// reader can read the partition's delivered offsets. Empty for other events.
     #[doc(alias = "revoked")]
     pub going: Vec<Arc<PartitionState>>,
 }
 
-/// Coordinator -> facade: a group error that the next `poll` returns once. Fatal errors, which every poll returns,
-/// reach the reader through [`LastingFailure`](crate::LastingFailure) instead.
+/// Coordinator -> facade: a group error that the next `poll` returns once. Fatal errors, which
+/// every poll returns, reach the reader through [`LastingFailure`](crate::LastingFailure) instead.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct GroupFailed(pub GroupError);
 
-/// Handle -> Coordinator: like [`SubscribeNamed`], but a consumer without a subscription first runs the future. Its commits have no
-/// member id, so the coordinator accepts them only while the group is empty.
+/// Handle -> Coordinator: like [`SubscribeNamed`], but a consumer without a subscription first runs
+/// the future. Its commits have no member id, so the coordinator accepts them only while the group
+/// is empty.
 #[doc(hidden)]
 #[derive(Message)]
 #[rtype(result = "Result<(), GroupError>")]
@@ -234,8 +244,8 @@ pub struct SubscribeAfter(
     pub SubscribeNamed,
 );
 
-/// Handle -> Coordinator: lists the partitions that have an offset. Unlike [`FetchCommitted`], it does not wait for an open
-/// transaction, whose partitions are listed with `None`.
+/// Handle -> Coordinator: lists the partitions that have an offset. Unlike [`FetchCommitted`], it
+/// does not wait for an open transaction, whose partitions are listed with `None`.
 #[doc(hidden)]
 #[derive(Debug, Message)]
 #[rtype(result = "()")]

@@ -1,5 +1,5 @@
-//! The values that the coordinator actor exchanges with the application and the brokers, and the state machine's
-//! effects.
+//! The values that the coordinator actor exchanges with the application and the brokers, and the
+//! state machine's effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -47,8 +47,8 @@ pub type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 pub enum Subscription {
     /// An explicit set of topic names.
     Topics(BTreeSet<Arc<str>>),
-    /// All topics whose names match this regular expression. With `group.protocol=consumer` the broker evaluates the
-    /// expression (RE2 syntax), and otherwise the client does.
+    /// All topics whose names match this regular expression. With `group.protocol=consumer` the
+    /// broker evaluates the expression (RE2 syntax), and otherwise the client does.
     Pattern(Arc<str>),
 }
 
@@ -81,7 +81,8 @@ pub(crate) fn matcher(pattern: &Arc<str>) -> Result<Regex, GroupError> {
     })
 }
 
-/// Formats the subscription as its first five topics and the number of the others, or as its pattern.
+/// Formats the subscription as its first five topics and the number of the others, or as its
+/// pattern.
 impl fmt::Display for Subscription {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 5;
@@ -107,7 +108,8 @@ pub enum LeaveOption {
     Default,
     /// The member leaves the group on close, even if it is static.
     LeaveGroup,
-    /// The member does not leave the group on close. Its partitions are reassigned when its session times out.
+    /// The member does not leave the group on close. Its partitions are reassigned when its session
+    /// times out.
     RemainInGroup,
 }
 
@@ -127,9 +129,9 @@ pub struct GroupMetadata {
 /// A step of a rebalance. Events arrive in order, and the reader confirms each.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RebalanceEvent {
-    /// An internal event with which the coordinator actor waits for the application's next poll; the rebalance listener
-    /// does not see it. That poll marks the records delivered so far as processed, so that the automatic commit before
-    /// a revocation includes them.
+    /// An internal event with which the coordinator actor waits for the application's next poll;
+    /// the rebalance listener does not see it. That poll marks the records delivered so far as
+    /// processed, so that the automatic commit before a revocation includes them.
     Checkpoint,
     /// These partitions were revoked. Their offsets can still be committed.
     Revoked(Vec<TopicPartition>),
@@ -201,7 +203,8 @@ pub(crate) type TopicIds = BTreeMap<Arc<str>, Uuid>;
 pub(crate) enum Connection {
     /// The connection that carries the requests to the coordinator, in order.
     Main,
-    /// A second connection, which carries heartbeats and commits while JoinGroup or SyncGroup blocks the main connection.
+    /// A second connection, which carries heartbeats and commits while JoinGroup or SyncGroup
+    /// blocks the main connection.
     Spare,
 }
 
@@ -250,7 +253,8 @@ pub(crate) struct ConsumerHeartbeat {
     pub(crate) regex: Option<Arc<str>>,
     pub(crate) assignor: Option<Arc<str>>,
     pub(crate) owned: Option<Vec<(Uuid, Vec<i32>)>>,
-    /// Whether this heartbeat carries all fields, including the rack, rather than only the fields that changed.
+    /// Whether this heartbeat carries all fields, including the rack, rather than only the fields
+    /// that changed.
     pub(crate) is_full: bool,
 }
 
@@ -315,7 +319,8 @@ pub(crate) enum Phase {
     Stable,
 }
 
-/// A member of a [`Description`]. Its encoded subscription and assignment are valid only in a stable group.
+/// A member of a [`Description`]. Its encoded subscription and assignment are valid only in a
+/// stable group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DescribedMember {
     /// Whether the member has this consumer's `group.instance.id`.
@@ -358,8 +363,8 @@ pub(crate) struct ConsumerHeartbeatResponse {
 /// An action that the state machine requires of its caller.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// The shell must send this request with the timeout `limit`, and pass the response or failure to the machine's
-    /// `handle_response` with this `id`.
+    /// The shell must send this request with the timeout `limit`, and pass the response or failure
+    /// to the machine's `handle_response` with this `id`.
     SendRequest {
         id: RequestId,
         peer: Peer,
@@ -367,54 +372,63 @@ pub(crate) enum Effect {
         request: Request,
         limit: Duration,
     },
-    /// The shell must close the connections to the former coordinator, and fail the requests in flight on them.
+    /// The shell must close the connections to the former coordinator, and fail the requests in
+    /// flight on them.
     Disconnect,
-    /// The shell must run this job off the actors' thread, and pass its result to the machine's `computed`.
+    /// The shell must run this job off the actors' thread, and pass its result to the machine's
+    /// `computed`.
     Compute(JobId, Job),
-    /// The shell sends the buffer this complete new assignment. New partitions start at their committed offsets.
+    /// The shell sends the buffer this complete new assignment. New partitions start at their
+    /// committed offsets.
     Assign(Vec<TopicPartition>),
-    /// The shell sends the reader this rebalance event, which the reader must confirm after handling it.
+    /// The shell sends the reader this rebalance event, which the reader must confirm after
+    /// handling it.
     Event(EventId, RebalanceEvent),
     /// The shell sends the metadata actor the topics whose metadata the group needs.
     Watch(WatchTopics),
-    /// The shell must read the offsets that are ready for an automatic commit, for these partitions or for all assigned
-    /// partitions if `None`, and pass them to the machine's `collected`.
+    /// The shell must read the offsets that are ready for an automatic commit, for these partitions
+    /// or for all assigned partitions if `None`, and pass them to the machine's `collected`.
     Collect(Option<Vec<TopicPartition>>),
-    /// The shell must check whether these revoked partitions have records that were delivered but not committed, and
-    /// pass the result to the machine's `inspected`.
+    /// The shell must check whether these revoked partitions have records that were delivered but
+    /// not committed, and pass the result to the machine's `inspected`.
     Inspect(Vec<TopicPartition>),
-    /// The shell must choose which of these offsets, which a renewal has looked up, are committed again, and pass them to the
-    /// machine's `write_back`.
+    /// The shell must choose which of these offsets, which a renewal has looked up, are committed
+    /// again, and pass them to the machine's `write_back`.
     LookedUp(Vec<(TopicPartition, GroupOffset)>),
-    /// The group coordinator has accepted the commit of these offsets, so the shell records them as committed.
+    /// The group coordinator has accepted the commit of these offsets, so the shell records them as
+    /// committed.
     Acknowledged(BoundOffsets),
-    /// The shell requests a metadata refresh, because the coordinator does not know this partition, whose topic may
-    /// have been deleted or recreated.
+    /// The shell requests a metadata refresh, because the coordinator does not know this partition,
+    /// whose topic may have been deleted or recreated.
     RefreshMetadata(TopicPartition),
-    /// The topic of these revoked partitions was deleted, so no commit must report their records as uncommitted.
+    /// The topic of these revoked partitions was deleted, so no commit must report their records as
+    /// uncommitted.
     Abandon(Vec<TopicPartition>),
     /// The revocation of these partitions is ending, so the shell must reject new commits for them.
     Release(Vec<TopicPartition>),
     /// The shell returns this outcome to the application call that started the commit.
     Committed(CallId, CommitOutcome),
-    /// The periodic automatic commit has ended, so the shell lets later commits omit the offsets that it has stored.
+    /// The periodic automatic commit has ended, so the shell lets later commits omit the offsets
+    /// that it has stored.
     AutoCommitted(CommitOutcome),
-    /// The shell returns these committed offsets, or the error, to the application call that requested them.
+    /// The shell returns these committed offsets, or the error, to the application call that
+    /// requested them.
     Fetched(
         CallId,
         Result<BTreeMap<TopicPartition, Option<OffsetAndMetadata>>, GroupError>,
     ),
-    /// The shell sends the buffer the committed offsets that the buffer requested as starting positions.
+    /// The shell sends the buffer the committed offsets that the buffer requested as starting
+    /// positions.
     Positions(Vec<(PartitionId, FetchEpoch, Option<CommittedOffset>)>),
     /// The shell reports to the buffer that this partition's committed offset could not be fetched.
     NoPosition(TopicPartition, ErrorCode),
     /// An error that a single `poll` returns.
     ReportOnce(GroupError),
-    /// A failure that is still being retried. The next `poll` returns this error once, unless a `Withdraw` effect
-    /// cancels it first.
+    /// A failure that is still being retried. The next `poll` returns this error once, unless a
+    /// `Withdraw` effect cancels it first.
     Report(GroupError),
-    /// Cancels the error of the last `Report` effect if no poll has returned it yet, because the failure has ended or
-    /// no longer matters.
+    /// Cancels the error of the last `Report` effect if no poll has returned it yet, because the
+    /// failure has ended or no longer matters.
     Withdraw,
     /// A fatal error, which every `poll` returns until a `Recovered` effect clears it.
     Fail(GroupError),

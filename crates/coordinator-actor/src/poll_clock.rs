@@ -1,5 +1,5 @@
-//! Shares two times between the reader and the coordinator actor, in atomics instead of messages. The reader writes that of
-//! the last poll, and the actor writes the end of the member's session.
+//! Shares two times between the reader and the coordinator actor, in atomics instead of messages.
+//! The reader writes that of the last poll, and the actor writes the end of the member's session.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,8 +10,8 @@ use crate::model::LastPoll;
 /// The bit of the stored poll time that is set during a poll.
 const POLLING_BIT: u64 = 1;
 
-/// The time of the last poll, for enforcing `max.poll.interval.ms`. The reader and the coordinator actor share it.
-/// Cheap to clone.
+/// The time of the last poll, for enforcing `max.poll.interval.ms`. The reader and the coordinator
+/// actor share it. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct PollClock(Arc<Inner>);
 
@@ -19,8 +19,8 @@ pub struct PollClock(Arc<Inner>);
 struct Inner {
     /// The instant from which the stored poll time is measured.
     start: Instant,
-    /// Nanoseconds since `start`, shifted left by one. The lowest bit is set during a poll, and the time is then that
-    /// poll's deadline.
+    /// Nanoseconds since `start`, shifted left by one. The lowest bit is set during a poll, and the
+    /// time is then that poll's deadline.
     word: AtomicU64,
     /// Nanoseconds from `start` until the session ends, unless the coordinator renews it.
     session_end: AtomicU64,
@@ -36,8 +36,9 @@ impl PollClock {
         }))
     }
 
-    /// Records the start of a poll, which lasts until the returned guard is dropped. If the application hangs and stops
-    /// driving the future, the poll counts as having ended at `deadline`.
+    /// Records the start of a poll, which lasts until the returned guard is dropped. If the
+    /// application hangs and stops driving the future, the poll counts as having ended at
+    /// `deadline`.
     pub fn enter(&self, now: Instant, deadline: Instant) -> Polling {
         let polling = Polling {
             clock: self.clone(),
@@ -48,9 +49,9 @@ impl PollClock {
         polling
     }
 
-    /// Records that the current poll is about to call the rebalance listener. During a poll, `max.poll.interval.ms`
-    /// normally counts from the poll's deadline. If that deadline has passed, it counts from `now` instead, so that the
-    /// listener gets the whole interval.
+    /// Records that the current poll is about to call the rebalance listener. During a poll,
+    /// `max.poll.interval.ms` normally counts from the poll's deadline. If that deadline has
+    /// passed, it counts from `now` instead, so that the listener gets the whole interval.
     pub fn calls(&self, now: Instant) {
         if matches!(self.last(), LastPoll::Until(until) if until < now) {
             self.set(now, true);
@@ -67,7 +68,8 @@ impl PollClock {
         }
     }
 
-    /// Whether the group may have removed the member by `now`, because no response has shown a renewal of its session.
+    /// Whether the group may have removed the member by `now`, because no response has shown a
+    /// renewal of its session.
     #[doc(hidden)]
     #[inline]
     pub fn has_session_ended(&self, now: Instant) -> bool {
@@ -75,11 +77,13 @@ impl PollClock {
         end < u64::MAX && end <= self.nanos(now)
     }
 
-    /// `None` stands for a consumer without a session. Returns whether a poll may be waiting for this change.
+    /// `None` stands for a consumer without a session. Returns whether a poll may be waiting for
+    /// this change.
     pub(crate) fn set_session_end(&self, end: Option<Instant>) -> bool {
         let new = end.map_or(u64::MAX, |end| self.nanos(end));
         let old = self.0.session_end.swap(new, Ordering::SeqCst);
-        // The clock is read after the swap, so it is not behind that of a poll which has seen the old value.
+        // The clock is read after the swap, so it is not behind that of a poll which has seen the
+        // old value.
         old < new && old <= self.nanos(actor_kit::now())
     }
 
@@ -108,14 +112,14 @@ pub struct Polling {
 }
 
 impl Polling {
-    /// Records that the poll is about to wait. If the poll is cancelled during the wait, this guard reads the clock to
-    /// get the poll's end time.
+    /// Records that the poll is about to wait. If the poll is cancelled during the wait, this guard
+    /// reads the clock to get the poll's end time.
     pub const fn waits(&mut self) {
         self.waits = true;
     }
 
-    /// Records that the poll has resumed at `now` after waiting. Unless the poll waits again, `now` is also recorded as
-    /// its end time, which saves reading the clock when it returns.
+    /// Records that the poll has resumed at `now` after waiting. Unless the poll waits again, `now`
+    /// is also recorded as its end time, which saves reading the clock when it returns.
     #[doc(alias = "resumed")]
     pub const fn goes_on(&mut self, now: Instant) {
         self.at = now;
@@ -125,8 +129,9 @@ impl Polling {
 
 impl Drop for Polling {
     fn drop(&mut self) {
-        // Reading the clock in every poll would be costly, so the end time is normally the time that the poll last
-        // supplied. The clock is read only if the poll was cancelled while it waited.
+        // Reading the clock in every poll would be costly, so the end time is normally the time
+        // that the poll last supplied. The clock is read only if the poll was cancelled while it
+        // waited.
         let end = if self.waits {
             actor_kit::now()
         } else {
@@ -149,8 +154,8 @@ mod tests {
         let end = later + Duration::from_secs(7);
         let mut polling = clock.enter(later, end);
         assert_eq!(clock.last(), LastPoll::Until(end));
-        // A listener call before the poll's deadline leaves the recorded deadline unchanged. A call after the deadline
-        // moves the deadline to the time of that call.
+        // A listener call before the poll's deadline leaves the recorded deadline unchanged. A call
+        // after the deadline moves the deadline to the time of that call.
         clock.calls(later);
         assert_eq!(clock.last(), LastPoll::Until(end));
         let called = end + Duration::from_secs(1);

@@ -1,34 +1,38 @@
-//! Decides when the offsets of owned partitions are committed again, so that they do not expire. It has no clock and does no I/O.
+//! Decides when the offsets of owned partitions are committed again, so that they do not expire. It
+//! has no clock and does no I/O.
 //!
-//! Under KIP-848, and in a group without members, the broker counts an offset's retention, which can be one minute, from its last
-//! commit. It deletes an older offset as soon as the group is empty or has dropped the topic. No timer of a process can guard that
-//! alone, because the process may end first. An offset that is not recent is therefore due with each commit of all partitions. A
-//! member with many partitions postpones that for the [`omission_period`], or until it leaves. The processor commits only what has
-//! changed, so it has rounds of renewal: at each assignment, periodically, and on request.
+//! Under KIP-848, and in a group without members, the broker counts an offset's retention, which
+//! can be one minute, from its last commit. It deletes an older offset as soon as the group is
+//! empty or has dropped the topic. No timer of a process can guard that alone, because the process
+//! may end first. An offset that is not recent is therefore due with each commit of all partitions.
+//! A member with many partitions postpones that for the [`omission_period`], or until it leaves.
+//! The processor commits only what has changed, so it has rounds of renewal: at each assignment,
+//! periodically, and on request.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-/// An offset that was committed this recently needs no renewal, so a busy partition costs none, and frequent commits do not each
-/// carry all partitions.
+/// An offset that was committed this recently needs no renewal, so a busy partition costs none, and
+/// frequent commits do not each carry all partitions.
 const RECENT: Duration = Duration::from_secs(1);
 
-/// The longest time for which a renewal delays a commit's result or a close, and after which a lookup's response is too old to write
-/// back.
+/// The longest time for which a renewal delays a commit's result or a close, and after which a
+/// lookup's response is too old to write back.
 pub(crate) const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Each partition lengthens the omission period by this much, so that a member renews 100 offsets per second until the period
-/// reaches its limit.
+/// Each partition lengthens the omission period by this much, so that a member renews 100 offsets
+/// per second until the period reaches its limit.
 const OMISSION_PER_PARTITION: Duration = Duration::from_millis(10);
 
 /// A third of the shortest retention, so that an offset outlasts one failed renewal.
 const LONGEST_OMISSION: Duration = Duration::from_secs(20);
 
-/// How long the commits of a member with this many partitions omit an unchanged offset after its commit began.
+/// How long the commits of a member with this many partitions omit an unchanged offset after its
+/// commit began.
 pub(crate) fn omission_period(partitions: usize) -> Duration {
     let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
     (OMISSION_PER_PARTITION * partitions).clamp(RECENT, LONGEST_OMISSION)
@@ -42,8 +46,8 @@ pub enum RenewalKind {
     Commit,
     /// A transaction under KIP-848, which costs more.
     Transaction,
-    /// A transaction in a classic group. The group needs it only if it drops a topic, because it otherwise counts the retention from
-    /// when it became empty (KIP-211).
+    /// A transaction in a classic group. The group needs it only if it drops a topic, because it
+    /// otherwise counts the retention from when it became empty (KIP-211).
     ClassicTransaction,
 }
 
@@ -88,7 +92,8 @@ impl RenewalSchedule {
         self.committed_at.contains_key(partition)
     }
 
-    /// Whether the partition's offset has been committed since shortly before `time`, so that it needs no renewal.
+    /// Whether the partition's offset has been committed since shortly before `time`, so that it
+    /// needs no renewal.
     pub fn is_recent(&self, partition: &TopicPartition, time: impl Into<Instant>) -> bool {
         self.recent_until(partition) > Some(time.into())
     }
@@ -112,7 +117,8 @@ impl RenewalSchedule {
         takeovers != self.takeovers || self.due.is_some_and(|due| due <= now.into())
     }
 
-    /// Begins a round if one is due, and returns those of the `owned` partitions whose offsets the caller must renew now.
+    /// Begins a round if one is due, and returns those of the `owned` partitions whose offsets the
+    /// caller must renew now.
     pub fn take_due<'a>(
         &mut self,
         kind: RenewalKind,

@@ -17,18 +17,20 @@ const MAX_NAMED_PARTITIONS: usize = 16;
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct GroupReport {
-    /// The current member id and generation, which can be newer than those that the application saw at its last poll.
+    /// The current member id and generation, which can be newer than those that the application saw
+    /// at its last poll.
     pub member: GroupMetadata,
     /// The coordinator's node id.
     pub coordinator: Option<i32>,
     /// Whether a rebalance is in progress.
     pub is_rebalancing: bool,
-    /// What the latest rebalance is still waiting for, and how long it has lasted. `None` while it only waits for the application's
-    /// next poll.
+    /// What the latest rebalance is still waiting for, and how long it has lasted. `None` while it
+    /// only waits for the application's next poll.
     pub rebalance_wait: Option<(RebalanceWait, Duration)>,
     /// The error that ended the membership.
     pub fatal: Option<GroupError>,
-    /// If joins, heartbeats or offset lookups are failing: the latest error, and how long they have been failing.
+    /// If joins, heartbeats or offset lookups are failing: the latest error, and how long they have
+    /// been failing.
     pub failure: Option<(WireError, Duration)>,
     /// If commits are failing: the latest error, and how long they have been failing.
     pub commit_failure: Option<(WireError, Duration)>,
@@ -50,20 +52,22 @@ pub enum RebalanceWait {
     Takeover,
 }
 
-/// A snapshot of the member's group session: whether the member was removed, and how long ago the session was last
-/// renewed. A caller uses it to judge whether other members may own the partitions by now. Unlike a [`RebalanceEvent`],
-/// it is not delayed by listener calls that are still running.
+/// A snapshot of the member's group session: whether the member was removed, and how long ago the
+/// session was last renewed. A caller uses it to judge whether other members may own the partitions
+/// by now. Unlike a [`RebalanceEvent`], it is not delayed by listener calls that are still running.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 #[doc(alias = "SessionStatus")]
 pub struct Standing {
     /// The member was removed from the group, and has received no assignment since.
     pub is_removed: bool,
-    /// The listener is being called for partitions that were lost only because their topic was deleted.
+    /// The listener is being called for partitions that were lost only because their topic was
+    /// deleted.
     pub is_losing_deleted_topic: bool,
     /// The time since the coordinator last renewed the session; zero before the first join.
     pub unconfirmed_for: Duration,
-    /// How long a session lasts without a renewal. Under KIP-848 it is estimated from the heartbeat interval.
+    /// How long a session lasts without a renewal. Under KIP-848 it is estimated from the heartbeat
+    /// interval.
     pub session_timeout: Duration,
 }
 

@@ -29,9 +29,9 @@ pub struct GroupCounts {
     pub syncs: Timing,
     /// The count and latency of OffsetCommit responses.
     pub commits: Timing,
-    /// The count and duration of successful rebalances. A classic rebalance lasts from the first JoinGroup request to
-    /// the SyncGroup response. Under KIP-848 it lasts from when the member starts to apply a new target assignment
-    /// until the application has handled the change.
+    /// The count and duration of successful rebalances. A classic rebalance lasts from the first
+    /// JoinGroup request to the SyncGroup response. Under KIP-848 it lasts from when the member
+    /// starts to apply a new target assignment until the application has handled the change.
     pub rebalances: Timing,
     /// The total duration of all successful rebalances.
     pub rebalance_time: Duration,
@@ -155,8 +155,8 @@ impl GroupStats {
         }
     }
 
-    /// Counts a failed rebalance attempt. The next attempt belongs to the same rebalance, so the rebalance's duration
-    /// keeps being measured.
+    /// Counts a failed rebalance attempt. The next attempt belongs to the same rebalance, so the
+    /// rebalance's duration keeps being measured.
     pub(crate) fn rebalance_fails(&mut self, now: Instant) {
         self.failed_rebalances += 1;
         self.recent_failed_rebalances.record(now, 1.0);

@@ -43,8 +43,8 @@ pub struct TopicMetadata {
     pub topic: Arc<Topic>,
     /// The leaders, by partition index.
     pub partitions: Vec<PartitionLeader>,
-    /// The replicas of each partition. Rack-aware assignors combine them with [`racks`](ClusterSnapshot::racks)
-    /// (KIP-881).
+    /// The replicas of each partition. Rack-aware assignors combine them with
+    /// [`racks`](ClusterSnapshot::racks) (KIP-881).
     pub replicas: Arc<Replicas>,
     /// Whether the topic is internal to Kafka, such as `__consumer_offsets`.
     pub internal: bool,
@@ -76,7 +76,8 @@ pub struct Replicas {
 }
 
 impl Replicas {
-    /// A partition's replicas, with the preferred leader first; empty if the partition does not exist.
+    /// A partition's replicas, with the preferred leader first; empty if the partition does not
+    /// exist.
     pub fn of(&self, partition: i32) -> &[NodeId] {
         let find = || {
             let index = usize::try_from(partition).ok()?;
@@ -116,10 +117,12 @@ pub struct ClusterSnapshot {
     pub brokers: BTreeMap<NodeId, Address>,
     /// The `broker.rack` of each broker that has one.
     pub racks: BTreeMap<NodeId, Arc<str>>,
-    /// The topics by name. If a topic was recreated under the same name, this holds the newer one (KIP-516).
+    /// The topics by name. If a topic was recreated under the same name, this holds the newer one
+    /// (KIP-516).
     pub topics: BTreeMap<Arc<str>, TopicMetadata>,
-    /// The watched topics that metadata responses did not return, with their error codes. A known topic stays in
-    /// `topics` for a few more seconds, so that a broker with stale metadata does not make it disappear.
+    /// The watched topics that metadata responses did not return, with their error codes. A known
+    /// topic stays in `topics` for a few more seconds, so that a broker with stale metadata does
+    /// not make it disappear.
     pub missing: BTreeMap<Arc<str>, ErrorCode>,
 }
 

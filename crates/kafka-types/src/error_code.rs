@@ -1,7 +1,7 @@
 /// An error code as brokers send it.
 ///
-/// Names and retriability follow the `Errors` table of Apache Kafka 4.4.0. A code is retriable if the same request may
-/// succeed later, possibly after a metadata refresh or at another broker.
+/// Names and retriability follow the `Errors` table of Apache Kafka 4.4.0. A code is retriable if
+/// the same request may succeed later, possibly after a metadata refresh or at another broker.
 ///
 /// ```
 /// use kafka_types::ErrorCode;

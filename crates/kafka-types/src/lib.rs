@@ -1,4 +1,5 @@
-//! The values that the crates of the Kafka consumer share: partitions, brokers, error codes and cluster metadata. Performs no I/O.
+//! The values that the crates of the Kafka consumer share: partitions, brokers, error codes and
+//! cluster metadata. Performs no I/O.
 
 mod cluster;
 mod error_code;

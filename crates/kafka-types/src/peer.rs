@@ -3,11 +3,11 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// A broker's host and port, from `bootstrap.servers` or a metadata response. The host is resolved at every connection
-/// attempt, never in advance.
+/// A broker's host and port, from `bootstrap.servers` or a metadata response. The host is resolved
+/// at every connection attempt, never in advance.
 ///
-/// Parsing accepts what the Java client accepts: surrounding whitespace, a scheme prefix, and an IPv6 address in
-/// brackets.
+/// Parsing accepts what the Java client accepts: surrounding whitespace, a scheme prefix, and an
+/// IPv6 address in brackets.
 ///
 /// ```
 /// use kafka_types::Address;
@@ -42,8 +42,9 @@ impl Address {
         self.port
     }
 
-    /// Parses a list such as `bootstrap.servers`. Returns the valid addresses, in order and without duplicates, and an
-    /// error for each invalid entry. The caller can thus warn about a bad entry, and fail only if no entry is valid.
+    /// Parses a list such as `bootstrap.servers`. Returns the valid addresses, in order and without
+    /// duplicates, and an error for each invalid entry. The caller can thus warn about a bad entry,
+    /// and fail only if no entry is valid.
     pub fn parse_list(list: &str) -> (Vec<Self>, Vec<AddressError>) {
         let mut good = Vec::new();
         let mut bad = Vec::new();
@@ -124,7 +125,8 @@ pub struct AddressError {
     reason: &'static str,
 }
 
-/// The broker at the other end of a connection. It is used to connect, and to name the broker in errors.
+/// The broker at the other end of a connection. It is used to connect, and to name the broker in
+/// errors.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Peer {
     /// The node id; `None` for a bootstrap address, whose id is not yet known.

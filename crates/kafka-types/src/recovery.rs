@@ -1,7 +1,9 @@
-//! The rule for which error codes the client retries, and for how long. It applies to every request.
+//! The rule for which error codes the client retries, and for how long. It applies to every
+//! request.
 //!
-//! Kafka's flag for retriable errors is not enough, because hosted services use other codes for trouble that passes. A
-//! request first handles the codes that have a special meaning for it, such as REBALANCE_IN_PROGRESS.
+//! Kafka's flag for retriable errors is not enough, because hosted services use other codes for
+//! trouble that passes. A request first handles the codes that have a special meaning for it, such
+//! as REBALANCE_IN_PROGRESS.
 
 use std::time::{Duration, Instant};
 
@@ -12,8 +14,8 @@ use crate::ErrorCode;
 pub enum Recovery {
     /// The trouble is the cluster's. The request is retried, and the error never stops a processor.
     Transient,
-    /// The cause may pass, or it may need an operator. The request is retried, and the error becomes final if it lasts for
-    /// `default.api.timeout.ms`.
+    /// The cause may pass, or it may need an operator. The request is retried, and the error
+    /// becomes final if it lasts for `default.api.timeout.ms`.
     Ambiguous,
     /// Only a change of the request, the configuration or the cluster helps.
     Final,
@@ -25,7 +27,8 @@ impl ErrorCode {
     pub const fn recovery(self) -> Recovery {
         match self {
             _ if self.is_retriable() => Recovery::Transient,
-            // Event Hubs returns the first for an internal failure, and Redpanda the second for a full disk.
+            // Event Hubs returns the first for an internal failure, and Redpanda the second for a
+            // full disk.
             Self::UNKNOWN_SERVER_ERROR | Self::BROKER_NOT_AVAILABLE => Recovery::Transient,
             // Event Hubs throttles with this code, whereas a gateway can mean it permanently.
             Self::POLICY_VIOLATION => Recovery::Ambiguous,
@@ -46,7 +49,8 @@ impl ErrorCode {
         matches!(self.recovery(), Recovery::Ambiguous)
     }
 
-    /// Whether the code is retried although the protocol defines no meaning for it, so the request may have had any effect.
+    /// Whether the code is retried although the protocol defines no meaning for it, so the request
+    /// may have had any effect.
     pub const fn is_unexplained(self) -> bool {
         self.is_retried() && !self.is_retriable()
     }
@@ -60,8 +64,8 @@ pub struct Recurrence {
 }
 
 impl Recurrence {
-    /// Records an occurrence, and returns whether the error has lasted for `limit`. After a gap of that length it counts as a
-    /// new error, because nothing shows that it has lasted meanwhile.
+    /// Records an occurrence, and returns whether the error has lasted for `limit`. After a gap of
+    /// that length it counts as a new error, because nothing shows that it has lasted meanwhile.
     pub fn has_lasted(&mut self, now: Instant, limit: Duration) -> bool {
         /// Backoffs can be longer than a short limit.
         const SHORTEST_GAP: Duration = Duration::from_secs(30);

@@ -20,7 +20,8 @@ pub struct TopicPartition {
 }
 
 impl TopicPartition {
-    /// Names partition `partition` of `topic`. Pass an `Arc<str>` to share one name between partitions.
+    /// Names partition `partition` of `topic`. Pass an `Arc<str>` to share one name between
+    /// partitions.
     pub fn new(topic: impl Into<Arc<str>>, partition: i32) -> Self {
         Self {
             topic: topic.into(),

@@ -1,12 +1,13 @@
-//! Catches panics in the application's connectors, token sources and SASL providers, so that a panic fails one
-//! connection and does not end an actor.
+//! Catches panics in the application's connectors, token sources and SASL providers, so that a
+//! panic fails one connection and does not end an actor.
 
 use std::any::Any;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::Poll;
 
-/// Runs the future that `begin` returns. A panic in either becomes an error with the panic's message.
+/// Runs the future that `begin` returns. A panic in either becomes an error with the panic's
+/// message.
 pub(super) async fn catch_panic<F: Future + Unpin>(
     begin: impl FnOnce() -> F,
 ) -> Result<F::Output, String> {

@@ -60,17 +60,19 @@ pub type ConnectFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + '
 /// }
 /// ```
 pub trait Connect: Send + Sync {
-    /// Connects to a configured or advertised address. Resolve the name on every call, since brokers move.
+    /// Connects to a configured or advertised address. Resolve the name on every call, since
+    /// brokers move.
     ///
     /// # Errors
     /// The cause, with a message that says what to check. A panic is treated as an error.
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a>;
 
-    /// Like [`connect`](Self::connect), for a stream that a [`FrameReader`](super::frame::FrameReader) reads directly. A large
-    /// read of such a stream may wait until its buffer can be filled, which saves wake-ups.
+    /// Like [`connect`](Self::connect), for a stream that a
+    /// [`FrameReader`](super::frame::FrameReader) reads directly. A large read of such a stream may
+    /// wait until its buffer can be filled, which saves wake-ups.
     ///
-    /// A wrapper may forward this method only if its large reads request no more bytes than are certain to arrive.
-    /// The default is always correct.
+    /// A wrapper may forward this method only if its large reads request no more bytes than are
+    /// certain to arrive. The default is always correct.
     ///
     /// # Errors
     ///
@@ -79,7 +81,8 @@ pub trait Connect: Send + Sync {
         self.connect(host, port)
     }
 
-    /// The history of connection attempts. A consumer wraps its connector in [`Adaptive`], which provides one.
+    /// The history of connection attempts. A consumer wraps its connector in [`Adaptive`], which
+    /// provides one.
     fn setup_history(&self) -> Option<&SetupHistory> {
         None
     }
@@ -89,15 +92,18 @@ pub trait Connect: Send + Sync {
         None
     }
 
-    /// The SASL mechanism that authenticates each new connection if there are no [`credentials`](Self::credentials).
+    /// The SASL mechanism that authenticates each new connection if there are no
+    /// [`credentials`](Self::credentials).
     fn sasl_provider(&self) -> Option<&Arc<dyn Provider>> {
         None
     }
 
-    /// For diagnostics: called on the outermost connector after ApiVersions has succeeded, before authentication.
+    /// For diagnostics: called on the outermost connector after ApiVersions has succeeded, before
+    /// authentication.
     fn negotiated(&self, _versions: &ApiVersionsMap) {}
 
-    /// Called on the outermost connector for each new stream. A consumer wraps its connector in one that returns a meter.
+    /// Called on the outermost connector for each new stream. A consumer wraps its connector in one
+    /// that returns a meter.
     #[doc(hidden)]
     fn meter(&self, _peer: &Peer) -> Option<Arc<dyn Meter>> {
         None

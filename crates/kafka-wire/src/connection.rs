@@ -18,7 +18,8 @@ pub type Reader = FrameReader<ReadHalf<Stream>>;
 /// The writing half of a connection.
 pub type Writer = FrameWriter<WriteHalf<Stream>>;
 
-/// A connection that has completed ApiVersions and any authentication. It closes when both halves are dropped.
+/// A connection that has completed ApiVersions and any authentication. It closes when both halves
+/// are dropped.
 pub struct Connection {
     /// Reads responses.
     pub reader: Reader,
@@ -28,24 +29,25 @@ pub struct Connection {
     pub versions: ApiVersionsMap,
     /// The correlation id for the next request. The connection setup used the lower ones.
     pub next_correlation_id: i32,
-    /// The authenticator of this connection, if the connector has [credentials](Connect::credentials) or a SASL
-    /// provider.
+    /// The authenticator of this connection, if the connector has
+    /// [credentials](Connect::credentials) or a SASL provider.
     pub authenticator: Option<Authenticator>,
-    /// The time after which the connection must re-authenticate before its next request (KIP-368); `None` if the
-    /// session does not expire.
+    /// The time after which the connection must re-authenticate before its next request (KIP-368);
+    /// `None` if the session does not expire.
     pub authenticate_at: Option<Instant>,
 }
 
 impl Connection {
-    /// Connects, exchanges ApiVersions and authenticates if the connector has credentials. `max_len` is the longest response
-    /// accepted, in bytes.
+    /// Connects, exchanges ApiVersions and authenticates if the connector has credentials.
+    /// `max_len` is the longest response accepted, in bytes.
     ///
-    /// `limit` is the timeout for all of this. If the connector has a [`SetupHistory`], its growing timeout applies instead.
+    /// `limit` is the timeout for all of this. If the connector has a [`SetupHistory`], its growing
+    /// timeout applies instead.
     ///
     /// # Errors
     ///
-    /// [`Connect`](WireError::Connect), [`Timeout`](WireError::Timeout), or the error of version negotiation or
-    /// authentication.
+    /// [`Connect`](WireError::Connect), [`Timeout`](WireError::Timeout), or the error of version
+    /// negotiation or authentication.
     pub async fn open(
         connector: &dyn Connect,
         peer: Peer,

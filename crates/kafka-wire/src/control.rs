@@ -1,5 +1,5 @@
-//! A client for all requests except fetches. It has its own connection, because a request queued after a long poll
-//! would have to wait for it.
+//! A client for all requests except fetches. It has its own connection, because a request queued
+//! after a long poll would have to wait for it.
 
 mod coordinator;
 mod offset_commit;
@@ -33,24 +33,26 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-/// The default limit on the size of a [`ControlClient`]'s responses, in bytes. The metadata of a million partitions
-/// with three replicas takes 42 MB.
+/// The default limit on the size of a [`ControlClient`]'s responses, in bytes. The metadata of a
+/// million partitions with three replicas takes 42 MB.
 pub const MAX_RESPONSE_BYTES: usize = 100 * 1024 * 1024;
 
-/// The initial capacity of a request's buffer. A commit of some twenty partitions fits without growing it.
+/// The initial capacity of a request's buffer. A commit of some twenty partitions fits without
+/// growing it.
 const USUAL_REQUEST_BYTES: usize = 512;
 
-/// Sends requests to one broker. Cheap to clone; the connection closes when the last clone is dropped.
+/// Sends requests to one broker. Cheap to clone; the connection closes when the last clone is
+/// dropped.
 ///
-/// Requests are sent in call order, and responses arrive in the same order. If a call's future is dropped, its request
-/// is still sent in full and its response is discarded. The task that owns the connection validates and decodes the
-/// responses.
+/// Requests are sent in call order, and responses arrive in the same order. If a call's future is
+/// dropped, its request is still sent in full and its response is discarded. The task that owns the
+/// connection validates and decodes the responses.
 ///
-/// The first failure, such as a disconnect, a timeout or a malformed response, ends the connection. All pending and
-/// later calls return that error, and the owner must create a new client.
+/// The first failure, such as a disconnect, a timeout or a malformed response, ends the connection.
+/// All pending and later calls return that error, and the owner must create a new client.
 ///
-/// The caller must honour a response's `throttle_time_ms`: the broker processes no request on this connection until
-/// that time has passed (KIP-219).
+/// The caller must honour a response's `throttle_time_ms`: the broker processes no request on this
+/// connection until that time has passed (KIP-219).
 #[derive(Debug, Clone)]
 pub struct ControlClient {
     calls: mpsc::UnboundedSender<task::Call>,
@@ -92,7 +94,8 @@ impl<T> Outgoing<T> {
 }
 
 impl ControlClient {
-    /// Opens a connection and starts the task that owns it. See [`Connection::open`] for `max_len` and `limit`.
+    /// Opens a connection and starts the task that owns it. See [`Connection::open`] for `max_len`
+    /// and `limit`.
     ///
     /// # Errors
     ///
@@ -135,7 +138,8 @@ impl ControlClient {
         &self.shared.versions
     }
 
-    /// The version that [`call`](Self::call) uses: the newest that both the broker and `kafka-protocol` support.
+    /// The version that [`call`](Self::call) uses: the newest that both the broker and
+    /// `kafka-protocol` support.
     ///
     /// # Errors
     ///
@@ -162,13 +166,15 @@ impl ControlClient {
             .await
     }
 
-    /// Sends a request in `version` and waits for the response. `limit` covers queueing, writing and the response. A
-    /// timeout closes the connection, because the late response would be mistaken for that of the next call.
+    /// Sends a request in `version` and waits for the response. `limit` covers queueing, writing
+    /// and the response. A timeout closes the connection, because the late response would be
+    /// mistaken for that of the next call.
     ///
     /// # Errors
     ///
-    /// [`Encode`](WireError::Encode) and [`Unguarded`](WireError::Unguarded) leave the connection usable; after any
-    /// other error it is closed. Error codes inside the response are left to the caller.
+    /// [`Encode`](WireError::Encode) and [`Unguarded`](WireError::Unguarded) leave the connection
+    /// usable; after any other error it is closed. Error codes inside the response are left to the
+    /// caller.
     pub async fn call_version<R: Request>(
         &self,
         version: i16,
@@ -186,8 +192,9 @@ impl ControlClient {
         .await
     }
 
-    /// Like [`call_version`](Self::call_version), on a connection that also carries large requests. The request is queued before
-    /// this returns, and `limit` counts only the time in which neither it nor an earlier one advances.
+    /// Like [`call_version`](Self::call_version), on a connection that also carries large requests.
+    /// The request is queued before this returns, and `limit` counts only the time in which neither
+    /// it nor an earlier one advances.
     #[doc(hidden)]
     pub fn pipeline<R: Request<Response: Send + 'static>>(
         &self,
@@ -198,7 +205,8 @@ impl ControlClient {
         self.pipeline_throttled(version, request, limit, |_| Duration::ZERO)
     }
 
-    /// Like [`pipeline`](Self::pipeline). The response's `throttle` does not count against the `limit` of later requests.
+    /// Like [`pipeline`](Self::pipeline). The response's `throttle` does not count against the
+    /// `limit` of later requests.
     #[doc(hidden)]
     pub fn pipeline_throttled<R: Request<Response: Send + 'static>>(
         &self,
@@ -231,8 +239,9 @@ impl ControlClient {
         }
     }
 
-    /// Like [`call_version`](Self::call_version), with the body that `write` appends. The response is validated as `R`'s in
-    /// `version`, and decoded as `T` in the version `layout`, which must have the same fields.
+    /// Like [`call_version`](Self::call_version), with the body that `write` appends. The response
+    /// is validated as `R`'s in `version`, and decoded as `T` in the version `layout`, which must
+    /// have the same fields.
     async fn call_with<R: Request, T: Decodable + HeaderVersion + Send + 'static>(
         &self,
         version: i16,

@@ -2,8 +2,8 @@
 
 use super::malformed::{Malformed, Problem};
 
-/// Reads an untrusted message. Every declared count and length is checked against the remaining bytes, so no read
-/// leaves the slice and no unchecked size reaches an allocation.
+/// Reads an untrusted message. Every declared count and length is checked against the remaining
+/// bytes, so no read leaves the slice and no unchecked size reaches an allocation.
 #[derive(Debug, Clone)]
 pub(super) struct Cursor<'a> {
     /// The bytes that are not read yet.
@@ -16,7 +16,8 @@ pub(super) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// In a `flexible` version, counts and lengths are compact and structures end with tagged fields (KIP-482).
+    /// In a `flexible` version, counts and lengths are compact and structures end with tagged
+    /// fields (KIP-482).
     pub(super) fn new(
         bytes: &'a [u8],
         message: &'static str,
@@ -109,7 +110,8 @@ impl<'a> Cursor<'a> {
         self.array(field).map(uuid::Uuid::from_bytes)
     }
 
-    /// Most counts and all empty lists of tagged fields take one byte, for which a call would cost more than the read.
+    /// Most counts and all empty lists of tagged fields take one byte, for which a call would cost
+    /// more than the read.
     #[inline(always)]
     pub(super) fn unsigned_varint(&mut self, field: &'static str) -> Result<u32, Malformed> {
         match self.rest.split_first() {
@@ -188,7 +190,8 @@ impl<'a> Cursor<'a> {
         self.content(position, claimed, field)
     }
 
-    /// Reads the size of a tagged field and returns a cursor over its content. `self` skips the content.
+    /// Reads the size of a tagged field and returns a cursor over its content. `self` skips the
+    /// content.
     pub(super) fn section(&mut self, field: &'static str) -> Result<Self, Malformed> {
         let position = self.position();
         let claimed = self.unsigned_varint(field)?;

@@ -8,7 +8,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A connection or request failure. Cheap to clone, because every caller waiting on a connection receives it.
+/// A connection or request failure. Cheap to clone, because every caller waiting on a connection
+/// receives it.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum WireError {
@@ -17,7 +18,8 @@ pub enum WireError {
     Connect {
         /// The broker.
         peer: Peer,
-        /// The cause, such as a DNS failure, a refused connection or `socket.connection.setup.timeout.ms`.
+        /// The cause, such as a DNS failure, a refused connection or
+        /// `socket.connection.setup.timeout.ms`.
         source: Arc<io::Error>,
     },
     /// The deadline of a call, or of opening the connection, passed. The connection was closed.
@@ -34,7 +36,8 @@ pub enum WireError {
         /// The elapsed time, including queueing and writing.
         after: Duration,
     },
-    /// The broker closed the connection between two frames, as it does when it stops or after `connections.max.idle.ms`.
+    /// The broker closed the connection between two frames, as it does when it stops or after
+    /// `connections.max.idle.ms`.
     #[error("{peer} closed the connection")]
     Closed {
         /// The broker.
@@ -134,7 +137,8 @@ pub enum WireError {
         /// The decoder's error message.
         reason: Arc<str>,
     },
-    /// The request cannot be encoded in the negotiated version. Nothing was sent; the connection remains usable.
+    /// The request cannot be encoded in the negotiated version. Nothing was sent; the connection
+    /// remains usable.
     #[error("cannot encode the {api:?} v{version} request for {peer}: {reason}")]
     Encode {
         /// The broker.
@@ -146,7 +150,8 @@ pub enum WireError {
         /// The encoder's error message.
         reason: Arc<str>,
     },
-    /// Broker and client have no version of an API in common. Nothing was sent; the connection remains usable.
+    /// Broker and client have no version of an API in common. Nothing was sent; the connection
+    /// remains usable.
     #[error("{peer} {}", versions(*api, *ours, *theirs))]
     UnsupportedVersion {
         /// The broker.
@@ -178,7 +183,8 @@ pub enum WireError {
         /// The error in the response.
         code: ErrorCode,
     },
-    /// A request has no response at a deadline of the caller that is shorter than `request.timeout.ms`.
+    /// A request has no response at a deadline of the caller that is shorter than
+    /// `request.timeout.ms`.
     #[error("{peer} did not respond to {api:?} within {} ms ({limit})", after.as_millis())]
     NoResponse {
         /// The broker.
@@ -200,7 +206,8 @@ pub enum WireError {
         /// The cause.
         reason: AuthenticationError,
     },
-    /// There is no schema to validate this API's responses, which is a bug in this client. Nothing was sent.
+    /// There is no schema to validate this API's responses, which is a bug in this client. Nothing
+    /// was sent.
     #[error("cannot send {api:?}: this client has no schema to validate the response")]
     Unguarded {
         /// The API.
@@ -308,8 +315,8 @@ impl WireError {
         }
     }
 
-    /// Whether a retry on a new connection, to this broker or another, may succeed. Other errors need a change to the
-    /// configuration, the request or the server.
+    /// Whether a retry on a new connection, to this broker or another, may succeed. Other errors
+    /// need a change to the configuration, the request or the server.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Connect { source, .. } | Self::Lost { source, .. } => !Refusal::is(source),
@@ -336,7 +343,8 @@ impl WireError {
         }
     }
 
-    /// Whether the error is retriable at first, but final once it has lasted for `default.api.timeout.ms`.
+    /// Whether the error is retriable at first, but final once it has lasted for
+    /// `default.api.timeout.ms`.
     #[doc(hidden)]
     pub const fn is_ambiguous(&self) -> bool {
         match self {

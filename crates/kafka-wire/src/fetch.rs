@@ -1,8 +1,8 @@
-//! The Fetch codec. It replaces that of `kafka-protocol`, which allocates vectors, strings and maps for every partition
-//! of every response.
+//! The Fetch codec. It replaces that of `kafka-protocol`, which allocates vectors, strings and maps
+//! for every partition of every response.
 //!
-//! [`FetchRequest`] encodes directly from the caller's structures, [`FetchDecoder`] reuses its vectors, and records are
-//! not copied out of the response.
+//! [`FetchRequest`] encodes directly from the caller's structures, [`FetchDecoder`] reuses its
+//! vectors, and records are not copied out of the response.
 
 mod request;
 mod response;
@@ -19,8 +19,8 @@ pub use view::{
 
 use kafka_protocol::protocol::VersionRange;
 
-/// The supported versions of Fetch. Versions before v4 lack transactions, and those after v17 add nothing for a
-/// consumer.
+/// The supported versions of Fetch. Versions before v4 lack transactions, and those after v17 add
+/// nothing for a consumer.
 pub const VERSIONS: VersionRange = VersionRange { min: 4, max: 17 };
 
 /// The first version that identifies topics by id instead of by name (KIP-516).
@@ -32,7 +32,8 @@ pub const SESSIONS_SINCE: i16 = 7;
 /// The first version with compact lengths and tagged fields (KIP-482).
 const FLEXIBLE_SINCE: i16 = 12;
 
-/// The first version with a rack in the request and a preferred read replica in the response (KIP-392).
+/// The first version with a rack in the request and a preferred read replica in the response
+/// (KIP-392).
 const RACKS_SINCE: i16 = 11;
 
 /// The first version with a log start offset.

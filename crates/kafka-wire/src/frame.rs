@@ -1,9 +1,11 @@
 //! Reads and writes frames: a four-byte length, followed by that many bytes.
 //!
-//! All futures here are cancel safe. The reader and the writer keep their progress in their own fields, so a future can
-//! be dropped at any await and the method called again without losing or repeating a byte.
+//! All futures here are cancel safe. The reader and the writer keep their progress in their own
+//! fields, so a future can be dropped at any await and the method called again without losing or
+//! repeating a byte.
 //!
-//! The reader also limits the size of a response, and recognizes a port that speaks another protocol.
+//! The reader also limits the size of a response, and recognizes a port that speaks another
+//! protocol.
 
 #[cfg(test)]
 mod tests;
@@ -27,7 +29,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 const HEAD: usize = 4;
 /// The minimum size of a body, since every response begins with a correlation id.
 const MIN_BODY: usize = 4;
-/// The size of the read-ahead buffer. A typical response without records fits, and so costs one system call.
+/// The size of the read-ahead buffer. A typical response without records fits, and so costs one
+/// system call.
 pub(crate) const READ_AHEAD: usize = 16 * 1024;
 
 /// A response body that is still arriving.
@@ -41,7 +44,8 @@ pub struct PartialBody {
 }
 
 impl PartialBody {
-    /// The cause for a health check, if the body has been arriving for much longer than requests are sized for.
+    /// The cause for a health check, if the body has been arriving for much longer than requests
+    /// are sized for.
     pub fn overdue(self, peer: &Peer, api: ApiKey, after: Duration) -> Option<WireError> {
         const OVERDUE: Duration = Duration::from_secs(20);
         (after >= OVERDUE).then(|| self.slow(peer, api, after))
@@ -62,7 +66,8 @@ impl PartialBody {
 
 /// Reads frames.
 ///
-/// The length and the body are read in separate steps, because the caller may have to wait for memory for the body.
+/// The length and the body are read in separate steps, because the caller may have to wait for
+/// memory for the body.
 ///
 /// ```
 /// # use kafka_wire::{Address, Peer, frame::FrameReader};
@@ -98,8 +103,8 @@ pub struct FrameReader<R> {
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// Creates a reader that rejects bodies longer than `max_len`. The protocol's maximum, 2^31 - 1, leaves the limit
-    /// to the caller, which sees each length before any memory is allocated.
+    /// Creates a reader that rejects bodies longer than `max_len`. The protocol's maximum, 2^31 -
+    /// 1, leaves the limit to the caller, which sees each length before any memory is allocated.
     pub fn new(io: R, peer: Peer, max_len: usize) -> Self {
         Self {
             io,
@@ -116,14 +121,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Waits for the next frame and returns the length of its body, at least 4 bytes. Until that body has been read,
-    /// further calls return its remaining length.
+    /// Waits for the next frame and returns the length of its body, at least 4 bytes. Until that
+    /// body has been read, further calls return its remaining length.
     ///
     /// # Errors
     ///
-    /// [`Closed`](WireError::Closed) at the end of the stream, [`FrameLength`](WireError::FrameLength) for an invalid
-    /// length, and [`HttpServer`](WireError::HttpServer) or [`TlsServer`](WireError::TlsServer) if the peer uses one of
-    /// those protocols. The connection is unusable after any error.
+    /// [`Closed`](WireError::Closed) at the end of the stream,
+    /// [`FrameLength`](WireError::FrameLength) for an invalid length, and
+    /// [`HttpServer`](WireError::HttpServer) or [`TlsServer`](WireError::TlsServer) if the peer
+    /// uses one of those protocols. The connection is unusable after any error.
     pub async fn read_len(&mut self) -> Result<usize, WireError> {
         poll_fn(|task| self.poll_len(task)).await
     }
@@ -167,7 +173,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Poll::Ready(Ok(self.body_len))
     }
 
-    /// Returns the rest of the current body without waiting, if all of it is already in the read-ahead buffer.
+    /// Returns the rest of the current body without waiting, if all of it is already in the
+    /// read-ahead buffer.
     #[doc(alias = "take_buffered_body")]
     pub fn take_body_at_hand(&mut self) -> Option<&[u8]> {
         if self.end - self.start < self.body_left {
@@ -179,13 +186,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Some(&self.ahead[body])
     }
 
-    /// Appends the rest of the current body to `buf`. A large body is read directly into the spare capacity. If that is
-    /// too small, `buf` grows as bytes arrive, never by the declared length.
+    /// Appends the rest of the current body to `buf`. A large body is read directly into the spare
+    /// capacity. If that is too small, `buf` grows as bytes arrive, never by the declared length.
     ///
     /// # Errors
     ///
-    /// [`Truncated`](WireError::Truncated) if the stream ends inside the body. [`Lost`](WireError::Lost) if reading
-    /// fails, or if `buf` is too small and cannot grow.
+    /// [`Truncated`](WireError::Truncated) if the stream ends inside the body.
+    /// [`Lost`](WireError::Lost) if reading fails, or if `buf` is too small and cannot grow.
     pub async fn read_body_into<B: BufMut>(&mut self, buf: &mut B) -> Result<(), WireError> {
         if buf.remaining_mut() < self.body_left {
             let text = format!("no room for a body of {} bytes", self.body_left);
@@ -200,7 +207,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
                 return Ok(());
             }
             if self.body_left < READ_AHEAD {
-                // A read with room to spare shows Tokio that the socket is drained, which saves a read that fails with EAGAIN.
+                // A read with room to spare shows Tokio that the socket is drained, which saves a
+                // read that fails with EAGAIN.
                 let read = self.io.read(&mut self.ahead).await;
                 self.end = self.received(read)?;
                 self.start = 0;
@@ -238,7 +246,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         })
     }
 
-    /// Like [`read_body_into`](Self::read_body_into), but also returns when a part of the body has arrived and the rest has not.
+    /// Like [`read_body_into`](Self::read_body_into), but also returns when a part of the body has
+    /// arrived and the rest has not.
     #[doc(hidden)]
     pub async fn read_part_into<B: BufMut>(
         &mut self,
@@ -281,8 +290,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Recognizes an HTTP or TLS server by its first bytes. As a length they would exceed 350 MB, which no broker's
-    /// first response does.
+    /// Recognizes an HTTP or TLS server by its first bytes. As a length they would exceed 350 MB,
+    /// which no broker's first response does.
     fn detect_other_protocol(&self, first: [u8; HEAD]) -> Option<WireError> {
         /// A TLS record begins with its type, here alert or handshake, and the major version.
         const TLS: [[u8; 2]; 2] = [[0x15, 0x03], [0x16, 0x03]];

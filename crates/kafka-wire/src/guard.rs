@@ -1,16 +1,19 @@
 //! Validates every response before the `kafka-protocol` crate decodes it.
 //!
-//! That crate sizes its collections by the counts that a message declares, so eight bytes can make it request more
-//! memory than exists, which aborts the process. [`skim`] walks a message along a constant table of its schema, and
-//! checks every declared count and length against the remaining bytes. It allocates nothing, takes linear time, and
-//! recurses only as deep as the table. A message that passes contains everything that it declares, so the decoder
-//! allocates at most a small multiple of the bytes received.
+//! That crate sizes its collections by the counts that a message declares, so eight bytes can make
+//! it request more memory than exists, which aborts the process. [`skim`] walks a message along a
+//! constant table of its schema, and checks every declared count and length against the remaining
+//! bytes. It allocates nothing, takes linear time, and recurses only as deep as the table. A
+//! message that passes contains everything that it declares, so the decoder allocates at most a
+//! small multiple of the bytes received.
 //!
-//! To guard another response, add its table to a submodule such as `cluster.rs`, and to [`response`].
+//! To guard another response, add its table to a submodule such as `cluster.rs`, and to
+//! [`response`].
 //!
-//! A fork of `kafka-protocol`, or our own decoders for rare responses, would cost more to maintain. The client
-//! tolerates two faults that [`skim`] rejects. It ignores trailing bytes, as Java does. It also reads a null in a
-//! non-nullable field as an empty value, because Azure Event Hubs has sent such a null.
+//! A fork of `kafka-protocol`, or our own decoders for rare responses, would cost more to maintain.
+//! The client tolerates two faults that [`skim`] rejects. It ignores trailing bytes, as Java does.
+//! It also reads a null in a non-nullable field as an empty value, because Azure Event Hubs has
+//! sent such a null.
 
 mod admin;
 mod cluster;
@@ -44,9 +47,9 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use std::borrow::Cow;
 
-/// The most unknown tagged fields that one message may carry. The decoder keeps each in a map of about 400 bytes, so
-/// fields of a few bytes each could add up to gigabytes. The limit allows one per partition in a cluster with a million
-/// partitions.
+/// The most unknown tagged fields that one message may carry. The decoder keeps each in a map of
+/// about 400 bytes, so fields of a few bytes each could add up to gigabytes. The limit allows one
+/// per partition in a cluster with a million partitions.
 const MAX_UNKNOWN_TAGS: u32 = 1 << 20;
 
 /// The schema of an API's response; `None` if the guard has none.
@@ -96,14 +99,16 @@ pub fn response(api: ApiKey) -> Option<&'static Schema> {
 ///
 /// # Errors
 ///
-/// The first field whose count or length exceeds the remaining bytes, or bytes after the last field.
+/// The first field whose count or length exceeds the remaining bytes, or bytes after the last
+/// field.
 #[doc(alias = "validate")]
 pub fn skim(schema: &Schema, version: i16, body: &[u8]) -> Result<(), Malformed> {
     skimmed(schema, version, body, None)?.cursor.finish("end")
 }
 
-/// Validates the start of a message as `version`, and returns the length of that part. Another client may have written
-/// a newer version with further fields, as the ConsumerProtocol messages allow (KIP-429).
+/// Validates the start of a message as `version`, and returns the length of that part. Another
+/// client may have written a newer version with further fields, as the ConsumerProtocol messages
+/// allow (KIP-429).
 ///
 /// # Errors
 ///
@@ -113,8 +118,9 @@ pub fn skim_prefix(schema: &Schema, version: i16, bytes: &[u8]) -> Result<usize,
     Ok(skimmed(schema, version, bytes, None)?.cursor.position())
 }
 
-/// Checks a response like [`skim`] and returns the bytes to decode. It tolerates two deviations of Kafka-compatible services:
-/// trailing bytes are dropped, and a null string, byte array or array that the schema forbids becomes an empty one.
+/// Checks a response like [`skim`] and returns the bytes to decode. It tolerates two deviations of
+/// Kafka-compatible services: trailing bytes are dropped, and a null string, byte array or array
+/// that the schema forbids becomes an empty one.
 pub(super) fn admit(schema: &Schema, version: i16, body: Bytes) -> Result<Bytes, Malformed> {
     let skimmer = skimmed(schema, version, &body, Some(Cow::Borrowed(&body)))?;
     let end = skimmer.cursor.position();
@@ -180,7 +186,8 @@ impl Skimmer<'_> {
         }
     }
 
-    /// Rejects or repairs the null between `position` and the cursor. Null and empty have encodings of the same size.
+    /// Rejects or repairs the null between `position` and the cursor. Null and empty have encodings
+    /// of the same size.
     fn forbidden_null(&mut self, position: usize, name: &'static str) -> Result<(), Malformed> {
         let Some(repaired) = &mut self.repaired else {
             return Err(self.cursor.fault(position, name, Problem::Null));
@@ -195,7 +202,8 @@ impl Skimmer<'_> {
         Ok(())
     }
 
-    /// Validates a presence byte and, unless it marks null, the structure after it. Returns `false` for null.
+    /// Validates a presence byte and, unless it marks null, the structure after it. Returns `false`
+    /// for null.
     fn nullable_structure(
         &mut self,
         fields: &'static [Field],

@@ -47,7 +47,8 @@ impl RequestHeader<'_> {
 #[error("{0} is too long")]
 pub struct TooLong(pub(super) &'static str);
 
-/// Appends one frame to `out`: its length, then what `write` appends. Nothing is appended on an error.
+/// Appends one frame to `out`: its length, then what `write` appends. Nothing is appended on an
+/// error.
 pub(super) fn append_frame<E: From<TooLong>>(
     out: &mut BytesMut,
     write: impl FnOnce(&mut BytesMut) -> Result<(), E>,

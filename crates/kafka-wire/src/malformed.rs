@@ -32,7 +32,8 @@ pub struct Malformed {
     pub problem: Problem,
 }
 
-/// The ways in which a message can be malformed. `left` counts the bytes after the offending count or length.
+/// The ways in which a message can be malformed. `left` counts the bytes after the offending count
+/// or length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Problem {

@@ -26,8 +26,8 @@ const SOFTWARE_VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The version that names the expected broker. kafka-protocol lacks it; its response is that of v4.
 const CLUSTER_CHECK_SINCE: i16 = 5;
 
-/// The API versions that a broker reported when the connection was opened. For librdkafka's mock cluster, those that it
-/// cannot parse are left out.
+/// The API versions that a broker reported when the connection was opened. For librdkafka's mock
+/// cluster, those that it cannot parse are left out.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ApiVersionsMap {
     peer: Peer,
@@ -73,7 +73,8 @@ impl ApiVersionsMap {
     ///
     /// # Errors
     ///
-    /// [`UnsupportedVersion`](WireError::UnsupportedVersion), which names both ranges, if there is none.
+    /// [`UnsupportedVersion`](WireError::UnsupportedVersion), which names both ranges, if there is
+    /// none.
     pub fn choose(&self, api: ApiKey, ours: VersionRange) -> Result<i16, WireError> {
         let theirs = self.range(api);
         let common = theirs.map(|theirs| theirs.intersect(&ours));
@@ -88,13 +89,15 @@ impl ApiVersionsMap {
         }
     }
 
-    /// The level of a feature that the cluster has finalized (KIP-584), such as `transaction.version`.
+    /// The level of a feature that the cluster has finalized (KIP-584), such as
+    /// `transaction.version`.
     pub fn finalized_feature(&self, name: &str) -> Option<i16> {
         let mut features = self.features.iter();
         features.find_map(|(known, level)| (**known == *name).then_some(*level))
     }
 
-    /// Whether the broker is the mock cluster of librdkafka 2.1 or later, which lists a combination of versions that no Kafka has.
+    /// Whether the broker is the mock cluster of librdkafka 2.1 or later, which lists a combination
+    /// of versions that no Kafka has.
     #[doc(hidden)]
     pub fn is_librdkafka_mock(&self) -> bool {
         librdkafka_mock::matches(&self.ranges)
@@ -117,9 +120,10 @@ fn range(min: i16, max: i16) -> VersionRange {
 
 /// Requests the broker's versions, starting with `version` of ApiVersions.
 ///
-/// A broker that lacks that version responds with UNSUPPORTED_VERSION in the v0 layout, and may list the versions that
-/// it supports (KIP-511). The next attempt uses the newest common version, or v0 if there is no list. Each attempt uses
-/// an older version than the last, so the loop ends with an error if the broker rejects them all.
+/// A broker that lacks that version responds with UNSUPPORTED_VERSION in the v0 layout, and may
+/// list the versions that it supports (KIP-511). The next attempt uses the newest common version,
+/// or v0 if there is no list. Each attempt uses an older version than the last, so the loop ends
+/// with an error if the broker rejects them all.
 pub(super) async fn negotiate<R, W>(
     reader: &mut FrameReader<R>,
     writer: &mut FrameWriter<W>,

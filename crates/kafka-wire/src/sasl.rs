@@ -2,8 +2,9 @@
 //!
 //! Each built-in mechanism is a pure state machine; [`Authenticator`] performs the I/O.
 //!
-//! The mechanisms are small, so `rsasl` is more than they need. Re-authentication runs before a request, not on a
-//! timer, because a broker checks expiry only on requests. Nothing else is in flight meanwhile (KAFKA-9854).
+//! The mechanisms are small, so `rsasl` is more than they need. Re-authentication runs before a
+//! request, not on a timer, because a broker checks expiry only on requests. Nothing else is in
+//! flight meanwhile (KAFKA-9854).
 
 mod authenticate;
 mod credentials;
@@ -62,15 +63,16 @@ impl fmt::Display for Mechanism {
 
 /// The client's side of a built-in mechanism, as a state machine without I/O.
 ///
-/// The caller sends the message from [`begin`](Self::begin), passes each successful SaslAuthenticate response to
-/// [`reply`](Self::reply), and sends what that returns, until it returns `None` or an error. The caller handles Kafka's
-/// error codes itself. An exchange serves one authentication.
+/// The caller sends the message from [`begin`](Self::begin), passes each successful
+/// SaslAuthenticate response to [`reply`](Self::reply), and sends what that returns, until it
+/// returns `None` or an error. The caller handles Kafka's error codes itself. An exchange serves
+/// one authentication.
 trait Exchange {
     /// Returns the client's first message.
     fn begin(&mut self) -> Vec<u8>;
 
-    /// Handles the broker's response to the previous message. Returns the next message, or `None` when authentication
-    /// is complete.
+    /// Handles the broker's response to the previous message. Returns the next message, or `None`
+    /// when authentication is complete.
     fn reply(&mut self, received: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError>;
 }
 

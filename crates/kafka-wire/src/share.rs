@@ -1,5 +1,5 @@
-//! ShareFetch and ShareAcknowledge (KIP-932). The `kafka-protocol` crate lacks v2, which adds the record limit (KIP-1206) and lock
-//! renewal (KIP-1222).
+//! ShareFetch and ShareAcknowledge (KIP-932). The `kafka-protocol` crate lacks v2, which adds the
+//! record limit (KIP-1206) and lock renewal (KIP-1222).
 
 mod request;
 mod response;

@@ -1,7 +1,7 @@
 //! Shows the manual of `consumer-app` in rustdoc. No other build expands this macro.
 //!
-//! `include_str!` would keep the links to `.md` files, which rustdoc cannot follow. A build script could convert them,
-//! but then each edit of a page would rebuild the library and its tests.
+//! `include_str!` would keep the links to `.md` files, which rustdoc cannot follow. A build script
+//! could convert them, but then each edit of a page would rebuild the library and its tests.
 //!
 //! The symbolic link `consumer-app/docs` puts the pages into the package.
 

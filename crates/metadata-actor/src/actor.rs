@@ -1,5 +1,5 @@
-//! The shell around [`MetadataMachine`]. It owns the control connections, runs one future per request and passes each result to
-//! the machine.
+//! The shell around [`MetadataMachine`]. It owns the control connections, runs one future per
+//! request and passes each result to the machine.
 
 mod calls;
 mod report;
@@ -36,8 +36,8 @@ use crate::messages::{
     WatchTopics,
 };
 
-/// The tracing target of this actor's logs. It begins with `consumer_app`, so that a log filter on that name includes
-/// them.
+/// The tracing target of this actor's logs. It begins with `consumer_app`, so that a log filter on
+/// that name includes them.
 const LOG: &str = "consumer_app::metadata::actor";
 
 /// The settings for the metadata actor's connections and requests.
@@ -65,23 +65,23 @@ pub struct Options {
 pub struct Neighbours {
     /// The actors that receive each new cluster snapshot.
     pub snapshot: Vec<Recipient<SnapshotChanged>>,
-    /// The buffer's address, to which this actor sends the offsets that ListOffsets returned for partitions whose fetch
-    /// position is being reset.
+    /// The buffer's address, to which this actor sends the offsets that ListOffsets returned for
+    /// partitions whose fetch position is being reset.
     pub found: Recipient<PositionsFound>,
-    /// The buffer's address, to which this actor sends the results of OffsetForLeaderEpoch requests, for truncation
-    /// checks (KIP-320).
+    /// The buffer's address, to which this actor sends the results of OffsetForLeaderEpoch
+    /// requests, for truncation checks (KIP-320).
     pub epochs_end: Recipient<EpochsEnd>,
     /// The buffer's address for notifications that a topic's id has changed.
     pub recreated: Recipient<TopicIdChanged>,
     /// The buffer's address for partition errors that `poll` returns.
     pub report: Recipient<ReportError>,
-    /// The buffer's address for waking a waiting `poll`, so that it returns a failure that this actor has just stored
-    /// in [`Status`].
+    /// The buffer's address for waking a waiting `poll`, so that it returns a failure that this
+    /// actor has just stored in [`Status`].
     pub wake_reader: Recipient<WakeReader>,
 }
 
-/// Stores the failures that the application's next `poll` returns. The metadata actor calls these methods first, and
-/// then wakes any waiting `poll`.
+/// Stores the failures that the application's next `poll` returns. The metadata actor calls these
+/// methods first, and then wakes any waiting `poll`.
 pub trait Status {
     /// No broker has responded for `default.api.timeout.ms`.
     fn unreachable(&self, source: WireError);
@@ -89,13 +89,16 @@ pub trait Status {
     fn reachable(&self);
     /// Requests to one broker keep failing.
     fn unusable(&self, source: WireError);
-    /// A request has succeeded at `peer`, so an earlier `unusable` report about that broker no longer applies.
+    /// A request has succeeded at `peer`, so an earlier `unusable` report about that broker no
+    /// longer applies.
     fn usable(&self, peer: &Peer);
-    /// Metadata responses keep returning `error` for a subscribed topic, so its partitions cannot be assigned.
+    /// Metadata responses keep returning `error` for a subscribed topic, so its partitions cannot
+    /// be assigned.
     fn topic_failed(&self, topic: Arc<str>, error: ErrorCode);
 }
 
-/// The actor that maintains cluster metadata and looks up offsets. See the [crate documentation](crate).
+/// The actor that maintains cluster metadata and looks up offsets. See the [crate
+/// documentation](crate).
 pub struct MetadataActor {
     machine: MetadataMachine,
     options: Options,
@@ -116,8 +119,9 @@ pub struct MetadataActor {
     alarm: Alarm,
     position_epochs: Option<Recipient<PositionEpochs>>,
     vital: Vital,
-    /// The request failures that were already logged, by broker address and kind of error; the value is the broker's
-    /// id, if known. A failure is logged as a warning only once, until the broker at that address responds.
+    /// The request failures that were already logged, by broker address and kind of error; the
+    /// value is the broker's id, if known. A failure is logged as a warning only once, until the
+    /// broker at that address responds.
     logged: HashMap<(Option<Address>, Discriminant<WireError>), Option<i32>>,
 }
 
@@ -161,8 +165,8 @@ impl MetadataActor {
         self
     }
 
-    /// Makes the actor notify the facade if it panics. `vital` is the guard that sends this notification when the actor
-    /// is dropped unexpectedly.
+    /// Makes the actor notify the facade if it panics. `vital` is the guard that sends this
+    /// notification when the actor is dropped unexpectedly.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -240,7 +244,8 @@ impl MetadataActor {
             Effect::Unusable(source) => self.report_to_poll(|status| status.unusable(source)),
             Effect::Listed(query, result) => {
                 if let Some(sender) = self.queries.remove(&query) {
-                    // The send fails if the application has stopped waiting for the result, which is harmless.
+                    // The send fails if the application has stopped waiting for the result, which
+                    // is harmless.
                     let _ = sender.send(result);
                 }
             }
@@ -256,7 +261,8 @@ impl MetadataActor {
             }
             Effect::Partitions(query, count) => {
                 if let Some(sender) = self.partition_counts.remove(&query) {
-                    // The send fails if the application has stopped waiting for the result, which is harmless.
+                    // The send fails if the application has stopped waiting for the result, which
+                    // is harmless.
                     let _ = sender.send(count);
                 }
             }
@@ -266,14 +272,15 @@ impl MetadataActor {
         }
     }
 
-    /// Passes a failure that concerns no single partition to [`Status`], and wakes `poll` to return it.
+    /// Passes a failure that concerns no single partition to [`Status`], and wakes `poll` to return
+    /// it.
     fn report_to_poll(&self, report: impl FnOnce(&dyn Status)) {
         report(&*self.status);
         self.neighbours.wake_reader.do_send(WakeReader);
     }
 
-    /// Logs a failed request. The first error of each kind from a broker address is a warning. Repetitions are logged
-    /// at debug level, until that broker responds again.
+    /// Logs a failed request. The first error of each kind from a broker address is a warning.
+    /// Repetitions are logged at debug level, until that broker responds again.
     fn log_failure(&mut self, error: &WireError) {
         let address = error.peer().map(|peer| peer.address.clone());
         let key = (address, discriminant(error));

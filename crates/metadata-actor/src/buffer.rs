@@ -1,5 +1,5 @@
-//! Implements the buffer actor's handler for cluster snapshots. The handler is here because `buffer-actor` cannot
-//! depend on this crate, which defines the message.
+//! Implements the buffer actor's handler for cluster snapshots. The handler is here because
+//! `buffer-actor` cannot depend on this crate, which defines the message.
 
 use actix::{Context, Handler};
 use buffer_actor::BufferActor;

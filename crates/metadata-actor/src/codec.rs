@@ -1,4 +1,5 @@
-//! Converts between the machine's types and the Metadata, ListOffsets and OffsetForLeaderEpoch messages.
+//! Converts between the machine's types and the Metadata, ListOffsets and OffsetForLeaderEpoch
+//! messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,9 +39,9 @@ const METADATA_BY_ID: i16 = 12;
 /// The first version of Metadata that can name a topic without creating it.
 const METADATA_WITHOUT_CREATION: i16 = 4;
 
-/// Builds a Metadata request for `topics`. It requests all topics of the cluster instead in two cases: `topics` are ids
-/// and `version` supports only names, or `auto_create` is false and `version` always auto-creates the topics that it
-/// names.
+/// Builds a Metadata request for `topics`. It requests all topics of the cluster instead in two
+/// cases: `topics` are ids and `version` supports only names, or `auto_create` is false and
+/// `version` always auto-creates the topics that it names.
 pub(super) fn metadata_request(
     topics: &RequestedTopics,
     auto_create: bool,
@@ -73,12 +74,13 @@ pub(super) fn metadata_request(
         .with_allow_auto_topic_creation(auto_create || always_creates)
 }
 
-/// The first version of Metadata whose leader epochs can be used. During a reassignment, brokers before 2.4 return a stale epoch
-/// and then reject requests that carry it (KAFKA-9212).
+/// The first version of Metadata whose leader epochs can be used. During a reassignment, brokers
+/// before 2.4 return a stale epoch and then reject requests that carry it (KAFKA-9212).
 const RELIABLE_LEADER_EPOCHS: i16 = 9;
 
-/// Converts a Metadata response to the machine's `MetadataView`. `requested` is the topic selection of the request. Returns the
-/// response's top-level error code (KIP-1102) if the response is unusable.
+/// Converts a Metadata response to the machine's `MetadataView`. `requested` is the topic selection
+/// of the request. Returns the response's top-level error code (KIP-1102) if the response is
+/// unusable.
 pub(super) fn view(
     response: MetadataResponse,
     requested: &RequestedTopics,
@@ -122,7 +124,8 @@ pub(super) fn view(
                 .collect();
             let name = match topic.name {
                 Some(name) => name.0.to_string(),
-                // A broker returns no name for a topic id that it cannot resolve, so the id stands in for the name.
+                // A broker returns no name for a topic id that it cannot resolve, so the id stands
+                // in for the name.
                 None if topic.error_code != 0 => topic.topic_id.to_string(),
                 None => return None,
             };
@@ -147,8 +150,8 @@ pub(super) fn view(
     })
 }
 
-/// Returns one entry of a Metadata response for each of `names`, and discards the other topics. A name that the
-/// response omits gets `UNKNOWN_TOPIC_OR_PARTITION`.
+/// Returns one entry of a Metadata response for each of `names`, and discards the other topics. A
+/// name that the response omits gets `UNKNOWN_TOPIC_OR_PARTITION`.
 fn select(topics: Vec<TopicView>, names: &[Arc<str>]) -> Vec<TopicView> {
     let returned = topics.iter().map(|topic| &*topic.name);
     let requested = names.iter().map(|name| &**name);
@@ -188,12 +191,14 @@ const fn first_version(wanted: WantedOffset) -> i16 {
         WantedOffset::Offset(OffsetSpec::MaxTimestamp) => 7,
         WantedOffset::Offset(OffsetSpec::EarliestLocal) => 8,
         WantedOffset::Offset(OffsetSpec::LatestTiered) => 9,
-        // The end of a leader epoch is looked up with OffsetForLeaderEpoch, so no ListOffsets version supports it.
+        // The end of a leader epoch is looked up with OffsetForLeaderEpoch, so no ListOffsets
+        // version supports it.
         WantedOffset::EpochEnd(_) => i16::MAX,
     }
 }
 
-/// Returns the value of the ListOffsets `timestamp` field for a lookup. `now` is the Unix time in milliseconds.
+/// Returns the value of the ListOffsets `timestamp` field for a lookup. `now` is the Unix time in
+/// milliseconds.
 fn timestamp(wanted: WantedOffset, now: i64) -> Option<i64> {
     Some(match wanted {
         WantedOffset::Offset(OffsetSpec::Latest | OffsetSpec::HighWatermark) => -1,
@@ -210,7 +215,8 @@ fn timestamp(wanted: WantedOffset, now: i64) -> Option<i64> {
     })
 }
 
-/// Builds a ListOffsets request without the lookups that `version` does not support. `now` is the Unix time in milliseconds.
+/// Builds a ListOffsets request without the lookups that `version` does not support. `now` is the
+/// Unix time in milliseconds.
 pub(super) fn offsets_request(
     requested: &[PartitionLookup],
     isolation: IsolationLevel,
@@ -263,7 +269,8 @@ pub(super) fn offsets_request(
     }
 }
 
-/// Returns one result per requested partition, in the same order. A partition that the response omits gets an error.
+/// Returns one result per requested partition, in the same order. A partition that the response
+/// omits gets an error.
 pub(super) fn offsets(
     response: &ListOffsetsResponse,
     requested: &[PartitionLookup],
@@ -332,7 +339,8 @@ pub(super) fn epochs_request(requested: &[PartitionLookup]) -> OffsetForLeaderEp
         .with_topics(topics)
 }
 
-/// Returns one result per requested partition, in the same order. A partition that the response omits gets an error.
+/// Returns one result per requested partition, in the same order. A partition that the response
+/// omits gets an error.
 pub(super) fn epochs(
     response: &OffsetForLeaderEpochResponse,
     requested: &[PartitionLookup],

@@ -1,4 +1,5 @@
-//! The cause of a failed offset lookup, and how long requests may keep failing before `poll` returns an error.
+//! The cause of a failed offset lookup, and how long requests may keep failing before `poll`
+//! returns an error.
 
 use std::time::Duration;
 
@@ -23,8 +24,9 @@ impl OffsetLookupFailure {
     }
 }
 
-/// Returns how long a failure may last before it is reported: 90 % of `default.api.timeout.ms`. The error must reach
-/// the application within that timeout, and the other 10 % allow for the delay in detecting the failure.
+/// Returns how long a failure may last before it is reported: 90 % of `default.api.timeout.ms`. The
+/// error must reach the application within that timeout, and the other 10 % allow for the delay in
+/// detecting the failure.
 pub fn report_interval(api_timeout: Duration) -> Duration {
     /// The shortest interval between two reports of a failure. It prevents a flood of errors when
     /// `default.api.timeout.ms` is close to zero.

@@ -1,7 +1,7 @@
 //! Cluster metadata and offset lookups for a Kafka consumer.
 //!
-//! Requests use dedicated connections, so they never wait behind a Fetch long poll. A state machine chooses the requests and
-//! brokers; the actor performs the I/O.
+//! Requests use dedicated connections, so they never wait behind a Fetch long poll. A state machine
+//! chooses the requests and brokers; the actor performs the I/O.
 
 mod actor;
 #[doc(hidden)]

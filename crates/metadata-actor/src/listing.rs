@@ -1,4 +1,5 @@
-//! Pending `list_topics` calls. Each is completed by a Metadata request that was sent after the call, so its result is not stale.
+//! Pending `list_topics` calls. Each is completed by a Metadata request that was sent after the
+//! call, so its result is not stale.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,8 +42,8 @@ impl Listings {
         self.due.insert(id, until);
     }
 
-    /// Records that a Metadata request for all topics was sent. Its response will complete every `list_topics` call
-    /// made so far.
+    /// Records that a Metadata request for all topics was sent. Its response will complete every
+    /// `list_topics` call made so far.
     pub(super) fn request_sent(&mut self) {
         self.in_flight.append(&mut self.due);
     }
@@ -89,7 +90,8 @@ pub(super) fn list(topics: &[TopicView]) -> Listing {
     }
 }
 
-/// Converts a response to the result of `list_topics`. Topics with an error are omitted, as in the Java client.
+/// Converts a response to the result of `list_topics`. Topics with an error are omitted, as in the
+/// Java client.
 fn describe(topics: &[TopicView]) -> TopicList {
     let described = topics.iter().filter(|topic| topic.error == ErrorCode::NONE);
     described

@@ -1,14 +1,17 @@
-//! Collects the offset lookups for one broker and API while that broker has enough requests to work on.
+//! Collects the offset lookups for one broker and API while that broker has enough requests to work
+//! on.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-/// A broker serves a connection's requests one at a time, so further lookups lose little by sharing a later request.
+/// A broker serves a connection's requests one at a time, so further lookups lose little by sharing
+/// a later request.
 const MAX_IN_FLIGHT: usize = 4;
 
-/// The longest wait for a response. Without it, requests on a dead connection would delay lookups that a new one could serve.
+/// The longest wait for a response. Without it, requests on a dead connection would delay lookups
+/// that a new one could serve.
 const MAX_DELAY: Duration = Duration::from_millis(500);
 
 /// The waiting lookups, each identified by a `K`, and the requests in flight.
@@ -48,7 +51,8 @@ impl<K> LookupQueue<K> {
         Some(self.last_sent + MAX_DELAY)
     }
 
-    /// Returns the next request, if one may be sent. `take` moves at least one of a partition's lookups out of its queue.
+    /// Returns the next request, if one may be sent. `take` moves at least one of a partition's
+    /// lookups out of its queue.
     pub(super) fn next_request<T>(
         &mut self,
         now: Instant,

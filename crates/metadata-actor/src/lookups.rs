@@ -1,9 +1,9 @@
-//! The pending ListOffsets and OffsetForLeaderEpoch lookups. A lookup is requested either by the buffer, to reset or
-//! validate a fetch position, or by an application's `list_offsets` call. A new lookup replaces a pending one of the
-//! same requester for the same partition.
+//! The pending ListOffsets and OffsetForLeaderEpoch lookups. A lookup is requested either by the
+//! buffer, to reset or validate a fetch position, or by an application's `list_offsets` call. A new
+//! lookup replaces a pending one of the same requester for the same partition.
 //!
-//! Thousands of concurrent calls are as many events, so each phase and each deadline has an index, and no event visits the
-//! lookups that it leaves unchanged.
+//! Thousands of concurrent calls are as many events, so each phase and each deadline has an index,
+//! and no event visits the lookups that it leaves unchanged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,12 +21,12 @@ use super::lookup_queue::LookupQueue;
 use super::queries::QueryId;
 use crate::model::OffsetSpec;
 
-/// How many times an OffsetForLeaderEpoch lookup is retried at a leader whose epoch is older than the epoch of the
-/// records already read. Such a leader may have been replaced without knowing it.
+/// How many times an OffsetForLeaderEpoch lookup is retried at a leader whose epoch is older than
+/// the epoch of the records already read. Such a leader may have been replaced without knowing it.
 const DEPOSED_RETRIES: u32 = 5;
 
-/// A lookup appears as failing in the health report after this many consecutive failures. An ordinary leader change
-/// causes fewer.
+/// A lookup appears as failing in the health report after this many consecutive failures. An
+/// ordinary leader change causes fewer.
 const LASTING_FAILURES: u32 = 4;
 
 #[derive(Debug)]
@@ -53,8 +53,9 @@ struct PendingLookup {
     failures: u32,
     phase: LookupPhase,
     last_failure: Option<OffsetLookupFailure>,
-    /// The timer that reports an error to the application while this lookup keeps having no result. It is `None` if the
-    /// lookup belongs to a `list_offsets` call, because such a call fails at its own deadline.
+    /// The timer that reports an error to the application while this lookup keeps having no result.
+    /// It is `None` if the lookup belongs to a `list_offsets` call, because such a call fails at
+    /// its own deadline.
     stall: Option<Streak<()>>,
 }
 
@@ -69,8 +70,8 @@ enum LookupPhase {
     BackingOff(Instant),
 }
 
-/// Identifies a pending lookup. Each partition has at most one lookup for its fetch position, and one for each
-/// application call that includes the partition.
+/// Identifies a pending lookup. Each partition has at most one lookup for its fetch position, and
+/// one for each application call that includes the partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum LookupKey {
     Position(PartitionId),
@@ -91,8 +92,9 @@ pub(crate) struct PartitionLookup {
 /// The recipient of a lookup's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LookupRequester {
-    /// The buffer, which needs the result to reset or validate a partition's fetch position. The buffer ignores the
-    /// result if the partition's fetch epoch has changed meanwhile, so a late result cannot undo a seek.
+    /// The buffer, which needs the result to reset or validate a partition's fetch position. The
+    /// buffer ignores the result if the partition's fetch epoch has changed meanwhile, so a late
+    /// result cannot undo a seek.
     Position(PartitionId, FetchEpoch),
     /// The application's `list_offsets` call with this id.
     Query(QueryId),
@@ -112,7 +114,8 @@ pub(crate) enum WantedOffset {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LookupApi {
     ListOffsets,
-    /// ListOffsets with `read_uncommitted`. The isolation level applies to a whole request, so these lookups need their own.
+    /// ListOffsets with `read_uncommitted`. The isolation level applies to a whole request, so
+    /// these lookups need their own.
     ListHighWatermarks,
     OffsetForLeaderEpoch,
 }
@@ -179,8 +182,9 @@ impl OffsetLookups {
 
     /// Starts a lookup. It supersedes one in flight for the same partition and requester.
     pub(super) fn insert(&mut self, now: Instant, requested: PartitionLookup) {
-        // If this lookup replaces a pending one, as after a leader change, it inherits the timer for reporting that
-        // there is still no result. Otherwise repeated leader changes could postpone that error indefinitely.
+        // If this lookup replaces a pending one, as after a leader change, it inherits the timer
+        // for reporting that there is still no result. Otherwise repeated leader changes could
+        // postpone that error indefinitely.
         let (stall, last_failure) = match (self.remove(&requested.key()), requested.requester) {
             (Some(former), _) => (former.stall, former.last_failure),
             (None, LookupRequester::Position(..)) => (
@@ -242,7 +246,8 @@ impl OffsetLookups {
         }
     }
 
-    /// Makes the next dispatch look again for the leader of each unsent lookup, because the snapshot has changed.
+    /// Makes the next dispatch look again for the leader of each unsent lookup, because the
+    /// snapshot has changed.
     pub(super) fn reroute(&mut self) {
         let queued = self.queues.values_mut().flat_map(LookupQueue::drain);
         for key in queued.chain(std::mem::take(&mut self.leaderless)) {
@@ -258,8 +263,9 @@ impl OffsetLookups {
         }
     }
 
-    /// Returns the requests that are ready to be sent, and marks their lookups as in flight. The returned `bool` is true
-    /// if some lookup could not be sent because its partition has no known leader.
+    /// Returns the requests that are ready to be sent, and marks their lookups as in flight. The
+    /// returned `bool` is true if some lookup could not be sent because its partition has no known
+    /// leader.
     pub(super) fn dispatch(
         &mut self,
         now: Instant,
@@ -321,8 +327,8 @@ impl OffsetLookups {
             || due.any(|pending| leader(snapshot, &pending.requested.name).is_none())
     }
 
-    /// Removes a lookup that succeeded. Returns false, and removes nothing, if the lookup was cancelled or replaced by
-    /// a newer one while it was in flight.
+    /// Removes a lookup that succeeded. Returns false, and removes nothing, if the lookup was
+    /// cancelled or replaced by a newer one while it was in flight.
     pub(super) fn finish(&mut self, requested: &PartitionLookup) -> bool {
         let key = requested.key();
         let is_current = self.is_current(&key, requested);
@@ -332,7 +338,8 @@ impl OffsetLookups {
         is_current
     }
 
-    /// Schedules a failed lookup for a retry after a backoff. Returns false if it was superseded or cancelled.
+    /// Schedules a failed lookup for a retry after a backoff. Returns false if it was superseded or
+    /// cancelled.
     pub(super) fn retry(
         &mut self,
         now: Instant,
@@ -358,9 +365,10 @@ impl OffsetLookups {
         true
     }
 
-    /// Whether to retry an OffsetForLeaderEpoch lookup after the leader did not find the requested epoch. If the
-    /// consumer has read records of a newer epoch than the leader's own, that broker may have lost its leadership
-    /// without knowing it. The lookup is then retried up to [`DEPOSED_RETRIES`] times before the position is reset.
+    /// Whether to retry an OffsetForLeaderEpoch lookup after the leader did not find the requested
+    /// epoch. If the consumer has read records of a newer epoch than the leader's own, that broker
+    /// may have lost its leadership without knowing it. The lookup is then retried up to
+    /// [`DEPOSED_RETRIES`] times before the position is reset.
     pub(super) fn awaits_a_newer_leader(&self, requested: &PartitionLookup) -> bool {
         let WantedOffset::EpochEnd(sought) = requested.wanted else {
             return false;
@@ -375,9 +383,9 @@ impl OffsetLookups {
         pending.is_some_and(|pending| pending.requested.requester == requested.requester)
     }
 
-    /// Returns the lookups for fetch positions that have had no result for 90 % of `default.api.timeout.ms`, each with
-    /// its last failure, so that `poll` can report them. Partitions without a leader are omitted, because a missing
-    /// leader has its own error.
+    /// Returns the lookups for fetch positions that have had no result for 90 % of
+    /// `default.api.timeout.ms`, each with its last failure, so that `poll` can report them.
+    /// Partitions without a leader are omitted, because a missing leader has its own error.
     pub(super) fn stalled(
         &mut self,
         now: Instant,
@@ -412,7 +420,8 @@ impl OffsetLookups {
         stalled
     }
 
-    /// Returns the lookups for fetch positions that have timed out or failed repeatedly, for the health report.
+    /// Returns the lookups for fetch positions that have timed out or failed repeatedly, for the
+    /// health report.
     pub(super) fn failing(
         &self,
         snapshot: &ClusterSnapshot,
@@ -458,8 +467,9 @@ fn pop_due(deadlines: &mut BTreeSet<(Instant, LookupKey)>, now: Instant) -> Opti
     deadlines.pop_first().map(|(_, key)| key)
 }
 
-/// Moves the first of one partition's queued lookups into `request`, with the following ones that search for the same offset. A
-/// broker rejects a partition that appears twice in a request, so these share an entry, and the others wait for a later request.
+/// Moves the first of one partition's queued lookups into `request`, with the following ones that
+/// search for the same offset. A broker rejects a partition that appears twice in a request, so
+/// these share an entry, and the others wait for a later request.
 fn take_alike(
     all: &mut BTreeMap<LookupKey, PendingLookup>,
     to: LookupDestination,

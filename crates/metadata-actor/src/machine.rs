@@ -1,26 +1,32 @@
-//! The metadata state machine. It decides which requests to send, merges the responses into the cluster snapshot and decides
-//! which failures reach the application. It has no clock and does no I/O.
+//! The metadata state machine. It decides which requests to send, merges the responses into the
+//! cluster snapshot and decides which failures reach the application. It has no clock and does no
+//! I/O.
 //!
 //! # Inputs
 //!
-//! Each input is a method of [`MetadataMachine`] that takes the current time and appends to a list of effects.
+//! Each input is a method of [`MetadataMachine`] that takes the current time and appends to a list
+//! of effects.
 //!
-//! - From other actors: `assignment`, `watch`, `look_up`, `stale`, `stale_at`, `apply_new_leaders`, `node_reached` and
-//!   `fetch_stalled`.
+//! - From other actors: `assignment`, `watch`, `look_up`, `stale`, `stale_at`, `apply_new_leaders`,
+//!   `node_reached` and `fetch_stalled`.
 //! - From the application: `count_partitions`, `list_offsets` and `list_topics`.
 //! - From the shell: the results of requests (`refreshed`, `offsets` and `epochs`), and `timeout`.
 //!
 //! # Effects
 //!
-//! An [`Effect`] is a request to send, a message for another actor, the result of a call, or a failure to report. At most one
-//! Metadata request is in flight. Each call gets one result, within `default.api.timeout.ms`.
+//! An [`Effect`] is a request to send, a message for another actor, the result of a call, or a
+//! failure to report. At most one Metadata request is in flight. Each call gets one result, within
+//! `default.api.timeout.ms`.
 //!
 //! # The caller must
 //!
-//! - Perform the effects in order. For example, the buffer must learn of a changed topic id before the snapshot is published.
-//! - Report the result of every request once, including failures and timeouts: `RequestMetadata` to `refreshed`, `RequestOffsets`
-//!   to `offsets`, and `RequestEpochs` to `epochs`. The machine does not time requests out.
-//! - Read [`MetadataMachine::poll_timeout`] after each input, and call [`MetadataMachine::timeout`] at that time.
+//! - Perform the effects in order. For example, the buffer must learn of a changed topic id before
+//!   the snapshot is published.
+//! - Report the result of every request once, including failures and timeouts: `RequestMetadata` to
+//!   `refreshed`, `RequestOffsets` to `offsets`, and `RequestEpochs` to `epochs`. The machine does
+//!   not time requests out.
+//! - Read [`MetadataMachine::poll_timeout`] after each input, and call [`MetadataMachine::timeout`]
+//!   at that time.
 
 mod epochs;
 mod failures;
@@ -57,9 +63,10 @@ use crate::model::ListedOffset;
 pub struct MetadataConfig {
     /// `bootstrap.servers`.
     pub bootstrap: Vec<Address>,
-    /// The time `metadata.recovery.rebootstrap.trigger.ms`, or `None` for `metadata.recovery.strategy=none`, which
-    /// disables rebootstrapping. If it is set, the client tries the bootstrap servers after all known brokers have
-    /// failed (KIP-899). Once no broker has responded for this long, it tries them before the known brokers (KIP-1102).
+    /// The time `metadata.recovery.rebootstrap.trigger.ms`, or `None` for
+    /// `metadata.recovery.strategy=none`, which disables rebootstrapping. If it is set, the client
+    /// tries the bootstrap servers after all known brokers have failed (KIP-899). Once no broker
+    /// has responded for this long, it tries them before the known brokers (KIP-1102).
     pub rebootstrap: Option<Duration>,
     /// `retry.backoff.ms` and `retry.backoff.max.ms`.
     pub retry: Backoff,
@@ -86,7 +93,8 @@ pub(super) enum Effect {
     RequestMetadata {
         peer: Peer,
         topics: RequestedTopics,
-        /// Whether the broker may create missing topics, provided that `allow.auto.create.topics` is set.
+        /// Whether the broker may create missing topics, provided that `allow.auto.create.topics`
+        /// is set.
         may_create: bool,
         limit: Duration,
     },
@@ -102,25 +110,28 @@ pub(super) enum Effect {
     },
     /// Send the changed cluster snapshot to the planner and the other subscribers.
     Publish(Arc<ClusterSnapshot>),
-    /// Send the buffer the offsets that ListOffsets returned for partitions whose fetch position is being reset.
+    /// Send the buffer the offsets that ListOffsets returned for partitions whose fetch position is
+    /// being reset.
     Found(Vec<(PartitionId, FetchEpoch, i64)>),
     /// Send the buffer the leader epochs of the positions that follow.
     FoundEpochs(Vec<(PartitionId, FetchEpoch, i32)>),
     /// Send the buffer the end offsets of leader epochs, for position validation.
     EpochsEnd(Vec<(PartitionId, FetchEpoch, EpochAnswer)>),
-    /// Notify the buffer that the id of this topic changed. The list has the topic's assigned partitions.
+    /// Notify the buffer that the id of this topic changed. The list has the topic's assigned
+    /// partitions.
     Recreated(Arc<str>, Vec<PartitionId>, IdChange),
     /// Send the buffer a partition error for `poll` to return.
     Report(TopicPartition, PartitionError),
-    /// Report to the application that the cluster is unreachable. Either no broker has responded for
-    /// `default.api.timeout.ms`, or every address was tried and the last one failed with a non-retriable error, such as
-    /// a server that is not a Kafka broker.
+    /// Report to the application that the cluster is unreachable. Either no broker has responded
+    /// for `default.api.timeout.ms`, or every address was tried and the last one failed with a
+    /// non-retriable error, such as a server that is not a Kafka broker.
     Unreachable(WireError),
     /// A broker responds again. Withdraw the `Unreachable` error if no poll has returned it yet.
     Reachable,
     /// Report to the application that requests to one broker keep failing.
     Unusable(WireError),
-    /// Fetching from this broker works again. Withdraw the error about it if no poll has returned it yet.
+    /// Fetching from this broker works again. Withdraw the error about it if no poll has returned
+    /// it yet.
     Recovered(Peer),
     /// Complete a `list_offsets` call.
     Listed(QueryId, Result<Listed, OffsetsUnknown>),
@@ -147,8 +158,9 @@ pub(super) struct MetadataMachine {
     unavailable: UnavailablePartitions,
     topic_ids: TopicIdHistory,
     watch: GroupTopics,
-    /// The timers for reporting that Metadata keeps returning an error for a subscribed topic, which therefore cannot
-    /// be assigned. There is one timer per kind of request: by name, by id or for all topics.
+    /// The timers for reporting that Metadata keeps returning an error for a subscribed topic,
+    /// which therefore cannot be assigned. There is one timer per kind of request: by name, by id
+    /// or for all topics.
     subscription_stalls: BTreeMap<TopicSelector, Streak<(Arc<str>, ErrorCode)>>,
     requests: RequestQueue,
     /// The sorted topics of the latest request by name.
@@ -158,19 +170,21 @@ pub(super) struct MetadataMachine {
     queries: Queries,
     listings: Listings,
     refreshed: Option<Instant>,
-    /// The start of the current wait for a Metadata response, or `None` if there is no such wait. After
-    /// `default.api.timeout.ms` the cluster is reported as unreachable and this time restarts, so that the report
-    /// repeats at that interval.
+    /// The start of the current wait for a Metadata response, or `None` if there is no such wait.
+    /// After `default.api.timeout.ms` the cluster is reported as unreachable and this time
+    /// restarts, so that the report repeats at that interval.
     silent_since: Option<Instant>,
     last_error: Option<WireError>,
     /// When a Metadata request last failed.
     refresh_failed: Option<Instant>,
-    /// The number of consecutive ListOffsets and OffsetForLeaderEpoch requests that got no usable response.
+    /// The number of consecutive ListOffsets and OffsetForLeaderEpoch requests that got no usable
+    /// response.
     failed_lookups: u32,
-    /// The earliest time at which a failing broker may be reported to the application again. It limits the rate of
-    /// [`Effect::Unusable`].
+    /// The earliest time at which a failing broker may be reported to the application again. It
+    /// limits the rate of [`Effect::Unusable`].
     next_unusable_report: Option<Instant>,
-    /// Whether the cluster was reported to the application as unreachable, and has not recovered since.
+    /// Whether the cluster was reported to the application as unreachable, and has not recovered
+    /// since.
     reported_unreachable: bool,
 }
 
@@ -217,8 +231,8 @@ impl MetadataMachine {
         &self.config
     }
 
-    /// Applies a change of the assignment. It triggers a metadata refresh if an added partition has no known leader, or
-    /// if its topic may have been recreated since the topic's id was cached.
+    /// Applies a change of the assignment. It triggers a metadata refresh if an added partition has
+    /// no known leader, or if its topic may have been recreated since the topic's id was cached.
     pub(super) fn assignment(
         &mut self,
         now: Instant,
@@ -275,7 +289,8 @@ impl MetadataMachine {
         let former = self.watch.topics();
         let starts_listing = topics.all && !former.all;
         let stops_listing = former.all && !topics.all;
-        // Named topics go first, because a request that also has the topics of a pattern must not create any.
+        // Named topics go first, because a request that also has the topics of a pattern must not
+        // create any.
         let may_request_names = !starts_listing || !self.watch.named.is_empty();
         let has_new_names = !topics.names.is_subset(&former.names);
         let grows = starts_listing || has_new_names || !topics.ids.is_subset(&former.ids);
@@ -306,7 +321,8 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Requests a topic's metadata without a backoff, unless it is cached or the latest request included it.
+    /// Requests a topic's metadata without a backoff, unless it is cached or the latest request
+    /// included it.
     fn request_if_new(&mut self, topic: &str) {
         if self.snapshot.topics.contains_key(topic) {
             return;
@@ -325,14 +341,15 @@ impl MetadataMachine {
         self.watch.named = named;
     }
 
-    /// Requests a metadata refresh, because leaders, broker addresses or topic ids may have changed.
+    /// Requests a metadata refresh, because leaders, broker addresses or topic ids may have
+    /// changed.
     pub(super) fn stale(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.requests.want(TopicSelector::Names);
         self.send_requests(now, effects);
     }
 
-    /// Requests a metadata refresh, like [`stale`](Self::stale). The Metadata request goes to the broker `node` only
-    /// after all others have failed, because `node` may be down.
+    /// Requests a metadata refresh, like [`stale`](Self::stale). The Metadata request goes to the
+    /// broker `node` only after all others have failed, because `node` may be down.
     pub(super) fn stale_at(&mut self, now: Instant, node: NodeId, effects: &mut Vec<Effect>) {
         if let Some(address) = self.snapshot.brokers.get(&node) {
             self.refresh.suspect(address.clone());
@@ -340,7 +357,8 @@ impl MetadataMachine {
         self.stale(now, effects);
     }
 
-    /// Requests metadata from a bootstrap server, because a broker's address leads to another broker.
+    /// Requests metadata from a bootstrap server, because a broker's address leads to another
+    /// broker.
     pub(super) fn misrouted(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.refresh.prefer_bootstrap();
         self.stale(now, effects);
@@ -361,8 +379,9 @@ impl MetadataMachine {
                 return;
             }
         } else {
-            // The topic is neither assigned nor subscribed, so refreshes have not kept its cached partition count
-            // current. The cached entry is removed, so that the count comes from a new Metadata response.
+            // The topic is neither assigned nor subscribed, so refreshes have not kept its cached
+            // partition count current. The cached entry is removed, so that the count comes from a
+            // new Metadata response.
             self.forget(&[Arc::clone(&topic)], effects);
         }
         let until = now + self.config.api_timeout;
@@ -372,8 +391,8 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Starts the ListOffsets and OffsetForLeaderEpoch lookups that the buffer needs to reset or validate fetch
-    /// positions.
+    /// Starts the ListOffsets and OffsetForLeaderEpoch lookups that the buffer needs to reset or
+    /// validate fetch positions.
     pub(super) fn look_up(
         &mut self,
         now: Instant,
@@ -422,8 +441,8 @@ impl MetadataMachine {
             }
             Err(error) => {
                 self.requests.failed();
-                // With `metadata.recovery.strategy=none`, `REBOOTSTRAP_REQUIRED` (KIP-1102) is an ordinary failure, as
-                // in the Java client.
+                // With `metadata.recovery.strategy=none`, `REBOOTSTRAP_REQUIRED` (KIP-1102) is an
+                // ordinary failure, as in the Java client.
                 let rebootstrap = matches!(
                     error,
                     WireError::Rejected {
@@ -440,9 +459,9 @@ impl MetadataMachine {
                 let rounds = self.refresh.failed_rounds();
                 let bootstrap = self.bootstrap();
                 self.refresh.failed(now, &self.snapshot, &bootstrap);
-                // The error is not retriable, as when the server is not a Kafka broker. Once every address has been
-                // tried, the application's pending offset and topic queries therefore fail without waiting for their
-                // deadlines.
+                // The error is not retriable, as when the server is not a Kafka broker. Once every
+                // address has been tried, the application's pending offset and topic queries
+                // therefore fail without waiting for their deadlines.
                 if is_fatal && self.refresh.failed_rounds() > rounds {
                     self.fail_calls(&error, effects);
                     if rounds == 0 {
@@ -499,9 +518,9 @@ impl MetadataMachine {
             });
         }
         let mut gone = self.watch.gone(now);
-        // `gone` lists the subscribed topics to remove from the snapshot because Metadata keeps returning an error for
-        // them. Assigned topics are excluded: `unavailable.report` below decides on their removal, together with the
-        // error for the application.
+        // `gone` lists the subscribed topics to remove from the snapshot because Metadata keeps
+        // returning an error for them. Assigned topics are excluded: `unavailable.report` below
+        // decides on their removal, together with the error for the application.
         gone.retain(|topic| !self.is_assigned(topic));
         let is_named = |topic: &str| self.watch.is_named(topic);
         gone.extend(
@@ -554,8 +573,8 @@ impl MetadataMachine {
         }
     }
 
-    /// Returns the bootstrap addresses that a Metadata request may be sent to. With `metadata.recovery.strategy=none`,
-    /// the list is empty once any broker is known.
+    /// Returns the bootstrap addresses that a Metadata request may be sent to. With
+    /// `metadata.recovery.strategy=none`, the list is empty once any broker is known.
     fn bootstrap(&self) -> Vec<Address> {
         if self.config.rebootstrap.is_some() || self.snapshot.brokers.is_empty() {
             self.config.bootstrap.clone()
@@ -581,12 +600,13 @@ impl MetadataMachine {
         }
     }
 
-    /// Whether a Metadata request may auto-create `topics`. It may only if the application subscribed to or assigned
-    /// all of them by name. A missing topic that a pattern had matched was deleted, and a request for its metadata must
-    /// not recreate it.
+    /// Whether a Metadata request may auto-create `topics`. It may only if the application
+    /// subscribed to or assigned all of them by name. A missing topic that a pattern had matched
+    /// was deleted, and a request for its metadata must not recreate it.
     fn may_create(&self, topics: &RequestedTopics) -> bool {
         match topics {
-            // A KIP-848 member with a pattern and no partitions watches nothing, but may look up the ends of the pattern's topics.
+            // A KIP-848 member with a pattern and no partitions watches nothing, but may look up
+            // the ends of the pattern's topics.
             RequestedTopics::Names(_) if self.watch.is_empty() && self.queries.has_partial() => {
                 false
             }
@@ -595,9 +615,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Returns the sorted names of the topics to request metadata for: those that are assigned or subscribed, and those
-    /// of pending offset lookups and `partitions_for` calls. A topic that a KIP-848 assignment identifies by id is
-    /// included once its name is known.
+    /// Returns the sorted names of the topics to request metadata for: those that are assigned or
+    /// subscribed, and those of pending offset lookups and `partitions_for` calls. A topic that a
+    /// KIP-848 assignment identifies by id is included once its name is known.
     fn names(&self) -> Vec<Arc<str>> {
         let watched = self.watch.topics();
         let with_id = self.snapshot.topics.iter();

@@ -8,18 +8,20 @@ use std::collections::BTreeMap;
 pub enum OffsetSpec {
     /// The first offset of the log.
     Earliest,
-    /// The end of the log: its high watermark or, with `isolation.level=read_committed`, its last stable offset.
+    /// The end of the log: its high watermark or, with `isolation.level=read_committed`, its last
+    /// stable offset.
     Latest,
     /// The first record at or after this Unix time in milliseconds.
     Timestamp(i64),
     /// The record with the greatest timestamp (KIP-734, Kafka 3.0+).
     MaxTimestamp,
-    /// The first offset on the broker's own disk. Without tiered storage, this is the log start offset (KIP-405, Kafka
-    /// 3.4+).
+    /// The first offset on the broker's own disk. Without tiered storage, this is the log start
+    /// offset (KIP-405, Kafka 3.4+).
     EarliestLocal,
     /// The last offset in tiered storage (KIP-1005, brokers from 3.9).
     LatestTiered,
-    /// The high watermark, whatever the `isolation.level`. Committed records can lie between the last stable offset and it.
+    /// The high watermark, whatever the `isolation.level`. Committed records can lie between the
+    /// last stable offset and it.
     HighWatermark,
 }
 
@@ -34,8 +36,8 @@ pub struct ListedOffset {
     pub leader_epoch: Option<i32>,
 }
 
-/// The description of a topic that `list_topics` returns. It corresponds to a list of `PartitionInfo` in the Java
-/// client.
+/// The description of a topic that `list_topics` returns. It corresponds to a list of
+/// `PartitionInfo` in the Java client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicInfo {

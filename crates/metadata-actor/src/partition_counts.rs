@@ -30,9 +30,9 @@ pub(super) struct PartitionCounts {
 struct PartitionCountCall {
     topic: Arc<str>,
     until: Instant,
-    /// An earlier deadline for this `partitions_for` call than `default.api.timeout.ms`. It is set while Metadata
-    /// responses say that the topic does not exist or have a non-retriable error for it, so that the call fails within
-    /// seconds.
+    /// An earlier deadline for this `partitions_for` call than `default.api.timeout.ms`. It is set
+    /// while Metadata responses say that the topic does not exist or have a non-retriable error for
+    /// it, so that the call fails within seconds.
     rejected_until: Option<Instant>,
     error: ErrorCode,
 }
@@ -64,8 +64,8 @@ impl PartitionCounts {
         self.calls.values().map(|call| &call.topic)
     }
 
-    /// Handles a Metadata response: completes the `partitions_for` calls whose topic is in the snapshot, and records
-    /// the topic's error for each other call.
+    /// Handles a Metadata response: completes the `partitions_for` calls whose topic is in the
+    /// snapshot, and records the topic's error for each other call.
     pub(super) fn refreshed(
         &mut self,
         snapshot: &ClusterSnapshot,
@@ -93,8 +93,8 @@ impl PartitionCounts {
         self.find_next_deadline();
     }
 
-    /// Fails the `partitions_for` calls whose deadline has passed. Each fails with its topic's last Metadata error or,
-    /// if there was none, with the connection error `outage`.
+    /// Fails the `partitions_for` calls whose deadline has passed. Each fails with its topic's last
+    /// Metadata error or, if there was none, with the connection error `outage`.
     pub(super) fn expire(
         &mut self,
         now: Instant,

@@ -1,5 +1,5 @@
-//! The application's pending `list_offsets` calls. A call either returns the offsets of all its partitions, or fails
-//! with an error that names the partitions whose lookup failed.
+//! The application's pending `list_offsets` calls. A call either returns the offsets of all its
+//! partitions, or fails with an error that names the partitions whose lookup failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -14,16 +14,16 @@ use crate::model::ListedOffset;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct QueryId(pub(crate) u64);
 
-/// The result of a `list_offsets` call: the offset of each partition, or `None` if no offset matches, as for a
-/// timestamp after the last record.
+/// The result of a `list_offsets` call: the offset of each partition, or `None` if no offset
+/// matches, as for a timestamp after the last record.
 pub(crate) type Listed = BTreeMap<TopicPartition, Option<ListedOffset>>;
 
 /// Why an offset lookup failed.
 #[doc(alias = "ListOffsetsError")]
 #[derive(Debug, Clone)]
 pub enum OffsetsUnknown {
-    /// The lookups of the listed partitions last failed with this error code. Partitions of the same call that failed
-    /// with another error are not listed.
+    /// The lookups of the listed partitions last failed with this error code. Partitions of the
+    /// same call that failed with another error are not listed.
     Refused(Vec<TopicPartition>, ErrorCode),
     /// A broker that the lookup needed could not be reached.
     Unreachable(WireError),
@@ -50,12 +50,14 @@ struct Query {
 /// The state of one partition of a `list_offsets` call whose offset has not been found yet.
 #[derive(Debug, Default)]
 struct Missing {
-    /// The error for this partition in the last Metadata response, which explains why its leader is unknown.
+    /// The error for this partition in the last Metadata response, which explains why its leader is
+    /// unknown.
     metadata: Option<ErrorCode>,
     /// Why the last ListOffsets request failed.
     lookup: Option<OffsetLookupFailure>,
-    /// An earlier deadline for the `list_offsets` call than `default.api.timeout.ms`. It is set while brokers report
-    /// that this partition does not exist, so that the call fails within seconds.
+    /// An earlier deadline for the `list_offsets` call than `default.api.timeout.ms`. It is set
+    /// while brokers report that this partition does not exist, so that the call fails within
+    /// seconds.
     unknown_until: Option<Instant>,
 }
 
@@ -72,8 +74,8 @@ impl Missing {
     }
 
     /// Evaluates the partition's latest error, and returns its code if it is not retriable.
-    /// `UNKNOWN_TOPIC_OR_PARTITION` gives the `list_offsets` call the early deadline `unknown_until`, unless it already
-    /// has one. Any other error removes that early deadline.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` gives the `list_offsets` call the early deadline
+    /// `unknown_until`, unless it already has one. Any other error removes that early deadline.
     fn review(
         &mut self,
         name: &TopicPartition,
@@ -139,8 +141,8 @@ impl Queries {
         self.open.values().any(|query| query.partial_from.is_some())
     }
 
-    /// Records the offset of one partition of a `list_offsets` call. Returns the call's result if all its partitions
-    /// now have one.
+    /// Records the offset of one partition of a `list_offsets` call. Returns the call's result if
+    /// all its partitions now have one.
     pub(super) fn found(
         &mut self,
         id: QueryId,
@@ -160,8 +162,8 @@ impl Queries {
         })
     }
 
-    /// Records a ListOffsets failure for one partition. If the error code is not retriable, the whole `list_offsets`
-    /// call fails, and its result is returned.
+    /// Records a ListOffsets failure for one partition. If the error code is not retriable, the
+    /// whole `list_offsets` call fails, and its result is returned.
     pub(super) fn failed(
         &mut self,
         id: QueryId,
@@ -177,8 +179,9 @@ impl Queries {
         })
     }
 
-    /// Records the error that a Metadata response has for each partition of the pending `list_offsets` calls. A call
-    /// fails if one of its partitions has a non-retriable error. Returns the calls that failed.
+    /// Records the error that a Metadata response has for each partition of the pending
+    /// `list_offsets` calls. A call fails if one of its partitions has a non-retriable error.
+    /// Returns the calls that failed.
     pub(super) fn refreshed(
         &mut self,
         unknown_until: Instant,
@@ -208,8 +211,8 @@ impl Queries {
             .collect()
     }
 
-    /// Ends and returns the `list_offsets` calls whose deadline has passed. A call whose partitions have no error of
-    /// their own fails with the connection error `outage`, if there is one.
+    /// Ends and returns the `list_offsets` calls whose deadline has passed. A call whose partitions
+    /// have no error of their own fails with the connection error `outage`, if there is one.
     pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<EndedQuery> {
         let until_now = ..=(now, QueryId(u64::MAX));
         let mut ended = Vec::new();

@@ -1,5 +1,6 @@
-//! Chooses the broker and the time for the next Metadata request. A *round* tries each known broker in turn, then the bootstrap
-//! servers (KIP-899). Rounds without a response are separated by an exponential backoff.
+//! Chooses the broker and the time for the next Metadata request. A *round* tries each known broker
+//! in turn, then the bootstrap servers (KIP-899). Rounds without a response are separated by an
+//! exponential backoff.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -7,12 +8,12 @@ use std::time::{Duration, Instant};
 use actor_kit::{Backoff, Jitter};
 use kafka_types::{Address, ClusterSnapshot, Peer};
 
-/// How long the first Metadata request waits before another broker is tried, so that a hung broker does not delay a
-/// refresh for `request.timeout.ms`.
+/// How long the first Metadata request waits before another broker is tried, so that a hung broker
+/// does not delay a refresh for `request.timeout.ms`.
 ///
-/// All brokers may be slow, so this timeout grows: it is at least twice the recent response time, and doubles for each
-/// address already tried in the current pass over the addresses and for each failed pass. If there is only one address,
-/// `request.timeout.ms` applies instead.
+/// All brokers may be slow, so this timeout grows: it is at least twice the recent response time,
+/// and doubles for each address already tried in the current pass over the addresses and for each
+/// failed pass. If there is only one address, `request.timeout.ms` applies instead.
 pub(crate) const FIRST_LIMIT: Duration = Duration::from_secs(2);
 
 /// Keeps the doubling of [`FIRST_LIMIT`] from overflowing.
@@ -27,31 +28,33 @@ pub(super) struct RefreshSchedule {
     wanted: bool,
     in_flight: bool,
     not_before: Option<Instant>,
-    /// The addresses that were tried in the current round, which is one pass over all known brokers and bootstrap
-    /// servers.
+    /// The addresses that were tried in the current round, which is one pass over all known brokers
+    /// and bootstrap servers.
     tried: HashSet<Address>,
     /// The addresses that may be down, which are tried last.
     suspects: HashSet<Address>,
-    /// Until the next response, an address of both a broker and a bootstrap server counts as the latter. As a broker's, it
-    /// would never pass the check of a replaced cluster.
+    /// Until the next response, an address of both a broker and a bootstrap server counts as the
+    /// latter. As a broker's, it would never pass the check of a replaced cluster.
     prefers_bootstrap: bool,
     /// The number of consecutive rounds (passes over all addresses) in which no broker responded.
     failed_rounds: u32,
     /// When the oldest Metadata request since the last successful response was sent.
     /// `metadata.recovery.rebootstrap.trigger.ms` is measured from this time.
     waiting_since: Option<Instant>,
-    /// The number of consecutive responses that lacked a needed topic or leader. It sets the retry backoff.
+    /// The number of consecutive responses that lacked a needed topic or leader. It sets the retry
+    /// backoff.
     incomplete_responses: u32,
-    /// The number of consecutive responses that changed nothing. It raises the retry backoff too, because a broker can
-    /// keep rejecting requests while complete metadata names it as the leader (KIP-580).
+    /// The number of consecutive responses that changed nothing. It raises the retry backoff too,
+    /// because a broker can keep rejecting requests while complete metadata names it as the leader
+    /// (KIP-580).
     equal_responses: u32,
-    /// The index of the broker that the next refresh tries first. It rotates from a random start, so that clients
-    /// spread their Metadata requests over the brokers.
+    /// The index of the broker that the next refresh tries first. It rotates from a random start,
+    /// so that clients spread their Metadata requests over the brokers.
     turn: usize,
     /// Where the latest request went, and when.
     last_sent: Option<(Peer, Instant)>,
-    /// The longest recent response time of a Metadata request. Each response lowers the value by a quarter, or replaces
-    /// it with its own response time if that is higher.
+    /// The longest recent response time of a Metadata request. Each response lowers the value by a
+    /// quarter, or replaces it with its own response time if that is higher.
     latency: Duration,
 }
 
@@ -95,7 +98,8 @@ impl RefreshSchedule {
         self.wanted = wanted;
     }
 
-    /// Ends the backoff that follows a response. The backoff after a round without any response stays.
+    /// Ends the backoff that follows a response. The backoff after a round without any response
+    /// stays.
     pub(super) const fn skip_retry_backoff(&mut self) {
         self.forget_equal_responses();
         if self.failed_rounds == 0 {
@@ -112,14 +116,16 @@ impl RefreshSchedule {
         self.prefers_bootstrap = true;
     }
 
-    /// Returns how many rounds (passes over all addresses) have failed since the last Metadata response.
+    /// Returns how many rounds (passes over all addresses) have failed since the last Metadata
+    /// response.
     pub(super) const fn failed_rounds(&self) -> u32 {
         self.failed_rounds
     }
 
-    /// Returns the destination and timeout of the next Metadata request, or `None` if none should be sent now. Known
-    /// brokers are normally tried before the bootstrap servers. Once no broker has responded for the duration
-    /// `trigger`, the bootstrap servers come first (KIP-1102), because waiting for many brokers to time out takes long.
+    /// Returns the destination and timeout of the next Metadata request, or `None` if none should
+    /// be sent now. Known brokers are normally tried before the bootstrap servers. Once no broker
+    /// has responded for the duration `trigger`, the bootstrap servers come first (KIP-1102),
+    /// because waiting for many brokers to time out takes long.
     pub(super) fn next(
         &mut self,
         now: Instant,
@@ -152,8 +158,8 @@ impl RefreshSchedule {
             .chain(servers)
             .filter(|peer| !self.tried.contains(&peer.address))
             .collect();
-        // Addresses that may be down move to the end. The sort is stable, so the other addresses keep their round-robin
-        // order.
+        // Addresses that may be down move to the end. The sort is stable, so the other addresses
+        // keep their round-robin order.
         candidates.sort_by_key(|peer| self.suspects.contains(&peer.address));
         if overdue || self.prefers_bootstrap {
             candidates.sort_by_key(|peer| peer.node.is_some());
@@ -182,13 +188,15 @@ impl RefreshSchedule {
         self.last_sent.as_ref().map(|(peer, _)| peer)
     }
 
-    /// Notes that the next request is no retry, so that an unchanged response does not raise the backoff.
+    /// Notes that the next request is no retry, so that an unchanged response does not raise the
+    /// backoff.
     pub(super) const fn forget_equal_responses(&mut self) {
         self.equal_responses = 0;
     }
 
-    /// Records a Metadata response. `is_complete` means that it had every needed topic and leader, and `is_equal` that
-    /// it left the snapshot unchanged. After a complete response with a change, the backoff returns to its minimum.
+    /// Records a Metadata response. `is_complete` means that it had every needed topic and leader,
+    /// and `is_equal` that it left the snapshot unchanged. After a complete response with a change,
+    /// the backoff returns to its minimum.
     pub(super) fn succeeded(&mut self, now: Instant, is_complete: bool, is_equal: bool) {
         self.in_flight = false;
         if let Some((_, sent)) = self.last_sent {
@@ -216,8 +224,8 @@ impl RefreshSchedule {
         self.not_before = Some(now + self.retry.delay(attempt, self.jitter.next()));
     }
 
-    /// Records a failed Metadata request. The next address is tried at once, or after a backoff if all addresses have
-    /// been tried.
+    /// Records a failed Metadata request. The next address is tried at once, or after a backoff if
+    /// all addresses have been tried.
     pub(super) fn failed(
         &mut self,
         now: Instant,
@@ -240,7 +248,8 @@ impl RefreshSchedule {
         }
     }
 
-    /// Marks all known brokers as already tried, so that the next Metadata request goes to a bootstrap server.
+    /// Marks all known brokers as already tried, so that the next Metadata request goes to a
+    /// bootstrap server.
     pub(super) fn skip_known_brokers(&mut self, snapshot: &ClusterSnapshot) {
         self.tried.extend(snapshot.brokers.values().cloned());
     }

@@ -1,5 +1,5 @@
-//! The queue of Metadata requests. Requests by name, by id and for all topics take turns, because they cannot be
-//! combined: a broker ignores the topic names in a request that has topic ids.
+//! The queue of Metadata requests. Requests by name, by id and for all topics take turns, because
+//! they cannot be combined: a broker ignores the topic names in a request that has topic ids.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ pub(crate) enum RequestedTopics {
     All,
 }
 
-/// The queue of Metadata requests to send, and the one in flight. Each is represented by how it selects its topics: by
-/// name, by id or all.
+/// The queue of Metadata requests to send, and the one in flight. Each is represented by how it
+/// selects its topics: by name, by id or all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct RequestQueue {
     due: VecDeque<TopicSelector>,
@@ -39,16 +39,16 @@ pub(super) struct RequestQueue {
 }
 
 impl RequestQueue {
-    /// Queues a Metadata request of this kind. It does so even if such a request is in flight, because the response to
-    /// the earlier request may be stale.
+    /// Queues a Metadata request of this kind. It does so even if such a request is in flight,
+    /// because the response to the earlier request may be stale.
     pub(super) fn want(&mut self, kind: TopicSelector) {
         if !self.due.contains(&kind) {
             self.due.push_back(kind);
         }
     }
 
-    /// Lets the queued requests skip the backoff that follows a response. One of them has a new topic, and is therefore
-    /// no retry. Java's `Metadata.requestUpdateForNewTopics` does the same.
+    /// Lets the queued requests skip the backoff that follows a response. One of them has a new
+    /// topic, and is therefore no retry. Java's `Metadata.requestUpdateForNewTopics` does the same.
     pub(super) fn hurry(&mut self) {
         self.urgent = self.due.len();
     }

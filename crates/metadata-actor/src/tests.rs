@@ -56,8 +56,8 @@ fn lost(port: u16) -> WireError {
     }
 }
 
-/// Builds a Metadata response with brokers 1 and 2, at ports 1 and 2, and one topic `t`. `leaders[i]` is the leader (0
-/// for none) and the leader epoch of partition `i`.
+/// Builds a Metadata response with brokers 1 and 2, at ports 1 and 2, and one topic `t`.
+/// `leaders[i]` is the leader (0 for none) and the leader epoch of partition `i`.
 fn view(leaders: &[(i32, i32)]) -> MetadataView {
     let partitions = leaders
         .iter()
@@ -235,7 +235,8 @@ fn older_leader_epoch_is_ignored_unless_the_topic_was_recreated() {
     );
 }
 
-/// The scenario is a broker that was downgraded to an older Kafka version, which returns no leader epochs.
+/// The scenario is a broker that was downgraded to an older Kafka version, which returns no leader
+/// epochs.
 #[test]
 fn new_leader_without_a_leader_epoch_replaces_the_cached_leader() {
     let mut world = World::assigned(1);
@@ -310,8 +311,8 @@ fn topic_that_brokers_report_as_unknown_for_four_seconds_is_removed_from_the_sna
             }
         }
     }
-    // The topic is removed from the snapshot only after four seconds, so that a topic that brokers report as unknown
-    // only briefly stays cached.
+    // The topic is removed from the snapshot only after four seconds, so that a topic that brokers
+    // report as unknown only briefly stays cached.
     assert!(gone >= Some(Duration::from_secs(4)), "{gone:?}");
     world.wait(Duration::from_secs(2));
     let effects = world.respond(view(&[(2, 0)]));
@@ -461,8 +462,8 @@ fn partitions_for_returns_the_count_of_an_existing_topic_and_fails_for_an_unknow
             .iter()
             .any(|effect| matches!(effect, Effect::Partitions(_, Ok(2))))
     );
-    // The cached metadata of an unassigned topic may be stale, so a second call for the partition count is not served
-    // from the cache.
+    // The cached metadata of an unassigned topic may be stale, so a second call for the partition
+    // count is not served from the cache.
     let effects = count(&mut world);
     let is_completed = |effect: &Effect| matches!(effect, Effect::Partitions(..));
     assert!(!effects.iter().any(is_completed));
@@ -514,8 +515,8 @@ fn partition_count_call_fails_when_no_broker_is_reachable() {
         machine.count_partitions(now, QueryId(2), "u".into(), effects)
     });
     assert_eq!(metadata_requests(&world.fail(http(91))), [92]);
-    // The error is not retriable, so both partition count calls fail as soon as each bootstrap server has been tried
-    // once.
+    // The error is not retriable, so both partition count calls fail as soon as each bootstrap
+    // server has been tried once.
     let effects = world.fail(http(92));
     let reported: Vec<_> = effects
         .iter()

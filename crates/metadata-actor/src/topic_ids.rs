@@ -1,4 +1,5 @@
-//! Tracks the id of each topic name, to detect recreated topics (KIP-516). See `docs/design/fetching.md#topic-ids`.
+//! Tracks the id of each topic name, to detect recreated topics (KIP-516). See
+//! `docs/design/fetching.md#topic-ids`.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,12 +9,13 @@ use buffer_actor::TOPIC_ID_RETENTION;
 use buffer_actor::messages::IdChange;
 use uuid::Uuid;
 
-/// After a topic's id has changed, the client returns to the previous id only if this many consecutive Metadata
-/// responses carry it. Requests rotate among the brokers, so one broker with stale metadata cannot cause that alone.
+/// After a topic's id has changed, the client returns to the previous id only if this many
+/// consecutive Metadata responses carry it. Requests rotate among the brokers, so one broker with
+/// stale metadata cannot cause that alone.
 const RETURN_RESPONSES: u32 = 3;
-/// After a topic's id has changed, the client returns to the previous id only if Metadata responses keep carrying it
-/// for this long. Until then, the responses may come from brokers that have not yet learned that the topic was
-/// recreated.
+/// After a topic's id has changed, the client returns to the previous id only if Metadata responses
+/// keep carrying it for this long. Until then, the responses may come from brokers that have not
+/// yet learned that the topic was recreated.
 const RETURN_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default)]
@@ -24,13 +26,14 @@ struct Ids {
     /// The topic's current id, or the nil UUID if the brokers do not support topic ids.
     current: Uuid,
     previous: Uuid,
-    /// Set while consecutive Metadata responses carry the topic's previous id: when the first of them arrived, and how
-    /// many there were.
+    /// Set while consecutive Metadata responses carry the topic's previous id: when the first of
+    /// them arrived, and how many there were.
     returning: Option<(Instant, u32)>,
-    /// Whether the topic was assigned while its id came from the cache, and no Metadata response has confirmed that id
-    /// since.
+    /// Whether the topic was assigned while its id came from the cache, and no Metadata response
+    /// has confirmed that id since.
     is_unconfirmed: bool,
-    /// The id that the topic had when one of its partitions was last unassigned, and the time of that unassignment.
+    /// The id that the topic had when one of its partitions was last unassigned, and the time of
+    /// that unassignment.
     released: Option<(Uuid, Instant)>,
     unused_since: Option<Instant>,
 }
@@ -42,21 +45,23 @@ pub(super) enum TopicId {
     Current,
     /// The name now refers to a different topic.
     Changed(IdChange),
-    /// The id is the one that the topic had before its last id change. Further responses will show whether this
-    /// broker's metadata is stale or the earlier id is valid again.
+    /// The id is the one that the topic had before its last id change. Further responses will show
+    /// whether this broker's metadata is stale or the earlier id is valid again.
     Previous,
 }
 
-/// The action that is needed when a topic becomes assigned, depending on whether its cached id can be trusted.
+/// The action that is needed when a topic becomes assigned, depending on whether its cached id can
+/// be trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum AssignedTopicId {
-    /// No action is needed: the topic has no cached id, or the id is the same as when the group recently revoked the
-    /// topic's partitions.
+    /// No action is needed: the topic has no cached id, or the id is the same as when the group
+    /// recently revoked the topic's partitions.
     Ready,
-    /// A metadata refresh is needed, because the topic may have been recreated since its id was cached.
+    /// A metadata refresh is needed, because the topic may have been recreated since its id was
+    /// cached.
     Unconfirmed,
-    /// The topic's id changed between the revocation and the new assignment, so the offsets that this member committed
-    /// may belong to the deleted topic.
+    /// The topic's id changed between the revocation and the new assignment, so the offsets that
+    /// this member committed may belong to the deleted topic.
     Changed,
 }
 
@@ -94,9 +99,9 @@ impl TopicIdHistory {
         }
     }
 
-    /// Records that a topic with no assigned partitions gets its first one, and returns whether its cached id can be
-    /// trusted. If the group revoked the topic's partitions recently and the id has changed since, the topic counts as
-    /// recreated while it was assigned.
+    /// Records that a topic with no assigned partitions gets its first one, and returns whether its
+    /// cached id can be trusted. If the group revoked the topic's partitions recently and the id
+    /// has changed since, the topic counts as recreated while it was assigned.
     pub(super) fn assign(&mut self, now: Instant, name: &str, by_group: bool) -> AssignedTopicId {
         let Some(ids) = self.0.get_mut(name).filter(|ids| !ids.current.is_nil()) else {
             return AssignedTopicId::Ready;
@@ -114,8 +119,8 @@ impl TopicIdHistory {
         AssignedTopicId::Unconfirmed
     }
 
-    /// Forgets the ids of the topics that the consumer has not needed for [`TOPIC_ID_RETENTION`], and returns the names of those
-    /// topics, in no order.
+    /// Forgets the ids of the topics that the consumer has not needed for [`TOPIC_ID_RETENTION`],
+    /// and returns the names of those topics, in no order.
     pub(super) fn expire(
         &mut self,
         now: Instant,
@@ -138,8 +143,9 @@ mod tests {
     use super::super::tests::start;
     use super::*;
 
-    /// A topic's new id is adopted at once. The client returns to the previous id only if three or more consecutive
-    /// Metadata responses carry it, and the first and last of them are at least one second apart.
+    /// A topic's new id is adopted at once. The client returns to the previous id only if three or
+    /// more consecutive Metadata responses carry it, and the first and last of them are at least
+    /// one second apart.
     #[test]
     fn briefly_stale_metadata_does_not_bring_back_the_old_id_of_a_recreated_topic() {
         let (mut ids, start) = (TopicIdHistory::default(), start());
@@ -149,13 +155,13 @@ mod tests {
             (0, 7, TopicId::Current),
             (0, 0, TopicId::Current),
             (0, 8, changed),
-            // The id has changed from 7 to 8. Two responses with the previous id 7 are too few for the client to return
-            // to it.
+            // The id has changed from 7 to 8. Two responses with the previous id 7 are too few for
+            // the client to return to it.
             (0, 7, TopicId::Previous),
             (5, 7, TopicId::Previous),
             (5, 8, TopicId::Current),
-            // Three responses with the previous id 7 in the same instant are not enough either. The client returns to
-            // that id only when the responses span one second.
+            // Three responses with the previous id 7 in the same instant are not enough either. The
+            // client returns to that id only when the responses span one second.
             (6, 7, TopicId::Previous),
             (6, 7, TopicId::Previous),
             (6, 7, TopicId::Previous),
@@ -169,8 +175,9 @@ mod tests {
         }
     }
 
-    /// The two topic ids are compared only if the group assigns the topic again within five minutes. After a longer
-    /// time, or with manual assignment, the cached id only needs to be confirmed by a metadata refresh.
+    /// The two topic ids are compared only if the group assigns the topic again within five
+    /// minutes. After a longer time, or with manual assignment, the cached id only needs to be
+    /// confirmed by a metadata refresh.
     #[test]
     fn topic_recreated_between_its_revocation_and_its_reassignment_by_the_group_is_detected() {
         let (mut ids, now) = (TopicIdHistory::default(), start());

@@ -1,4 +1,5 @@
-//! Tracks the assigned partitions that are missing from metadata or have no leader, and decides when to report them.
+//! Tracks the assigned partitions that are missing from metadata or have no leader, and decides
+//! when to report them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,7 +12,8 @@ use kafka_types::{ClusterSnapshot, ErrorCode, TopicMetadata, TopicPartition};
 use super::machine::Effect;
 use super::view::missing_error;
 
-/// A partition that is missing from metadata is reported to the application after this time, and then at this interval.
+/// A partition that is missing from metadata is reported to the application after this time, and
+/// then at this interval.
 pub(super) const REPORT_AFTER: Duration = Duration::from_secs(4);
 
 /// For how long a call retries a missing topic, which may be new.
@@ -19,10 +21,12 @@ pub(super) fn report_after(api_timeout: Duration) -> Duration {
     REPORT_AFTER.min(api_timeout / 2)
 }
 
-/// How long the metadata error of an assigned partition must last before it is first reported to the application.
+/// How long the metadata error of an assigned partition must last before it is first reported to
+/// the application.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReportDelays {
-    /// The delay for a partition whose topic is unknown, unauthorized or invalid, or that does not exist in its topic.
+    /// The delay for a partition whose topic is unknown, unauthorized or invalid, or that does not
+    /// exist in its topic.
     pub(super) missing: Duration,
     /// The delay for errors that usually resolve by themselves, such as a missing leader.
     pub(super) other: Duration,
@@ -30,13 +34,14 @@ pub(super) struct ReportDelays {
 
 #[derive(Debug, Clone, Copy)]
 struct UnavailablePartition {
-    /// The partition's latest Metadata error code, with the timer for reporting errors that usually resolve by
-    /// themselves, such as a missing leader. These are reported after 90 % of `default.api.timeout.ms`.
+    /// The partition's latest Metadata error code, with the timer for reporting errors that usually
+    /// resolve by themselves, such as a missing leader. These are reported after 90 % of
+    /// `default.api.timeout.ms`.
     streak: Streak<ErrorCode>,
     /// Whether the error concerns the whole topic rather than this partition alone.
     of_topic: bool,
-    /// When the error is next reported to the application, if it says that the partition or its topic is unknown,
-    /// unauthorized or invalid.
+    /// When the error is next reported to the application, if it says that the partition or its
+    /// topic is unknown, unauthorized or invalid.
     next_report: Instant,
 }
 
@@ -63,7 +68,8 @@ impl UnavailablePartitions {
         self.entries.remove(name);
     }
 
-    /// Returns the earliest time at which a partition's metadata error may have to be reported to the application.
+    /// Returns the earliest time at which a partition's metadata error may have to be reported to
+    /// the application.
     pub(super) fn next_report(&self) -> Option<Instant> {
         if self.is_empty() {
             return None;
@@ -121,9 +127,10 @@ impl UnavailablePartitions {
         self.find_next_report();
     }
 
-    /// Reports to the application the metadata errors of assigned partitions that have persisted past their delay.
-    /// Returns the topics that brokers still report as nonexistent, so that the caller removes them from the snapshot.
-    /// A nonexistent topic causes no error if the application subscribed to it only through a pattern.
+    /// Reports to the application the metadata errors of assigned partitions that have persisted
+    /// past their delay. Returns the topics that brokers still report as nonexistent, so that the
+    /// caller removes them from the snapshot. A nonexistent topic causes no error if the
+    /// application subscribed to it only through a pattern.
     pub(super) fn report(
         &mut self,
         now: Instant,
@@ -137,8 +144,8 @@ impl UnavailablePartitions {
         }
         for (name, entry) in &mut self.entries {
             let code = *entry.streak.cause();
-            // An unavailable leader is reported only if the snapshot has no leader for the partition. With a cached
-            // leader, fetching continues despite the topic's error.
+            // An unavailable leader is reported only if the snapshot has no leader for the
+            // partition. With a cached leader, fetching continues despite the topic's error.
             if entry.streak.take_due(now)
                 && missing_error(name, code).is_none()
                 && partition_error(name, snapshot).is_some()

@@ -1,4 +1,5 @@
-//! A decoded Metadata response, the merging of its topics with cached ones, and the mapping of its errors for the application.
+//! A decoded Metadata response, the merging of its topics with cached ones, and the mapping of its
+//! errors for the application.
 //!
 //! The merge ignores a stale leader from a lagging broker.
 
@@ -40,8 +41,8 @@ pub(crate) struct PartitionView {
     pub(crate) offline: Vec<NodeId>,
 }
 
-/// Merges a topic into its cached entry. A leader epoch only grows unless the topic was recreated (KIP-320, KIP-516), so stale
-/// metadata from a lagging broker cannot bring an old leader back.
+/// Merges a topic into its cached entry. A leader epoch only grows unless the topic was recreated
+/// (KIP-320, KIP-516), so stale metadata from a lagging broker cannot bring an old leader back.
 pub(super) fn merge_topic(
     name: &Arc<str>,
     view: TopicView,
@@ -63,8 +64,8 @@ pub(super) fn merge_topic(
         .filter_map(|partition| usize::try_from(partition.index).ok())
         .max()
         .map_or(0, |highest| highest + 1)
-        // The partition count is capped at the number of partitions that the response lists, so that an invalid, huge
-        // partition index cannot cause a huge allocation.
+        // The partition count is capped at the number of partitions that the response lists, so
+        // that an invalid, huge partition index cannot cause a huge allocation.
         .min(view.partitions.len());
     let leaderless = PartitionLeader {
         node: None,
@@ -89,8 +90,8 @@ pub(super) fn merge_topic(
         match former {
             Some((former, replicas))
                 if former.node.is_some()
-                    // The cached leader is kept only if the response has an older leader epoch. An unknown epoch (-1)
-                    // does not count as older.
+                    // The cached leader is kept only if the response has an older leader epoch. An
+                    // unknown epoch (-1) does not count as older.
                     && (0..former.epoch).contains(&partition.leader_epoch) =>
             {
                 *slot = *former;
@@ -115,8 +116,9 @@ pub(super) fn merge_topic(
     }
 }
 
-/// Converts a Metadata error code to the application's error, if the code says that the topic or partition is unknown,
-/// unauthorized or invalid. Returns `None` for other codes, which may be transient.
+/// Converts a Metadata error code to the application's error, if the code says that the topic or
+/// partition is unknown, unauthorized or invalid. Returns `None` for other codes, which may be
+/// transient.
 pub(super) fn missing_error(name: &TopicPartition, code: ErrorCode) -> Option<PartitionError> {
     let partition = name.clone();
     match code {
@@ -131,8 +133,8 @@ pub(super) fn missing_error(name: &TopicPartition, code: ErrorCode) -> Option<Pa
     }
 }
 
-/// Converts the error code of a ListOffsets or OffsetForLeaderEpoch response to an error for `poll`. Returns `None` if
-/// a retry may succeed.
+/// Converts the error code of a ListOffsets or OffsetForLeaderEpoch response to an error for
+/// `poll`. Returns `None` if a retry may succeed.
 pub(super) fn lookup_error(name: &TopicPartition, code: ErrorCode) -> Option<PartitionError> {
     let partition = name.clone();
     match code {

@@ -1,5 +1,5 @@
-//! Tracks the topics that the consumer's group needs metadata for, whether or not they are assigned, and the Metadata
-//! errors that brokers return for them.
+//! Tracks the topics that the consumer's group needs metadata for, whether or not they are
+//! assigned, and the Metadata errors that brokers return for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,8 @@ use crate::messages::WatchTopics;
 #[derive(Debug, Clone, Default)]
 pub(super) struct GroupTopics {
     topics: WatchTopics,
-    /// The topics that the application has named. Beside a pattern, `topics` does not distinguish them from the matching ones.
+    /// The topics that the application has named. Beside a pattern, `topics` does not distinguish
+    /// them from the matching ones.
     pub(super) named: BTreeSet<Arc<str>>,
     /// The topics that the group needs and for which the latest Metadata response had an error.
     failing: BTreeMap<Arc<str>, TopicFailure>,
@@ -21,8 +22,8 @@ pub(super) struct GroupTopics {
 #[derive(Debug, Clone, Copy)]
 struct TopicFailure {
     error: ErrorCode,
-    /// When the topic is removed from the snapshot if brokers keep reporting it as unknown, unauthorized or invalid. It
-    /// is `None` for other errors.
+    /// When the topic is removed from the snapshot if brokers keep reporting it as unknown,
+    /// unauthorized or invalid. It is `None` for other errors.
     gone_at: Option<Instant>,
 }
 
@@ -41,20 +42,23 @@ impl GroupTopics {
         !self.topics.all && self.topics.names.is_empty() && self.topics.ids.is_empty()
     }
 
-    /// Whether the application named the topic, in a subscription or a manual assignment. Other topics were matched by a pattern.
+    /// Whether the application named the topic, in a subscription or a manual assignment. Other
+    /// topics were matched by a pattern.
     pub(super) fn is_named(&self, topic: &str) -> bool {
         let is_matched = self.topics.all && !self.named.contains(topic);
         self.is_empty() || (!is_matched && self.topics.names.contains(topic))
     }
 
-    /// Clears the recorded error of a topic, because a Metadata response returned the topic without one.
+    /// Clears the recorded error of a topic, because a Metadata response returned the topic without
+    /// one.
     pub(super) fn described(&mut self, name: &Arc<str>) {
         self.failing.remove(name);
     }
 
-    /// Records a Metadata error for a topic that the group needs, and returns true if the topic had no error before. If
-    /// the error says that the topic is unknown, unauthorized or invalid, its cached metadata `known` is scheduled for
-    /// removal at `gone_at`. After other errors it stays cached.
+    /// Records a Metadata error for a topic that the group needs, and returns true if the topic had
+    /// no error before. If the error says that the topic is unknown, unauthorized or invalid, its
+    /// cached metadata `known` is scheduled for removal at `gone_at`. After other errors it stays
+    /// cached.
     pub(super) fn record_error(
         &mut self,
         name: &Arc<str>,
@@ -83,7 +87,8 @@ impl GroupTopics {
         is_new
     }
 
-    /// Returns the topics that the group needs by name and that `topics` lacks, each with its Metadata error.
+    /// Returns the topics that the group needs by name and that `topics` lacks, each with its
+    /// Metadata error.
     pub(super) fn missing(
         &self,
         topics: &BTreeMap<Arc<str>, TopicMetadata>,
@@ -95,8 +100,9 @@ impl GroupTopics {
             .collect()
     }
 
-    /// Whether the Metadata request should be retried before `metadata.max.age.ms` has passed, because a topic that the
-    /// group needs has an error. Unauthorized and invalid topics cause no such retry.
+    /// Whether the Metadata request should be retried before `metadata.max.age.ms` has passed,
+    /// because a topic that the group needs has an error. Unauthorized and invalid topics cause no
+    /// such retry.
     pub(super) fn is_waiting_for_names(&self) -> bool {
         self.failing
             .values()
@@ -110,8 +116,8 @@ impl GroupTopics {
         !self.topics.ids.is_empty() && known.count() < self.topics.ids.len()
     }
 
-    /// Returns the earliest time at which a topic must be removed from the snapshot because brokers keep reporting it
-    /// as unknown, unauthorized or invalid.
+    /// Returns the earliest time at which a topic must be removed from the snapshot because brokers
+    /// keep reporting it as unknown, unauthorized or invalid.
     pub(super) fn next_gone(&self) -> Option<Instant> {
         self.failing
             .values()
@@ -119,8 +125,8 @@ impl GroupTopics {
             .min()
     }
 
-    /// Returns the topics that brokers have reported as unknown, unauthorized or invalid for so long that they must now
-    /// be removed from the snapshot.
+    /// Returns the topics that brokers have reported as unknown, unauthorized or invalid for so
+    /// long that they must now be removed from the snapshot.
     pub(super) fn gone(&mut self, now: Instant) -> Vec<Arc<str>> {
         let mut gone = Vec::new();
         for (name, failure) in &mut self.failing {
@@ -129,8 +135,9 @@ impl GroupTopics {
                 gone.push(Arc::clone(name));
             }
         }
-        // Errors are recorded by topic name. If the group knows a topic only by id, removing the topic from the
-        // snapshot loses the link between that id and the name, so the recorded error is removed too.
+        // Errors are recorded by topic name. If the group knows a topic only by id, removing the
+        // topic from the snapshot loses the link between that id and the name, so the recorded
+        // error is removed too.
         let names = &self.topics.names;
         self.failing
             .retain(|name, _| names.contains(name) || !gone.contains(name));
@@ -138,8 +145,8 @@ impl GroupTopics {
     }
 }
 
-/// Whether a Metadata error says that the topic is unknown, unauthorized or invalid. Such an error is unlikely to
-/// resolve by itself, unlike one during a leader election.
+/// Whether a Metadata error says that the topic is unknown, unauthorized or invalid. Such an error
+/// is unlikely to resolve by itself, unlike one during a leader election.
 pub(super) const fn is_lasting(error: ErrorCode) -> bool {
     matches!(
         error,

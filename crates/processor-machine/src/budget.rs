@@ -1,7 +1,7 @@
 //! Divides the memory for unfinished records among partitions.
 //!
-//! Each partition has a reserved share, and the rest is a pool for any of them. A record is admitted only if it fits, so no partition
-//! can take another's share.
+//! Each partition has a reserved share, and the rest is a pool for any of them. A record is
+//! admitted only if it fits, so no partition can take another's share.
 
 /// One part in this many of the free memory stays out of the pool, for partitions that are assigned
 /// while the others are full.

@@ -1,8 +1,10 @@
-//! The commit metadata: which offsets after the committed one are already finished, and since when its record has been failing.
+//! The commit metadata: which offsets after the committed one are already finished, and since when
+//! its record has been failing.
 //!
-//! This is a stored format, specified in `docs/commit-metadata.md`. Every later release must read all versions. An earlier
-//! release ignores a later version and repeats the finished records, so the lowest version that can hold the content is written:
-//! version 2 only if there is a time of failure, and version 3 only if there are entries for keys.
+//! This is a stored format, specified in `docs/commit-metadata.md`. Every later release must read
+//! all versions. An earlier release ignores a later version and repeats the finished records, so
+//! the lowest version that can hold the content is written: version 2 only if there is a time of
+//! failure, and version 3 only if there are entries for keys.
 //!
 //! The metadata lists *ranges* of finished offsets, and a *hole* is the unfinished offsets before a
 //! range. An *entry* declares one key's records unfinished from an offset on, even within the
@@ -19,7 +21,8 @@ use kafka_types::TopicPartition;
 use crate::fingerprint::Fingerprint;
 use crate::wall_time::WallTime;
 
-/// The brokers' default `offset.metadata.max.bytes`. [`Finished::encode`] and [`Tracker::commit`](crate::Tracker::commit) write no more.
+/// The brokers' default `offset.metadata.max.bytes`. [`Finished::encode`] and
+/// [`Tracker::commit`](crate::Tracker::commit) write no more.
 pub const MAX_METADATA_LENGTH: usize = 4096;
 
 /// The longest string of Kafka's protocol. Longer metadata is neither written nor read.
@@ -78,10 +81,11 @@ pub(crate) struct Fitted {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Finished {
-    /// Ascending and not empty, each preceded by at least one unfinished offset. The first may instead begin at the committed
-    /// offset, if an entry does.
+    /// Ascending and not empty, each preceded by at least one unfinished offset. The first may
+    /// instead begin at the committed offset, if an entry does.
     pub ranges: Vec<Range<i64>>,
-    /// The exceptions from the ranges: ascending, one per key, from the committed offset to before the end of the last range.
+    /// The exceptions from the ranges: ascending, one per key, from the committed offset to before
+    /// the end of the last range.
     pub(crate) entries: Vec<KeyEntry>,
     /// No record in the ranges had a higher leader epoch.
     pub leader_epoch: Option<i32>,
@@ -112,7 +116,8 @@ impl Finished {
         Some(self.ranges.last()?.end)
     }
 
-    /// Encodes the lowest ranges that fit into `limit` characters. Returns the text and the number of whole ranges in it.
+    /// Encodes the lowest ranges that fit into `limit` characters. Returns the text and the number
+    /// of whole ranges in it.
     pub fn encode(
         &self,
         partition: &TopicPartition,
@@ -137,7 +142,8 @@ impl Finished {
 
     /// Encodes as much as fits into `limit` characters, from the lowest offset on.
     ///
-    /// The ranges end before any entry that does not fit, because its key's records would otherwise count as finished (K2).
+    /// The ranges end before any entry that does not fit, because its key's records would otherwise
+    /// count as finished (K2).
     pub(crate) fn fit(&self, partition: &TopicPartition, committed: i64, limit: usize) -> Fitted {
         let Some(first) = self.entries.first() else {
             return self.fit_ranges(partition, committed, limit);
@@ -289,11 +295,12 @@ impl Finished {
     }
 }
 
-/// How many records may join `unfinished` ones, which are spread over `span` offsets, so that `limit` characters list all finished
-/// records in whatever order they finish.
+/// How many records may join `unfinished` ones, which are spread over `span` offsets, so that
+/// `limit` characters list all finished records in whatever order they finish.
 ///
-/// At worst, each unfinished record is a hole of its own, which takes one byte and the length of the following range. That worst case
-/// does not grow when a record finishes, because two joined ranges take no more bytes than both.
+/// At worst, each unfinished record is a hole of its own, which takes one byte and the length of
+/// the following range. That worst case does not grow when a record finishes, because two joined
+/// ranges take no more bytes than both.
 pub(crate) fn room_for_holes(limit: usize, unfinished: usize, span: u64) -> usize {
     /// The longest time of failure and leader epoch.
     const HEADER_BYTES: usize = 9 + 5;

@@ -6,7 +6,8 @@ use sha2::{Digest, Sha256};
 
 /// A record whose key the [`Tracker`](crate::Tracker) can read.
 ///
-/// The tracker keeps the record instead of a fingerprint, so that records which finish in order cost no second hash.
+/// The tracker keeps the record instead of a fingerprint, so that records which finish in order
+/// cost no second hash.
 pub trait Keyed: Debug + Send + Sync {
     /// The raw key; `None` if it is null.
     fn key(&self) -> Option<&[u8]>;
@@ -20,8 +21,8 @@ pub trait Keyed: Debug + Send + Sync {
 /// The first 128 bits of a key's SHA-256. The [commit metadata](crate::commit_metadata) stores it,
 /// so its definition can never change.
 ///
-/// A key that shares the fingerprint of a stuck one would have its records repeated, even under exactly-once. With 64 bits, a
-/// producer could compute such a pair of keys.
+/// A key that shares the fingerprint of a stuck one would have its records repeated, even under
+/// exactly-once. With 64 bits, a producer could compute such a pair of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Fingerprint(pub(crate) [u8; Self::BYTES]);
 

@@ -27,7 +27,8 @@ impl HandlerTime {
         self.sum
     }
 
-    /// Ascending bounds from 1 ms to 60 s, each with the number of calls that took at most that long.
+    /// Ascending bounds from 1 ms to 60 s, each with the number of calls that took at most that
+    /// long.
     pub fn buckets(&self) -> impl Iterator<Item = (Duration, u64)> + use<> {
         let cumulative = self.counts.into_iter().scan(0, |total, count| {
             *total += count;

@@ -4,7 +4,8 @@ use kafka_types::TopicPartition;
 
 use crate::scheduler::Sweep;
 
-/// The partitions that the latest full check has found unfinished. While one of them still is, the task has to wait anyway.
+/// The partitions that the latest full check has found unfinished. While one of them still is, the
+/// task has to wait anyway.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Laggards {
@@ -26,7 +27,8 @@ impl Laggards {
         !self.partitions.is_empty()
     }
 
-    /// Like [`remain`](Self::remain), for a check that must see each change of an unfinished partition.
+    /// Like [`remain`](Self::remain), for a check that must see each change of an unfinished
+    /// partition.
     pub fn check_again(&mut self, lags: impl FnMut(&TopicPartition) -> bool) -> bool {
         if self.sweep.is_due(self.checked) {
             return false;

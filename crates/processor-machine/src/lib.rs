@@ -1,5 +1,6 @@
-//! The decisions of `consumer-app`'s processor, as a state machine without locks, clocks or I/O. Applications use
-//! `consumer_app::processor`, which keeps a [`Scheduler`] behind a lock, calls the handlers and sends the commits.
+//! The decisions of `consumer-app`'s processor, as a state machine without locks, clocks or I/O.
+//! Applications use `consumer_app::processor`, which keeps a [`Scheduler`] behind a lock, calls the
+//! handlers and sends the commits.
 //!
 //! # A record's states
 //!
@@ -12,14 +13,15 @@
 //!                                                            aborted
 //! ```
 //!
-//! A record is *unfinished* in every state but the last, and no commit passes an unfinished record. A record waits until the earlier
-//! ones of its key have left the first three states, and then until no [`Wait`] applies. A record with outputs is staged
-//! until they are durable. A revocation discards the records in every state, and the next owner reads them again.
+//! A record is *unfinished* in every state but the last, and no commit passes an unfinished record.
+//! A record waits until the earlier ones of its key have left the first three states, and then
+//! until no [`Wait`] applies. A record with outputs is staged until they are durable. A revocation
+//! discards the records in every state, and the next owner reads them again.
 //!
 //! # An example
 //!
-//! Offsets 0 and 2 have one key, and offset 1 another. The first call fails. Only offset 2 waits for its retry, and the commit lists
-//! offset 1 as finished, so that a restart would not repeat it.
+//! Offsets 0 and 2 have one key, and offset 1 another. The first call fails. Only offset 2 waits
+//! for its retry, and the commit lists offset 1 as finished, so that a restart would not repeat it.
 //!
 //! ```
 //! use std::time::Duration;
@@ -80,8 +82,9 @@
 //! | What may be committed? | [`Tracker`] | `tracker.rs`, `commit_metadata.rs` |
 //! | What does a transaction take, and what follows its abort? | [`TransactionPlanner`] | `planner.rs`, `scheduler/staging/selection.rs`, `scheduler/staging/gates.rs` |
 //!
-//! A delay belongs to the smallest thing that caused it. A backoff holds one key, slow outputs one partition, an outage one topic and
-//! [`Control::Pause`] one route. A *route* is a set of topics with one handler, and its *slots* are the calls that may run at once.
+//! A delay belongs to the smallest thing that caused it. A backoff holds one key, slow outputs one
+//! partition, an outage one topic and [`Control::Pause`] one route. A *route* is a set of topics
+//! with one handler, and its *slots* are the calls that may run at once.
 
 mod budget;
 mod commit_metadata;

@@ -1,6 +1,7 @@
 //! Decides what each transaction takes, and what follows from its outcome. A pure state machine.
 //!
-//! A transaction commits or aborts as a whole, so the planner keeps the cause of an abort out of the next one.
+//! A transaction commits or aborts as a whole, so the planner keeps the cause of an abort out of
+//! the next one.
 //!
 //! | cause | what waits | what follows |
 //! |---|---|---|
@@ -10,8 +11,10 @@
 //! | an input topic that the coordinator does not know, or denies | its partitions | a retry after 5 s |
 //! | a membership that the coordinator rejects | everything | a retry after the next heartbeat |
 //!
-//! For each transaction, the caller checks [`TransactionPlanner::may_begin`], calls [`TransactionPlanner::begin`], passes the planner to [`Scheduler::select`]
-//! for each of the returned partitions, and reports the outcome to [`TransactionPlanner::end`], also if nothing was selected.
+//! For each transaction, the caller checks [`TransactionPlanner::may_begin`], calls
+//! [`TransactionPlanner::begin`], passes the planner to [`Scheduler::select`] for each of the
+//! returned partitions, and reports the outcome to [`TransactionPlanner::end`], also if nothing was
+//! selected.
 //!
 //! A record is *staged* from the end of its last handler call until its outputs are durable. A
 //! *selection* has the staged records that one partition contributes to a transaction. Outputs are
@@ -91,7 +94,8 @@ pub(crate) enum Choice {
 /// reasons, the later variant counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Cutoff {
-    /// A resumed partition commits its first record alone, which shows nothing about the size limit.
+    /// A resumed partition commits its first record alone, which shows nothing about the size
+    /// limit.
     FirstRecord,
     SizeLimit,
 }
@@ -101,7 +105,8 @@ pub(crate) enum Cutoff {
 #[non_exhaustive]
 pub struct TransactionPlanner {
     draft: TransactionDraft,
-    /// The records whose outputs were accepted before the latest rejection's abort, and that have yet to commit.
+    /// The records whose outputs were accepted before the latest rejection's abort, and that have
+    /// yet to commit.
     accepted: usize,
     failed_partitions: FailedPartitions,
     size: SizeLimit,
@@ -115,7 +120,8 @@ pub struct TransactionPlanner {
     /// A record that has timed out alone waits until this time, so that the other records get half
     /// of the time if they need it.
     rest_until: Instant,
-    /// The latest transaction has delayed all partitions for a whole timeout, so the next should be quick.
+    /// The latest transaction has delayed all partitions for a whole timeout, so the next should be
+    /// quick.
     has_timed_out: bool,
     /// The group membership with which the latest transaction began.
     member: Option<Member>,
@@ -146,13 +152,15 @@ impl TransactionPlanner {
         }
     }
 
-    /// Whether the coordinator has rejected the latest membership, so that [`may_begin`](Self::may_begin) needs the heartbeats.
+    /// Whether the coordinator has rejected the latest membership, so that
+    /// [`may_begin`](Self::may_begin) needs the heartbeats.
     pub const fn is_fenced(&self) -> bool {
         self.fenced_at.is_some()
     }
 
-    /// Whether a transaction of `member` can commit. A member that was removed from its group learns that only from its next heartbeat,
-    /// and would write the same outputs again and again until then. `confirmed_at` is the time of the last successful heartbeat.
+    /// Whether a transaction of `member` can commit. A member that was removed from its group
+    /// learns that only from its next heartbeat, and would write the same outputs again and again
+    /// until then. `confirmed_at` is the time of the last successful heartbeat.
     pub fn may_begin(
         &mut self,
         member: &Member,

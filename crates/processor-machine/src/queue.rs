@@ -10,7 +10,8 @@
 //! the right to run one of the concurrent calls. A *permit* is the retry budget's consent to one
 //! call that is likely to fail.
 //!
-//! The collections release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
+//! The collections release their memory as they shrink, so a burst in one partition leaves no
+//! capacity behind that the budget does not count.
 
 mod blocked;
 mod retries;
@@ -77,7 +78,8 @@ pub struct PendingRecord<T> {
     pub failures: u32,
     /// All failures, which set the backoff.
     pub(crate) retries: u32,
-    /// The record's part of the time for which its latest failed call held a slot. A `Duration` would enlarge every record.
+    /// The record's part of the time for which its latest failed call held a slot. A `Duration`
+    /// would enlarge every record.
     pub(crate) slot_micros: u32,
     /// The later records of the key wait until this one releases it. In a call with several records
     /// of a key, only one holds it.
@@ -90,7 +92,8 @@ pub struct PendingRecord<T> {
     pub(crate) is_in_outage: bool,
     /// The handler chose the length of the record's latest backoff.
     pub(crate) has_delay: bool,
-    /// After its backoff, the record joins a call with others. In a sink, it does not hold its key meanwhile.
+    /// After its backoff, the record joins a call with others. In a sink, it does not hold its key
+    /// meanwhile.
     pub(crate) is_delayed: bool,
     /// The most records of a call that includes this record; `UNLIMITED` unless it is a suspect.
     pub(crate) batch_limit: u32,

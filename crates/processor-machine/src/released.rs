@@ -1,4 +1,5 @@
-//! Names and signatures that a release had, and that nothing in this workspace calls. They keep programs for that release compiling.
+//! Names and signatures that a release had, and that nothing in this workspace calls. They keep
+//! programs for that release compiling.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -42,8 +43,8 @@ impl<T> Scheduler<T> {
         Duration::ZERO
     }
 
-    /// Takes the most of the planner's choices whose checkpoint `encode` accepts, and returns its result. With `is_in_order`, it takes
-    /// none after an unfinished record.
+    /// Takes the most of the planner's choices whose checkpoint `encode` accepts, and returns its
+    /// result. With `is_in_order`, it takes none after an unfinished record.
     pub fn select<C>(
         &mut self,
         name: &TopicPartition,
@@ -62,7 +63,8 @@ impl<T> Scheduler<T> {
 }
 
 impl Tracker {
-    /// Registers a record, and keeps it until it has finished. Returns `None` if it needs no handler call.
+    /// Registers a record, and keeps it until it has finished. Returns `None` if it needs no
+    /// handler call.
     pub fn receive(
         &mut self,
         offset: i64,

@@ -1,11 +1,13 @@
 //! Decides which record starts next. A pure state machine.
 //!
-//! The caller [admits](admission) records, calls [`Scheduler::start`] for each [route] while it returns work, and passes each call's
-//! outcome to [`Scheduler::settle`]. It calls [`Scheduler::end_backoffs`] at [`Scheduler::next_retry`], and applies the [pauses].
+//! The caller [admits](admission) records, calls [`Scheduler::start`] for each [route] while it
+//! returns work, and passes each call's outcome to [`Scheduler::settle`]. It calls
+//! [`Scheduler::end_backoffs`] at [`Scheduler::next_retry`], and applies the [pauses].
 //!
-//! A route's free slot goes to its partition with the fewest running calls, and among those to the one that has used the least slot
-//! time. A partition with slow calls therefore gets no more of the handlers than one with fast calls. Within a partition the oldest
-//! ready record goes first, which advances the committed offset and keeps a busy key running. A [sink]'s writes span partitions.
+//! A route's free slot goes to its partition with the fewest running calls, and among those to the
+//! one that has used the least slot time. A partition with slow calls therefore gets no more of the
+//! handlers than one with fast calls. Within a partition the oldest ready record goes first, which
+//! advances the committed offset and keeps a busy key running. A [sink]'s writes span partitions.
 //! While calls return at once, a [turn](turns::current) lasts for many of them.
 //!
 //! The terms of this module:
@@ -105,18 +107,20 @@ use crate::handler_time::HandlerTime;
 use crate::queue::{Batch, PendingRecord, Queue};
 use crate::tracker::{FirstFailures, Tracker};
 
-/// A partition that becomes active counts as having used at most this much less slot time than the busy ones. After a long idle
-/// period it would otherwise take all slots.
+/// A partition that becomes active counts as having used at most this much less slot time than the
+/// busy ones. After a long idle period it would otherwise take all slots.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 /// Where a processor's records come from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Source {
-    /// A consumer group reads the log, so a record that has not started can be read again at no cost.
+    /// A consumer group reads the log, so a record that has not started can be read again at no
+    /// cost.
     #[default]
     Log,
-    /// Each admitted record has spent a delivery attempt, so neither an outage nor a shutdown prevents its first call.
+    /// Each admitted record has spent a delivery attempt, so neither an outage nor a shutdown
+    /// prevents its first call.
     ShareGroup,
 }
 
@@ -138,7 +142,8 @@ pub struct Limits {
     pub is_bounded: bool,
     /// Where the records come from.
     pub source: Source,
-    /// If set, a partition holds only as many records as commit metadata of this length is certain to list.
+    /// If set, a partition holds only as many records as commit metadata of this length is certain
+    /// to list.
     #[doc(hidden)]
     pub binding_metadata: Option<usize>,
     /// The length of the commit metadata that the brokers accept.
@@ -352,8 +357,8 @@ impl<T> Scheduler<T> {
         id
     }
 
-    /// Discards the waiting records of these partitions. The outcome of their running records will be ignored. Writes outside
-    /// a transaction must have been cancelled.
+    /// Discards the waiting records of these partitions. The outcome of their running records will
+    /// be ignored. Writes outside a transaction must have been cancelled.
     pub fn revoke(&mut self, names: &[TopicPartition]) {
         self.revision += 1;
         let mut discarded = Vec::new();
@@ -425,13 +430,15 @@ impl<T> Scheduler<T> {
         self.budget.free()
     }
 
-    /// Changes whenever a task that waits for records to end must look again: a call or a transaction has ended, records were
-    /// discarded, or a partition or a route has stopped. An intake round does not change it, because such a task can cause one.
+    /// Changes whenever a task that waits for records to end must look again: a call or a
+    /// transaction has ended, records were discarded, or a partition or a route has stopped. An
+    /// intake round does not change it, because such a task can cause one.
     pub const fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// Holds back all calls while the membership is [unconfirmed](Wait::Unconfirmed). Returns the previous value.
+    /// Holds back all calls while the membership is [unconfirmed](Wait::Unconfirmed). Returns the
+    /// previous value.
     pub const fn set_suspended(&mut self, is_suspended: bool) -> bool {
         if self.is_suspended != is_suspended {
             self.revision += 1;
@@ -489,14 +496,16 @@ impl<T> Scheduler<T> {
         call
     }
 
-    /// Counts records that have left the partition's queue as running. The caller must then [derive](Self::derive) its state.
+    /// Counts records that have left the partition's queue as running. The caller must then
+    /// [derive](Self::derive) its state.
     fn run(&mut self, id: usize, batch: &Batch<T>) -> Owner {
         let partition = &mut self.partitions[id];
         let route = &mut self.routes[partition.route.0];
         partition.running += 1;
         // `HEAD_START` is measured from the route's slot time.
         route.slot_time = route.slot_time.max(partition.slot_time);
-        // A start changes no commit and no pause, but a partition that runs low may now use the pool.
+        // A start changes no commit and no pause, but a partition that runs low may now use the
+        // pool.
         if partition.assigned.needed.is_some() {
             self.changes.add(id);
         }
@@ -510,7 +519,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Reports that the handler has returned. Without this call, the time until [`settle`](Self::settle) counts as handler time.
+    /// Reports that the handler has returned. Without this call, the time until
+    /// [`settle`](Self::settle) counts as handler time.
     pub fn returned(&mut self, work: &mut Work<T>, now: Instant) {
         self.end_handler(&mut work.call, now);
     }
@@ -652,7 +662,8 @@ impl<T> Scheduler<T> {
         self.partitions[id].queue.release(record);
     }
 
-    /// Stops counting a record that needs no further call. It may still hold its key, and be the overdraft.
+    /// Stops counting a record that needs no further call. It may still hold its key, and be the
+    /// overdraft.
     fn uncount(&mut self, id: usize, record: &mut PendingRecord<T>) {
         // The retry budget may still count the record's key as failing.
         self.record_left(id, record);
@@ -673,7 +684,8 @@ impl<T> Scheduler<T> {
         self.derive(id);
     }
 
-    /// Updates what is derived from a partition's state, which other partitions can affect without a change of its own.
+    /// Updates what is derived from a partition's state, which other partitions can affect without
+    /// a change of its own.
     ///
     /// The order of the steps matters, because most of them read what an earlier one has written. A
     /// step that read an outdated value could leave a ready partition without a claim to a slot,

@@ -1,7 +1,9 @@
-//! The part of the commit metadata that says since when the waiting records of a delayed partition exist.
+//! The part of the commit metadata that says since when the waiting records of a delayed partition
+//! exist.
 //!
-//! This is a stored format, specified in `docs/commit-metadata.md`. It follows the [list of finished offsets](crate::Finished), or
-//! stands alone. It is written only for records without a usable timestamp, and a reader that ignores it only delays them again.
+//! This is a stored format, specified in `docs/commit-metadata.md`. It follows the [list of
+//! finished offsets](crate::Finished), or stands alone. It is written only for records without a
+//! usable timestamp, and a reader that ignores it only delays them again.
 //!
 //! The delay of such a record counts from an *observed log end*: a log end after the record, and
 //! the time at which the processor saw it.
@@ -22,7 +24,8 @@ pub(crate) struct Seen {
     pub(crate) log: LogId,
     /// Commits carry the observed log ends until they reach this offset.
     pub(crate) needed_end: i64,
-    /// Log ends, each with a time in milliseconds since 1970. The ends rise, and the times do not fall.
+    /// Log ends, each with a time in milliseconds since 1970. The ends rise, and the times do not
+    /// fall.
     pub(crate) ends: Vec<(i64, u64)>,
 }
 
@@ -37,7 +40,8 @@ pub(crate) fn split(text: &str) -> (&str, Option<&str>) {
 }
 
 impl Seen {
-    /// Appends the lowest ends that keep `text` within `limit` characters. Each must be after `committed`, as must `needed_end`.
+    /// Appends the lowest ends that keep `text` within `limit` characters. Each must be after
+    /// `committed`, as must `needed_end`.
     pub(crate) fn append(
         &self,
         text: &mut String,
@@ -76,7 +80,8 @@ impl Seen {
         text.push_str(&seal(Version::Seen, body, partition, committed));
     }
 
-    /// Reads the observed log ends in the metadata of the offset `committed`; `None` if it has none, or they are damaged.
+    /// Reads the observed log ends in the metadata of the offset `committed`; `None` if it has
+    /// none, or they are damaged.
     pub(crate) fn decode(text: &str, partition: &TopicPartition, committed: i64) -> Option<Self> {
         if text.len() > LONGEST_METADATA {
             return None;

@@ -1,7 +1,8 @@
 //! One partition's records in the order of their reception, each with its [`State`].
 //!
-//! A *segment* is an array of entries, and one buffer with the bytes of its small records. A record that finishes only changes its
-//! entry, and a segment is freed with its last record. [`Segments::compact`] copies stuck records out of their segments.
+//! A *segment* is an array of entries, and one buffer with the bytes of its small records. A record
+//! that finishes only changes its entry, and a segment is freed with its last record.
+//! [`Segments::compact`] copies stuck records out of their segments.
 //!
 //! A small record is *packed*: its bytes are copied into that buffer. Any other has its *own*
 //! allocation. A record's *number* identifies its reception, and differs if a *rewind* makes the
@@ -23,15 +24,17 @@ use crate::fingerprint::Keyed;
 use crate::queue::OrderKey;
 use crate::state::State;
 
-/// The size of the largest record that is packed into a segment. Each call copies such a record again.
+/// The size of the largest record that is packed into a segment. Each call copies such a record
+/// again.
 pub const LARGEST_PACKED: usize = 2048;
 
 /// The most records of a segment.
 const MAX_ENTRIES: usize = 512;
 /// The most bytes of a segment's buffer, since an entry addresses it with 16 bits.
 const MAX_BYTES: usize = u16::MAX as usize;
-/// A partition's records are spread over at least this many segments, which are freed one after another. With a single segment in each
-/// of a thousand partitions, the copies for growing and compacting those would fragment the heap.
+/// A partition's records are spread over at least this many segments, which are freed one after
+/// another. With a single segment in each of a thousand partitions, the copies for growing and
+/// compacting those would fragment the heap.
 const MIN_SEGMENTS: usize = 4;
 /// The lowest limit for a segment's bytes. Any record fits into one that is half full.
 const MIN_BYTES: usize = 2 * (Record::PACKED_HEADER + LARGEST_PACKED);
@@ -83,7 +86,8 @@ impl Entry {
         matches!(self.state, State::Finished)
     }
 
-    /// The memory that the entry takes in its segment. A record with its own allocation counts that itself.
+    /// The memory that the entry takes in its segment. A record with its own allocation counts that
+    /// itself.
     const fn bytes(&self) -> u64 {
         match self.length {
             0 => 0,
@@ -139,7 +143,8 @@ impl Segment {
         Some((offset, number, micros.try_into().ok()?))
     }
 
-    /// Makes room for a record of `length` bytes, and within `limit` for the `expected` ones of that size.
+    /// Makes room for a record of `length` bytes, and within `limit` for the `expected` ones of
+    /// that size.
     #[inline]
     fn make_room(&mut self, length: usize, expected: usize, limit: usize) {
         let spare_bytes = self.bytes.capacity() - self.bytes.len();
@@ -254,7 +259,8 @@ pub(crate) struct Segments {
     tombstones: usize,
     /// How many records are about to be pushed, so that a segment can allocate for all at once.
     pub(crate) expected: usize,
-    /// The place of the latest lookup, as `segment * MAX_ENTRIES + entry`. The next is mostly for that record or the one after it.
+    /// The place of the latest lookup, as `segment * MAX_ENTRIES + entry`. The next is mostly for
+    /// that record or the one after it.
     latest: AtomicUsize,
 }
 
@@ -425,7 +431,8 @@ impl Segments {
         })
     }
 
-    /// The unfinished offsets from this one on, as ascending ranges that may touch. A backlog's entries are not visited.
+    /// The unfinished offsets from this one on, as ascending ranges that may touch. A backlog's
+    /// entries are not visited.
     pub(crate) fn holes(&self, from: i64) -> impl Iterator<Item = Range<i64>> {
         let segments = self.list.range(self.segment(|base| base.offset <= from)..);
         segments.flat_map(move |segment| {
@@ -501,7 +508,8 @@ impl Segments {
         self.split_off(None);
     }
 
-    /// Like [`compact`](Self::compact), and also moves the records from this offset on to the result.
+    /// Like [`compact`](Self::compact), and also moves the records from this offset on to the
+    /// result.
     pub(crate) fn split_off(&mut self, from: Option<i64>) -> Self {
         let mut moved = Self::default();
         for mut segment in std::mem::take(self).list {

@@ -1,4 +1,5 @@
-//! A sorted map for entries that mostly arrive and leave in key order, which then costs no more than a queue.
+//! A sorted map for entries that mostly arrive and leave in key order, which then costs no more
+//! than a queue.
 
 use std::collections::{BTreeMap, VecDeque};
 

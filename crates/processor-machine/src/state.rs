@@ -45,7 +45,8 @@ pub(crate) struct Write {
     /// tells them from those of the present write.
     pub(crate) recalls: u8,
     pub(crate) how: Finish,
-    /// An operator has given the record up. That does not wait for earlier records, which may be the stuck ones.
+    /// An operator has given the record up. That does not wait for earlier records, which may be
+    /// the stuck ones.
     pub(crate) is_dismissed: bool,
     /// The key's next record cannot start before this one has finished.
     pub(crate) holds_key: bool,

@@ -1,10 +1,10 @@
 //! Decides what may be committed for one partition. A pure state machine.
 //!
-//! Only unfinished records are stored. Every other offset below the position counts as finished, which covers transaction markers
-//! and compacted records.
+//! Only unfinished records are stored. Every other offset below the position counts as finished,
+//! which covers transaction markers and compacted records.
 //!
-//! The consumer owns the position. The tracker follows it through the records that were delivered and the jumps that the consumer
-//! reports between them, and never infers a jump from an offset.
+//! The consumer owns the position. The tracker follows it through the records that were delivered
+//! and the jumps that the consumer reports between them, and never infers a jump from an offset.
 //!
 //! A *rewind* is a jump after which offsets are delivered again. A *checkpoint* is the content of a
 //! commit: an offset, and the finished *ranges* after it, between which the unfinished offsets are
@@ -71,7 +71,8 @@ pub struct Tracker {
     position: Option<Position>,
     /// The records that hold the commit back, in the order of their reception.
     pub(crate) unfinished: Segments,
-    /// The records that each rewind has left behind. They are still handled, but no commit depends on them.
+    /// The records that each rewind has left behind. They are still handled, but no commit depends
+    /// on them.
     stale: Vec<Segments>,
     /// The number of the latest receipt.
     pub(crate) receptions: u64,
@@ -87,9 +88,11 @@ pub struct Tracker {
     failing_since: BTreeMap<Receipt, WallTime>,
     /// The first failures from an earlier assignment, until each record is received again.
     restored_failures: FirstFailures,
-    /// Under transactions, the end of the offsets whose outputs are committed. Every commit must keep the ranges below it.
+    /// Under transactions, the end of the offsets whose outputs are committed. Every commit must
+    /// keep the ranges below it.
     written_end: i64,
-    /// The position at a change of the topic id that kept it. What finished below it may belong to the previous topic.
+    /// The position at a change of the topic id that kept it. What finished below it may belong to
+    /// the previous topic.
     foreign_end: i64,
     /// Offsets arrive in any order, so a lower one may be new.
     is_unordered: bool,
@@ -120,7 +123,8 @@ impl Tracker {
 
     /// Moves to where a reset, seek, truncation or change of the topic id has put the consumer.
     ///
-    /// Offsets that will be delivered again, or that belong to a deleted topic, are forgotten. Other unfinished records stay so.
+    /// Offsets that will be delivered again, or that belong to a deleted topic, are forgotten.
+    /// Other unfinished records stay so.
     pub fn follow(&mut self, to: Position, cause: JumpCause) {
         let known = self.position.map(|known| known.offset);
         // After a takeover, the consumer looks up the committed offset that the tracker was
@@ -178,7 +182,8 @@ impl Tracker {
     /// owner has read. A lagging mirror is such a log. Returns whether they were discarded. Call it
     /// before the first record is received.
     ///
-    /// A later leader of the same log may report a lower end for a moment. Its new records have a higher epoch, which reveals them.
+    /// A later leader of the same log may report a lower end for a moment. Its new records have a
+    /// higher epoch, which reveals them.
     pub(crate) fn check_log_end(&mut self, end: Position) -> bool {
         let is_later_leader =
             self.restored_epoch.is_some() && end.leader_epoch > self.restored_epoch;
@@ -197,7 +202,8 @@ impl Tracker {
         Some(self.position?.offset..self.restored.end()?)
     }
 
-    /// Whether the record needs no handler call, because it was received before or an earlier owner has finished it.
+    /// Whether the record needs no handler call, because it was received before or an earlier owner
+    /// has finished it.
     pub(crate) fn is_known(
         &self,
         offset: i64,
@@ -257,7 +263,8 @@ impl Tracker {
             }
             return None;
         }
-        // After a gap, the previous record's epoch may have ended before this offset, which would look like a truncation.
+        // After a gap, the previous record's epoch may have ended before this offset, which would
+        // look like a truncation.
         let previous_epoch = match previous {
             Some(previous) if previous.offset == offset => previous.leader_epoch,
             _ => leader_epoch,
@@ -305,7 +312,8 @@ impl Tracker {
         all
     }
 
-    /// Adds the first failures of this member's previous assignment. Without a commit, the offsets may be those of another topic.
+    /// Adds the first failures of this member's previous assignment. Without a commit, the offsets
+    /// may be those of another topic.
     pub(crate) fn inherit(&mut self, failures: FirstFailures) {
         if self.position.is_some() {
             self.restored_failures.extend(failures);
@@ -334,7 +342,8 @@ impl Tracker {
         self.restored.pass(to.offset);
     }
 
-    /// Forgets a record, so that commits can pass it. A stale receipt leaves the offset's new record unfinished.
+    /// Forgets a record, so that commits can pass it. A stale receipt leaves the offset's new
+    /// record unfinished.
     #[inline]
     pub fn finish(&mut self, receipt: Receipt) {
         if self
@@ -419,13 +428,15 @@ impl Tracker {
         self.unfinished.get(receipt.number).is_some()
     }
 
-    /// Whether a checkpoint would not list records that finish out of order, because they may belong to a previous topic.
+    /// Whether a checkpoint would not list records that finish out of order, because they may
+    /// belong to a previous topic.
     pub(crate) fn omits_ranges(&self) -> bool {
         self.first()
             .is_some_and(|first| first.offset < self.foreign_end)
     }
 
-    /// Registers a failure of an unfinished record, and keeps the time of its first. Another host's clock may be ahead.
+    /// Registers a failure of an unfinished record, and keeps the time of its first. Another host's
+    /// clock may be ahead.
     pub(crate) fn failed(&mut self, receipt: Receipt, now: WallTime) {
         let since = self.failing_since.entry(receipt).or_insert(now);
         *since = now.min(*since);
@@ -461,7 +472,8 @@ impl Tracker {
         Some((reception.receipt.offset, reception.at))
     }
 
-    /// Like [`oldest`](Self::oldest), for the record that was received first. In a share group, a lower one can arrive later.
+    /// Like [`oldest`](Self::oldest), for the record that was received first. In a share group, a
+    /// lower one can arrive later.
     #[doc(hidden)]
     pub fn longest_held(&self) -> Option<(i64, Instant)> {
         let reception = self.unfinished.first()?.reception();

@@ -1,4 +1,5 @@
-//! The shell: sends the machine's requests on pooled connections and completes the callers' futures.
+//! The shell: sends the machine's requests on pooled connections and completes the callers'
+//! futures.
 //!
 //! The *machine* decides, and returns *effects* for this actor to perform. Callers' threads admit
 //! records to it directly, so it is behind a lock, inside the *intake*. An application gets a
@@ -254,7 +255,8 @@ impl ProducerActor {
         let check = self.cluster_check.clone();
         let shared = Arc::clone(&self.shared);
         let request = async move |client: &ControlClient| {
-            // FindCoordinator names no cluster, so the connection to the coordinator that a bootstrap server returns would go unchecked.
+            // FindCoordinator names no cluster, so the connection to the coordinator that a
+            // bootstrap server returns would go unchecked.
             if check.is_some() && call.peer.node.is_none() {
                 let topics = BTreeSet::new();
                 let found =

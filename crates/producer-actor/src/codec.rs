@@ -38,8 +38,8 @@ pub(crate) const fn versions(min: i16, max: i16) -> VersionRange {
     VersionRange { min, max }
 }
 
-/// Version 3 introduced v2 batches, and version 13 replaces topic names with ids. In a transaction, version 12 selects
-/// protocol version 2.
+/// Version 3 introduced v2 batches, and version 13 replaces topic names with ids. In a transaction,
+/// version 12 selects protocol version 2.
 const fn produce_versions(protocol: Option<Protocol>) -> VersionRange {
     match protocol {
         None => versions(3, 12),
@@ -243,7 +243,8 @@ fn result_of(
         }
         // An earlier attempt is in the log, but the broker no longer knows its offset.
         ErrorCode::DUPLICATE_SEQUENCE_NUMBER => return Ok(written(None)),
-        // The partition may have left the broker after the append. If the topic is missing, the next lookup shows that.
+        // The partition may have left the broker after the append. If the topic is missing, the
+        // next lookup shows that.
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if version < KAFKA_2_4 => (
             ErrorCode::NOT_LEADER_OR_FOLLOWER,
             Some("this broker reports it as UNKNOWN_TOPIC_OR_PARTITION"),

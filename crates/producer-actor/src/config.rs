@@ -18,8 +18,8 @@ pub struct ProducerConfig {
     pub retry: Backoff,
     /// `request.timeout.ms`.
     pub request_timeout: Duration,
-    /// `default.api.timeout.ms`: how long one send is retried. A Produce request in flight is still awaited. With
-    /// idempotence or transactions, it limits only the wait for a missing topic.
+    /// `default.api.timeout.ms`: how long one send is retried. A Produce request in flight is still
+    /// awaited. With idempotence or transactions, it limits only the wait for a missing topic.
     pub delivery_timeout: Duration,
     /// `default.api.timeout.ms`, for the calls that write no records.
     #[doc(hidden)]
@@ -30,22 +30,27 @@ pub struct ProducerConfig {
     pub max_idle: Option<Duration>,
     /// `allow.auto.create.topics`.
     pub auto_create_topics: bool,
-    /// `enable.idempotence`. While the cluster does not support or permit it, the producer logs one warning and writes without.
+    /// `enable.idempotence`. While the cluster does not support or permit it, the producer logs one
+    /// warning and writes without.
     pub idempotence: bool,
     /// `compression.type`.
     pub compression: Compression,
-    /// `batch.size`: the most bytes in a batch of several records, before compression. The producer never waits to fill one.
+    /// `batch.size`: the most bytes in a batch of several records, before compression. The producer
+    /// never waits to fill one.
     pub batch_size: usize,
     /// `max.request.size`: the most bytes of batches in a request. A larger record is sent alone.
     pub max_request_size: usize,
-    /// `max.in.flight.requests.per.connection`. The producer uses at most 5, and 1 without idempotence.
+    /// `max.in.flight.requests.per.connection`. The producer uses at most 5, and 1 without
+    /// idempotence.
     pub max_in_flight: usize,
-    /// A broker gets a further request only while all requests in flight have fewer bytes than this. There is no limit by default.
+    /// A broker gets a further request only while all requests in flight have fewer bytes than
+    /// this. There is no limit by default.
     pub max_in_flight_bytes: usize,
     /// The settings for an application's records, which arrive through the [intake](crate::intake).
     #[doc(hidden)]
     pub intake: IntakeConfig,
-    /// Makes the producer transactional. It then writes only through [`transact`](crate::Producer::transact).
+    /// Makes the producer transactional. It then writes only through
+    /// [`transact`](crate::Producer::transact).
     pub transactions: Option<TransactionConfig>,
     /// What happens to the records for a topic that is missing or denied.
     pub unwritable_topic: UnwritableTopic,
@@ -53,16 +58,18 @@ pub struct ProducerConfig {
     pub awaited_topics: Vec<Arc<str>>,
 }
 
-/// What happens to the records for an [unwritable topic](crate::ProduceError::unwritable_topic). A topic counts as missing after the
-/// [`delivery_timeout`](ProducerConfig::delivery_timeout), because a new one takes time to reach every broker.
+/// What happens to the records for an [unwritable topic](crate::ProduceError::unwritable_topic). A
+/// topic counts as missing after the [`delivery_timeout`](ProducerConfig::delivery_timeout),
+/// because a new one takes time to reach every broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum UnwritableTopic {
     /// The call that has sent the records fails. A transaction fails with
     /// [`FatalError::Produce`](crate::FatalError::Produce).
     Fail,
-    /// Like `Fail`, but an [isolating](crate::Producer::transact_isolating) transaction reports them as
-    /// [rejected](crate::WriteReport::rejected). Once a topic counts as missing, further records for it fail after one lookup.
+    /// Like `Fail`, but an [isolating](crate::Producer::transact_isolating) transaction reports
+    /// them as [rejected](crate::WriteReport::rejected). Once a topic counts as missing, further
+    /// records for it fail after one lookup.
     Reject,
     /// The records are retried without a deadline, like those for a partition without a leader.
     Wait,
@@ -147,8 +154,8 @@ impl ProducerConfig {
 }
 
 impl IntakeConfig {
-    /// The longest wait in a transaction's `begin`, `commit` or `abort`. An application may set `max.block.ms` to 0 so that
-    /// `enqueue` never waits, but these calls need several round trips.
+    /// The longest wait in a transaction's `begin`, `commit` or `abort`. An application may set
+    /// `max.block.ms` to 0 so that `enqueue` never waits, but these calls need several round trips.
     pub fn max_transaction_block(&self) -> Duration {
         self.max_block.max(Duration::from_secs(5))
     }

@@ -91,7 +91,8 @@ pub enum ProduceError {
         /// The record's partition.
         partition: i32,
     },
-    /// The broker keeps closing the connection at requests that are larger than any it has accepted.
+    /// The broker keeps closing the connection at requests that are larger than any it has
+    /// accepted.
     #[error(
         "Produce to {topic} failed: {source}, repeatedly at a request of {bytes} bytes; set max.request.size below the broker's limit"
     )]
@@ -207,13 +208,15 @@ impl ProduceError {
         self.is_retriable() || self.is_ambiguous()
     }
 
-    /// Whether the error becomes final if it lasts for the delivery timeout. A new topic takes time to reach every broker.
+    /// Whether the error becomes final if it lasts for the delivery timeout. A new topic takes time
+    /// to reach every broker.
     pub(crate) fn is_ambiguous(&self) -> bool {
         matches!(self, Self::UnknownTopic { .. })
             || self.rejection().is_some_and(ErrorCode::is_ambiguous)
     }
 
-    /// The topic, if it takes no record at all: it is missing, an ACL denies it, or it is one that clients may not write or create.
+    /// The topic, if it takes no record at all: it is missing, an ACL denies it, or it is one that
+    /// clients may not write or create.
     pub const fn unwritable_topic(&self) -> Option<&Arc<str>> {
         match self {
             Self::UnknownTopic { topic }
@@ -227,7 +230,8 @@ impl ProduceError {
         }
     }
 
-    /// Whether a broker reports this only before it appends a batch. Even NOT_LEADER_OR_FOLLOWER can follow a write (KAFKA-13574).
+    /// Whether a broker reports this only before it appends a batch. Even NOT_LEADER_OR_FOLLOWER
+    /// can follow a write (KAFKA-13574).
     pub(crate) const fn precedes_append(&self) -> bool {
         self.is_caused_by_record()
             || self.unwritable_topic().is_some()
@@ -262,8 +266,9 @@ impl ProduceError {
         }
     }
 
-    /// Whether the record is the cause, so that other records can still be written: it is too large, has an invalid
-    /// timestamp, lacks the key that a compacted topic requires, or names a missing partition.
+    /// Whether the record is the cause, so that other records can still be written: it is too
+    /// large, has an invalid timestamp, lacks the key that a compacted topic requires, or names a
+    /// missing partition.
     pub const fn is_caused_by_record(&self) -> bool {
         matches!(
             self,

@@ -44,7 +44,8 @@ impl Producer {
         }
     }
 
-    /// The actor's address, for [`Stop`](actor_kit::Stop) and [`SnapshotChanged`](metadata_actor::messages::SnapshotChanged).
+    /// The actor's address, for [`Stop`](actor_kit::Stop) and
+    /// [`SnapshotChanged`](metadata_actor::messages::SnapshotChanged).
     pub const fn address(&self) -> &Addr<ProducerActor> {
         &self.actor
     }
@@ -54,10 +55,11 @@ impl Producer {
     /// Dropping the future withdraws the record. A batch that was already sent may still write it.
     ///
     /// # Errors
-    /// Permanent errors immediately; a missing topic after [`delivery_timeout`](crate::ProducerConfig::delivery_timeout).
-    /// Other transient errors are also returned after that time, except with idempotence: then they are retried until the
-    /// future is dropped, because sending the record again could write it twice. [`UnwritableTopic`](crate::UnwritableTopic)
-    /// can make a missing or denied topic wait instead.
+    /// Permanent errors immediately; a missing topic after
+    /// [`delivery_timeout`](crate::ProducerConfig::delivery_timeout). Other transient errors are
+    /// also returned after that time, except with idempotence: then they are retried until the
+    /// future is dropped, because sending the record again could write it twice.
+    /// [`UnwritableTopic`](crate::UnwritableTopic) can make a missing or denied topic wait instead.
     pub async fn send(&self, message: Message) -> Result<(), ProduceError> {
         self.send_all(vec![message])
             .await
@@ -75,7 +77,8 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// The first failure. Records that were not sent by then are withdrawn; the others may be written.
+    /// The first failure. Records that were not sent by then are withdrawn; the others may be
+    /// written.
     pub async fn send_all(&self, messages: Vec<Message>) -> Result<(), SendFailure> {
         let id = self.next_id();
         let (reply, result) = oneshot::channel();
@@ -84,8 +87,8 @@ impl Producer {
         result.unwrap_or(Err(SendFailure::new(0, ProduceError::Closed)))
     }
 
-    /// Encodes the outputs of one input record into their batches, on the caller's thread. A transient error is retried without a
-    /// deadline. The producer must not be transactional.
+    /// Encodes the outputs of one input record into their batches, on the caller's thread. A
+    /// transient error is retried without a deadline. The producer must not be transactional.
     #[doc(hidden)]
     pub fn write(&self, ticket: Ticket, outputs: &[Message], now: std::time::Instant) -> Prospect {
         self.shared
@@ -101,7 +104,8 @@ impl Producer {
             });
     }
 
-    /// Sends no batch from `end` on, until a later call moves that time. The outputs wait meanwhile.
+    /// Sends no batch from `end` on, until a later call moves that time. The outputs wait
+    /// meanwhile.
     #[doc(hidden)]
     pub fn write_until(&self, end: std::time::Instant) {
         self.shared
@@ -110,14 +114,16 @@ impl Producer {
             });
     }
 
-    /// Waits for the next results of [`write`](Self::write). Only one task may call this. Cancel-safe.
+    /// Waits for the next results of [`write`](Self::write). Only one task may call this.
+    /// Cancel-safe.
     #[doc(hidden)]
     pub async fn output_results(&self) -> OutputResults {
         poll_fn(|task| self.shared.with(|intake| intake.poll_outputs(task.waker()))).await
     }
 
-    /// Acquires the `transactional.id`, which fences its previous producer and aborts that producer's open transaction.
-    /// Transient errors are retried until the future is dropped. The first [`transact`](Self::transact) does this if needed.
+    /// Acquires the `transactional.id`, which fences its previous producer and aborts that
+    /// producer's open transaction. Transient errors are retried until the future is dropped. The
+    /// first [`transact`](Self::transact) does this if needed.
     ///
     /// # Errors
     /// Only [`TransactionError::Fatal`].
@@ -126,7 +132,8 @@ impl Producer {
         or_closed(self.cancel_on_drop(id, result).await).0
     }
 
-    /// Runs one whole transaction. Calls are served one at a time, and dropping the future does not cancel one.
+    /// Runs one whole transaction. Calls are served one at a time, and dropping the future does not
+    /// cancel one.
     ///
     /// ```
     /// # use std::collections::BTreeMap;
@@ -139,21 +146,26 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// After a failure, the producer aborts the transaction and obtains a new epoch. It returns only when that has succeeded
-    /// or failed permanently. After a fatal error it waits no longer than the transaction timeout or the request timeout,
-    /// whichever is shorter. If the abort has not succeeded by then, all later calls fail with that error too.
+    /// After a failure, the producer aborts the transaction and obtains a new epoch. It returns
+    /// only when that has succeeded or failed permanently. After a fatal error it waits no longer
+    /// than the transaction timeout or the request timeout, whichever is shorter. If the abort has
+    /// not succeeded by then, all later calls fail with that error too.
     pub async fn transact(&self, transaction: Transaction) -> Result<(), TransactionError> {
         let (_, result) = self.run(TransactionCall::Whole(transaction, None));
         or_closed(result.await.ok()).0
     }
 
-    /// Like [`transact`](Self::transact), for a caller that omits the causes of a failure from its next transaction.
+    /// Like [`transact`](Self::transact), for a caller that omits the causes of a failure from its
+    /// next transaction.
     ///
     /// - The transaction begins when all its partitions have a leader that does not throttle it.
-    /// - It is aborted when a partition has failed for 2 s or a fifth of the timeout, or when a throttle outlasts the timeout.
-    /// - After a rejected record it writes the others, for up to 5 s, to find all rejected ones before the abort.
-    /// - `suspects` are the [unavailable](WriteReport::unavailable) partitions of earlier transactions. Records without a key avoid them.
-    ///   Other records for them are written first, and their first failure aborts the transaction.
+    /// - It is aborted when a partition has failed for 2 s or a fifth of the timeout, or when a
+    ///   throttle outlasts the timeout.
+    /// - After a rejected record it writes the others, for up to 5 s, to find all rejected ones
+    ///   before the abort.
+    /// - `suspects` are the [unavailable](WriteReport::unavailable) partitions of earlier
+    ///   transactions. Records without a key avoid them. Other records for them are written first,
+    ///   and their first failure aborts the transaction.
     pub async fn transact_isolating(
         &self,
         transaction: Transaction,
@@ -163,15 +175,17 @@ impl Producer {
         or_closed(result.await.ok())
     }
 
-    /// Aborts the pending [`transact`](Self::transact) calls with [`AbortCause::Revoked`](crate::AbortCause::Revoked). When this
-    /// returns, a transaction can commit only if the group coordinator has already accepted its offsets, which makes the next
+    /// Aborts the pending [`transact`](Self::transact) calls with
+    /// [`AbortCause::Revoked`](crate::AbortCause::Revoked). When this returns, a transaction can
+    /// commit only if the group coordinator has already accepted its offsets, which makes the next
     /// owner of their partitions wait for it. It does not wait for a broker.
     pub async fn revoke(&self) {
         // An actor that has stopped commits nothing.
         self.actor.send(Command::Revoke).await.unwrap_or_default();
     }
 
-    /// The failure that holds up a write, [`transact`](Self::transact) or [`init_transactions`](Self::init_transactions) at present.
+    /// The failure that holds up a write, [`transact`](Self::transact) or
+    /// [`init_transactions`](Self::init_transactions) at present.
     pub fn retried_error(&self) -> Option<RetriedError> {
         self.retried_error.borrow().clone()
     }

@@ -1,7 +1,8 @@
 //! The path of an application's records and a processor's outputs to the writer.
 //!
-//! A [`Sender`] encodes each record into its partition's open batch, under the lock around the machine. It wakes the actor only if
-//! the record needs a request sooner than the actor would run anyway. The actor publishes the results to the [`Receipt`]s.
+//! A [`Sender`] encodes each record into its partition's open batch, under the lock around the
+//! machine. It wakes the actor only if the record needs a request sooner than the actor would run
+//! anyway. The actor publishes the results to the [`Receipt`]s.
 //!
 //! An *output* is a record that a processor writes for one of its input records. A *set* is the
 //! records that one caller waits for. An application's sets have ascending ids, so an id also marks
@@ -26,7 +27,8 @@ pub use crate::machine::Refusal;
 use crate::machine::{CallId, ProducerMachine};
 use crate::{Failure, ProduceError, ProducerActor, ProducerConfig};
 
-/// Timestamps follow the monotonic clock for this long, which saves a second clock read for each record.
+/// Timestamps follow the monotonic clock for this long, which saves a second clock read for each
+/// record.
 const WALL_CLOCK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// What the senders and the actor share.
@@ -52,8 +54,8 @@ impl Shared {
         }
     }
 
-    /// Sets the machine's time and runs `change`, and then wakes the tasks that it has released. A waker may run any code, so it is
-    /// called without the lock.
+    /// Sets the machine's time and runs `change`, and then wakes the tasks that it has released. A
+    /// waker may run any code, so it is called without the lock.
     pub(crate) fn with<R>(&self, change: impl FnOnce(&mut machine::Intake) -> R) -> R {
         self.with_at(actor_kit::now(), change)
     }
@@ -134,7 +136,8 @@ pub struct Counts {
     pub unknown: u64,
 }
 
-/// The producer's state, for its health and metrics. Each duration says how long its condition has lasted.
+/// The producer's state, for its health and metrics. Each duration says how long its condition has
+/// lasted.
 #[derive(Debug, Default)]
 pub struct Status {
     pub totals: Totals,

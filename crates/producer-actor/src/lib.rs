@@ -1,8 +1,10 @@
-//! The Kafka producer, which writes an application's records and a processor's outputs and dead letters.
+//! The Kafka producer, which writes an application's records and a processor's outputs and dead
+//! letters.
 //!
-//! Every write waits for all in-sync replicas (`acks=all`). With idempotence, up to five Produce requests are in flight per broker.
-//! Each record is encoded once, into its partition's open batch, and gets one result. The callers of [`Producer`] bound their
-//! own memory, and wait for lists of records. An application waits for room in the memory, and gets a receipt for each record.
+//! Every write waits for all in-sync replicas (`acks=all`). With idempotence, up to five Produce
+//! requests are in flight per broker. Each record is encoded once, into its partition's open batch,
+//! and gets one result. The callers of [`Producer`] bound their own memory, and wait for lists of
+//! records. An application waits for room in the memory, and gets a receipt for each record.
 //!
 //! | [`ProducerConfig`] | calls | after a lost response |
 //! |---|---|---|
@@ -10,7 +12,8 @@
 //! | `idempotence` | the same | the broker recognizes the retry by its sequence number |
 //! | `transactions` | [`Producer::transact`] | records and input offsets commit together, once, or not at all |
 //!
-//! Transactions need Kafka 2.5. They use version 2 of the protocol (KIP-890) if the cluster has finalized it.
+//! Transactions need Kafka 2.5. They use version 2 of the protocol (KIP-890) if the cluster has
+//! finalized it.
 //!
 //! State machines route, batch, retry and run transactions; the actor performs the I/O.
 

@@ -6,7 +6,8 @@
 //!
 //! # Inputs
 //!
-//! - From a processor: the writer's `admit_output` and `withdraw`, and `begin`, `revoke` and `cancel` for transactions.
+//! - From a processor: the writer's `admit_output` and `withdraw`, and `begin`, `revoke` and
+//!   `cancel` for transactions.
 //! - From `send_all`: `send` and `cancel`.
 //! - From an application: the writer's `admit`, and `begin` and `end` for a transaction.
 //! - From the metadata actor: the cluster's `set_brokers`.
@@ -14,15 +15,16 @@
 //!
 //! # Effects
 //!
-//! [`ProducerMachine::advance`] returns the effects. An [`Effect`] is a request to send, a result, or a failure to log. Each call
-//! gets one result, unless it is cancelled.
+//! [`ProducerMachine::advance`] returns the effects. An [`Effect`] is a request to send, a result,
+//! or a failure to log. Each call gets one result, unless it is cancelled.
 //!
 //! # The caller must
 //!
 //! - Set the writer's time before each input.
-//! - Call `advance` after each input and at [`ProducerMachine::next_timeout`], and perform its effects. After `admit` or `admit_output`, it may wait
-//!   until the time that is returned.
-//! - Report the result of every request once, including failures and timeouts. The machine does not time requests out.
+//! - Call `advance` after each input and at [`ProducerMachine::next_timeout`], and perform its
+//!   effects. After `admit` or `admit_output`, it may wait until the time that is returned.
+//! - Report the result of every request once, including failures and timeouts. The machine does not
+//!   time requests out.
 //!
 //! # Terms
 //!
@@ -75,8 +77,8 @@ use crate::{
     TransactionError, Verdict, WriteReport, Written,
 };
 
-/// The backoff after CONCURRENT_TRANSACTIONS. The previous transaction's markers take only milliseconds, and the usual
-/// backoff would be as long as a whole commit interval.
+/// The backoff after CONCURRENT_TRANSACTIONS. The previous transaction's markers take only
+/// milliseconds, and the usual backoff would be as long as a whole commit interval.
 const CONCURRENT_BACKOFF: Backoff = Backoff {
     base: Duration::from_millis(5),
     max: Duration::from_millis(20),
@@ -108,7 +110,8 @@ type Time = (Instant, i64);
 /// The result of a request.
 pub(crate) type Wire<T> = Result<T, WireError>;
 
-/// A batch in a Produce request: its partition, the fields of its header, and its own buffers with the records.
+/// A batch in a Produce request: its partition, the fields of its header, and its own buffers with
+/// the records.
 pub(crate) type Outgoing = (TopicPartition, BatchFields, Vec<Bytes>);
 
 pub(crate) enum Effect {
@@ -116,9 +119,11 @@ pub(crate) enum Effect {
     RequestMetadata(RequestId, Peer, BTreeSet<Arc<str>>),
     /// InitProducerId without a transactional id. Ends with [`Writer::producer_id_received`].
     RequestProducerId(NodeId, Peer),
-    /// Ends with [`Writer::connected`]. A batch waits for its connection, so that the machine knows whether it was transmitted.
+    /// Ends with [`Writer::connected`]. A batch waits for its connection, so that the machine knows
+    /// whether it was transmitted.
     Connect(NodeId, Peer),
-    /// Ends with [`Writer::compressed`], before the machine advances again. Other threads may admit and withdraw records meanwhile.
+    /// Ends with [`Writer::compressed`], before the machine advances again. Other threads may admit
+    /// and withdraw records meanwhile.
     Compress(CompressionTask, Vec<Bytes>),
     /// Must be sent on the open connection, in the order of the effects. Ends with
     /// [`Writer::produced`]. The protocol is that of the running transaction, if there is one.
@@ -329,7 +334,8 @@ impl ProducerMachine {
             .is_some_and(Transactions::is_active)
     }
 
-    /// Whether an application's records can be written now. A transactional producer needs a transaction that can commit.
+    /// Whether an application's records can be written now. A transactional producer needs a
+    /// transaction that can commit.
     pub(crate) fn takes_records(&self) -> bool {
         self.transactions
             .as_ref()

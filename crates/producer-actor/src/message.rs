@@ -39,7 +39,8 @@ pub enum Placement {
 }
 
 impl Placement {
-    /// The partition among `count`; `None` for a record that can go to any. An exact partition is returned even if it is missing.
+    /// The partition among `count`; `None` for a record that can go to any. An exact partition is
+    /// returned even if it is missing.
     pub(crate) fn partition(self, key: Option<&[u8]>, count: i32) -> Option<i32> {
         match self {
             Self::Exact(partition) => Some(partition),
@@ -93,7 +94,8 @@ impl View<'_> {
 }
 
 impl Message {
-    /// A record for partition `partition_hint` modulo the topic's partition count. All bytes are written unchanged.
+    /// A record for partition `partition_hint` modulo the topic's partition count. All bytes are
+    /// written unchanged.
     pub const fn new(
         topic: Arc<str>,
         partition_hint: i32,
@@ -106,8 +108,8 @@ impl Message {
         message
     }
 
-    /// A record for the partition that the Java client chooses for `key`. Records without a key fill one batch, and then
-    /// move on to the next partition.
+    /// A record for the partition that the Java client chooses for `key`. Records without a key
+    /// fill one batch, and then move on to the next partition.
     pub const fn keyed(
         topic: Arc<str>,
         key: Option<Bytes>,
@@ -139,8 +141,8 @@ impl Message {
         self
     }
 
-    /// Sets the timestamp, in milliseconds since 1970; -1 means none, and a lower value fails the record. The default is the
-    /// time at which the producer accepts the record.
+    /// Sets the timestamp, in milliseconds since 1970; -1 means none, and a lower value fails the
+    /// record. The default is the time at which the producer accepts the record.
     #[must_use]
     pub const fn at_time(mut self, millis: i64) -> Self {
         self.timestamp = Some(millis);

@@ -12,7 +12,8 @@ pub struct Written {
     pub partition: i32,
     /// The offset, unless the broker has not reported it.
     pub offset: Option<i64>,
-    /// The timestamp, in milliseconds since 1970. It is the broker's if the topic has `message.timestamp.type=LogAppendTime`.
+    /// The timestamp, in milliseconds since 1970. It is the broker's if the topic has
+    /// `message.timestamp.type=LogAppendTime`.
     pub timestamp: i64,
 }
 

@@ -20,8 +20,9 @@ const HINT: u8 = 0;
 const EXACT: u8 = 1;
 const BY_KEY: u8 = 2;
 
-/// The outputs of one input. The originals can be freed at once by the thread that allocated them, which is far cheaper than freeing
-/// them later on another. Cloning copies no data, and `Debug` omits the contents.
+/// The outputs of one input. The originals can be freed at once by the thread that allocated them,
+/// which is far cheaper than freeing them later on another. Cloning copies no data, and `Debug`
+/// omits the contents.
 #[doc(hidden)]
 #[derive(Clone)]
 pub struct PackedMessages(Arc<[u8]>);

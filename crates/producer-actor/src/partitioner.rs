@@ -1,7 +1,7 @@
 //! Maps keys to partitions as the Java client and librdkafka do.
 
-/// How a record's key selects its partition. The variants are librdkafka's values of `partitioner`. A record that is
-/// *spread* may go to any available partition.
+/// How a record's key selects its partition. The variants are librdkafka's values of `partitioner`.
+/// A record that is *spread* may go to any available partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Partitioner {
@@ -34,14 +34,15 @@ impl Partitioner {
         Self::Fnv1aRandom,
     ];
 
-    /// The partition of `key` among `count`, which includes partitions without a leader. `None` if the record is spread,
-    /// or if there are no partitions.
+    /// The partition of `key` among `count`, which includes partitions without a leader. `None` if
+    /// the record is spread, or if there are no partitions.
     pub(crate) fn partition_of(self, key: Option<&[u8]>, count: i32) -> Option<i32> {
         let hash = match (self, key.unwrap_or_default()) {
             (Self::Random, _) | (Self::ConsistentRandom, []) => return None,
             (Self::Murmur2Random | Self::Fnv1aRandom, _) if key.is_none() => return None,
             (Self::Consistent | Self::ConsistentRandom, key) => crc32fast::hash(key),
-            // Java clears the sign bit, whereas Sarama, which defined the use of FNV-1a, takes the absolute value.
+            // Java clears the sign bit, whereas Sarama, which defined the use of FNV-1a, takes the
+            // absolute value.
             (Self::Murmur2 | Self::Murmur2Random, key) => murmur2(key) & 0x7fff_ffff,
             (Self::Fnv1a | Self::Fnv1aRandom, key) => fnv1a(key).cast_signed().unsigned_abs(),
         };

@@ -1,4 +1,5 @@
-//! Names and signatures that a release had, and that nothing in this workspace calls. They keep programs for that release compiling.
+//! Names and signatures that a release had, and that nothing in this workspace calls. They keep
+//! programs for that release compiling.
 
 use crate::Message;
 

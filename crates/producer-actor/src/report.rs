@@ -1,4 +1,5 @@
-//! What an [isolating](crate::Producer::transact_isolating) transaction has found out about its records and their partitions.
+//! What an [isolating](crate::Producer::transact_isolating) transaction has found out about its
+//! records and their partitions.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ pub struct WriteReport {
     pub throttle_time: Duration,
     /// For how long a broker still throttled Produce requests when the writes ended.
     pub throttle_left: Duration,
-    /// The time from the first Produce request until all records were acknowledged, or the transaction failed. `None` if it failed earlier.
+    /// The time from the first Produce request until all records were acknowledged, or the
+    /// transaction failed. `None` if it failed earlier.
     pub write_time: Option<Duration>,
     /// The time that counted against the timeout, including the abort.
     pub total_time: Duration,
@@ -53,7 +55,8 @@ pub enum Verdict {
     Aborted,
 }
 
-/// An output partition that takes no records at present, or a whole topic whose partitions are unknown.
+/// An output partition that takes no records at present, or a whole topic whose partitions are
+/// unknown.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Unavailable {
@@ -82,7 +85,8 @@ impl Unavailable {
         }
     }
 
-    /// The partition for `message`, by this partition count. `None` for a record that can go to any partition.
+    /// The partition for `message`, by this partition count. `None` for a record that can go to any
+    /// partition.
     pub fn partition_for(&self, message: &Message) -> Option<i32> {
         self.partition_of(message.view())
     }

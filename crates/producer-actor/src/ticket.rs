@@ -21,7 +21,8 @@ pub struct Ticket {
 #[derive(Debug, Default)]
 pub struct OutputResults {
     pub written: Vec<Ticket>,
-    /// The producer sends nothing more until the caller has [withdrawn](crate::Producer::withdraw) each of these.
+    /// The producer sends nothing more until the caller has [withdrawn](crate::Producer::withdraw)
+    /// each of these.
     pub failed: Vec<(Ticket, ProduceError)>,
 }
 
@@ -31,7 +32,8 @@ impl OutputResults {
     }
 }
 
-/// Whether a processor can expect an acknowledgement for the outputs that it has just passed to the producer.
+/// Whether a processor can expect an acknowledgement for the outputs that it has just passed to the
+/// producer.
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Prospect {

@@ -14,7 +14,8 @@ use uuid::Uuid;
 use crate::error::suffix;
 use crate::{Message, PackedMessages, ProduceError, RetriedError, SendFailure, Unavailable};
 
-/// Records and input offsets that commit together. See [`Producer::transact`](crate::Producer::transact).
+/// Records and input offsets that commit together. See
+/// [`Producer::transact`](crate::Producer::transact).
 pub struct Transaction {
     pub(crate) messages: Vec<Message>,
     /// A processor's outputs, which are written after `messages`.
@@ -24,8 +25,8 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// A transaction that writes `messages`, in this order within each partition, and commits `offsets` as `member`.
-    /// Either collection may be empty.
+    /// A transaction that writes `messages`, in this order within each partition, and commits
+    /// `offsets` as `member`. Either collection may be empty.
     pub const fn new(
         messages: Vec<Message>,
         member: Member,
@@ -61,7 +62,8 @@ impl fmt::Debug for Transaction {
     }
 }
 
-/// The group member that read a transaction's inputs. The group coordinator rejects the offsets of a former member (KIP-447).
+/// The group member that read a transaction's inputs. The group coordinator rejects the offsets of
+/// a former member (KIP-447).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
@@ -76,8 +78,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// A member's identity. With a negative generation or an empty member id, a transaction fails with
-    /// [`AbortCause::Membership`].
+    /// A member's identity. With a negative generation or an empty member id, a transaction fails
+    /// with [`AbortCause::Membership`].
     pub const fn new(
         group_id: Arc<str>,
         generation: i32,
@@ -118,9 +120,9 @@ impl InputOffset {
         }
     }
 
-    /// Binds the offset to a topic id. If that topic has been deleted, the transaction fails with [`AbortCause::Offsets`], even
-    /// if another topic has its name by then. That needs TxnOffsetCommit v6 (KIP-1319) and `transaction.version` 2; otherwise
-    /// the id has no effect.
+    /// Binds the offset to a topic id. If that topic has been deleted, the transaction fails with
+    /// [`AbortCause::Offsets`], even if another topic has its name by then. That needs
+    /// TxnOffsetCommit v6 (KIP-1319) and `transaction.version` 2; otherwise the id has no effect.
     #[must_use]
     pub const fn with_topic_id(mut self, topic_id: Option<Uuid>) -> Self {
         self.topic_id = topic_id;
@@ -137,20 +139,23 @@ pub enum TransactionError {
     Aborted(AbortCause),
     /// EndTxn was sent, and its result is missing. The producer can begin the next transaction.
     ///
-    /// This one commits or is aborted as a whole, unless a restarted broker commits [only a part](FatalError::PartlyCommitted).
-    /// If it changes a group's offsets, an OffsetFetch with `require_stable` shows the outcome.
+    /// This one commits or is aborted as a whole, unless a restarted broker commits [only a
+    /// part](FatalError::PartlyCommitted). If it changes a group's offsets, an OffsetFetch with
+    /// `require_stable` shows the outcome.
     #[error(
         "EndTxn did not report whether the transaction committed; if it had input offsets, the group's committed offsets show the outcome, \
          and otherwise only a read_committed consumer of its records does"
     )]
     Unknown,
-    /// Transactions cannot succeed without an operator's action. The last one may have committed, if EndTxn was sent.
+    /// Transactions cannot succeed without an operator's action. The last one may have committed,
+    /// if EndTxn was sent.
     #[error(transparent)]
     Fatal(FatalError),
 }
 
 impl TransactionError {
-    /// For a transaction that its coordinator [has aborted](crate::Verdict::Aborted), and whose offsets are committed.
+    /// For a transaction that its coordinator [has aborted](crate::Verdict::Aborted), and whose
+    /// offsets are committed.
     #[doc(hidden)]
     pub fn partly_committed(
         inputs: impl Iterator<Item = (TopicPartition, RangeInclusive<i64>)>,
@@ -214,7 +219,8 @@ pub enum TransientCause {
         /// What was being retried by then.
         last: Option<Box<RetriedError>>,
     },
-    /// A broker rejected a request, for example because the coordinator had already aborted the transaction.
+    /// A broker rejected a request, for example because the coordinator had already aborted the
+    /// transaction.
     #[error("{api:?} failed: {code}")]
     #[non_exhaustive]
     Rejected {
@@ -237,7 +243,8 @@ pub enum TransientCause {
         /// The sum of the throttle times in the transaction's Produce responses.
         throttle_time: Duration,
     },
-    /// An [isolating](crate::Producer::transact_isolating) transaction needs this partition, and possibly other unavailable ones.
+    /// An [isolating](crate::Producer::transact_isolating) transaction needs this partition, and
+    /// possibly other unavailable ones.
     #[error("{0}; the abort comes before transaction.timeout.ms so that other records can commit")]
     Unavailable(Box<Unavailable>),
     /// The application's call of `commit` has waited for too long.
@@ -303,7 +310,8 @@ pub enum FatalError {
         /// The cause.
         source: WireError,
     },
-    /// The brokers were unavailable for too long. No transaction has begun, and the application may call `begin` again.
+    /// The brokers were unavailable for too long. No transaction has begun, and the application may
+    /// call `begin` again.
     #[error(
         "no transaction could begin within {} ms (max.block.ms){}",
         after.as_millis(),
@@ -316,18 +324,25 @@ pub enum FatalError {
         /// What was being retried by then.
         last: Option<Box<RetriedError>>,
     },
-    /// The coordinator has aborted the transaction, but its input offsets are committed. A broker that restarts during a commit can
-    /// cause that. Some outputs may be missing, and the group does not receive their inputs again.
+    /// The coordinator has aborted the transaction, but its input offsets are committed. A broker
+    /// that restarts during a commit can cause that. Some outputs may be missing, and the group
+    /// does not receive their inputs again.
     ///
-    /// A producer logs this error. If `commit` has already returned [`Unknown`](TransactionError::Unknown), or its future was dropped,
-    /// the next `begin` returns it. A partial commit is not reported at all in these cases:
+    /// A producer logs this error. If `commit` has already returned
+    /// [`Unknown`](TransactionError::Unknown), or its future was dropped, the next `begin` returns
+    /// it. A partial commit is not reported at all in these cases:
     ///
-    /// - The transaction has no inputs from `add_inputs` or a processor, or they end at offsets that the group had before.
-    /// - The group's earlier offsets were unknown, as after a seek or an abort, and no lookup found them within 2 s.
-    /// - The offsets are in the aborted part. The inputs are then processed again, which repeats the committed outputs.
+    /// - The transaction has no inputs from `add_inputs` or a processor, or they end at offsets
+    ///   that the group had before.
+    /// - The group's earlier offsets were unknown, as after a seek or an abort, and no lookup found
+    ///   them within 2 s.
+    /// - The offsets are in the aborted part. The inputs are then processed again, which repeats
+    ///   the committed outputs.
     /// - `transaction.version` is below 2.
-    /// - Before the coordinator reports its abort, the producer stops, or loses its `transactional.id` or that id's ACL.
-    /// - Before it has read the group's offsets, the consumer stops, loses all input partitions, or may no longer read those offsets.
+    /// - Before the coordinator reports its abort, the producer stops, or loses its
+    ///   `transactional.id` or that id's ACL.
+    /// - Before it has read the group's offsets, the consumer stops, loses all input partitions, or
+    ///   may no longer read those offsets.
     /// - The group's offsets are changed or deleted before that lookup.
     #[error(
         "the coordinator has aborted a transaction whose input offsets are committed, so some of its outputs may be missing; \

@@ -30,13 +30,15 @@ pub(crate) const TRANSACTIONAL: u8 = 0b0001_0000;
 const CONTROL: u8 = 0b0010_0000;
 const DELETE_HORIZON: u8 = 0b0100_0000;
 
-/// Reads the length field of the entry at the start of `bytes`. It counts the bytes after that field.
+/// Reads the length field of the entry at the start of `bytes`. It counts the bytes after that
+/// field.
 pub(crate) fn length_field(bytes: &[u8]) -> Option<i32> {
     let (_, rest) = bytes.split_at_checked(size_of::<i64>())?;
     rest.first_chunk().map(|length| i32::from_be_bytes(*length))
 }
 
-/// A batch's compression codec (the producer's `compression.type`), stored in bits 0 to 2 of its attributes.
+/// A batch's compression codec (the producer's `compression.type`), stored in bits 0 to 2 of its
+/// attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Compression {
     /// Not compressed.
@@ -111,8 +113,8 @@ impl fmt::Display for TimestampType {
 
 /// The header of one entry in a `records` field: a v2 batch, or a message of magic 0 or 1.
 ///
-/// The header is unverified, since the CRC is checked only when the batch is decoded. It suffices to skip an aborted
-/// batch, a control batch, or one that was already consumed.
+/// The header is unverified, since the CRC is checked only when the batch is decoded. It suffices
+/// to skip an aborted batch, a control batch, or one that was already consumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     base_offset: i64,
@@ -134,8 +136,8 @@ impl BatchHeader {
     /// Reads the header of the entry at the start of `bytes`. The rest of the entry may be missing.
     ///
     /// # Errors
-    /// [`BatchErrorKind::UnknownMagic`], [`BatchErrorKind::LengthTooSmall`], or [`BatchErrorKind::Truncated`] if
-    /// `bytes` ends within the header.
+    /// [`BatchErrorKind::UnknownMagic`], [`BatchErrorKind::LengthTooSmall`], or
+    /// [`BatchErrorKind::Truncated`] if `bytes` ends within the header.
     pub fn parse(bytes: &[u8]) -> Result<Self, BatchError> {
         let offset = bytes.first_chunk().map_or(-1, |b| i64::from_be_bytes(*b));
         let error = |kind| BatchError::entry(offset, kind);
@@ -172,7 +174,8 @@ impl BatchHeader {
         })
     }
 
-    /// Splits a complete v2 batch off the start of `bytes`, and returns its header, its bytes and the remainder.
+    /// Splits a complete v2 batch off the start of `bytes`, and returns its header, its bytes and
+    /// the remainder.
     #[inline(always)]
     pub(crate) fn split_v2(bytes: &[u8]) -> Option<(Self, &[u8], &[u8])> {
         let header = Self::v2(bytes.get(..V2_HEADER)?);
@@ -180,7 +183,8 @@ impl BatchHeader {
         (header.magic == 2 && batch.len() >= V2_HEADER).then_some((header, batch, rest))
     }
 
-    /// Reads the [`V2_HEADER`] bytes of a header. Inlined, so that a caller loads only the fields that it uses.
+    /// Reads the [`V2_HEADER`] bytes of a header. Inlined, so that a caller loads only the fields
+    /// that it uses.
     #[inline(always)]
     fn v2(mut fields: &[u8]) -> Self {
         #[inline(always)]
@@ -236,30 +240,32 @@ impl BatchHeader {
 
     /// The offset of the batch's original first record, which compaction may have removed.
     ///
-    /// For magic 0 or 1 this is the message's offset, which in a compressed message is that of its *last* record.
+    /// For magic 0 or 1 this is the message's offset, which in a compressed message is that of its
+    /// *last* record.
     pub fn base_offset(&self) -> i64 {
         self.base_offset
     }
 
-    /// The offset of the batch's original last record, which compaction may have removed. It is below the base offset
-    /// if a faulty producer wrote a negative `lastOffsetDelta`.
+    /// The offset of the batch's original last record, which compaction may have removed. It is
+    /// below the base offset if a faulty producer wrote a negative `lastOffsetDelta`.
     pub fn last_offset(&self) -> i64 {
         self.base_offset
             .saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// The offset to fetch after this entry: the last offset plus 1. The last record's offset cannot be used, because
-    /// compaction may have removed the last records, or all of them.
+    /// The offset to fetch after this entry: the last offset plus 1. The last record's offset
+    /// cannot be used, because compaction may have removed the last records, or all of them.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
-    /// Whether the whole entry lies below `position`, so that it need not be decoded. With a negative `lastOffsetDelta`
-    /// the base offset must be below `position` too, or records could be lost silently.
+    /// Whether the whole entry lies below `position`, so that it need not be decoded. With a
+    /// negative `lastOffsetDelta` the base offset must be below `position` too, or records could be
+    /// lost silently.
     ///
-    /// The result is as unverified as the header. A consumer receives such a batch only if its position advanced during
-    /// the fetch, so it costs little to decode the batch anyway and start at
-    /// [`DecodedBatch::cursor_at`](crate::DecodedBatch::cursor_at).
+    /// The result is as unverified as the header. A consumer receives such a batch only if its
+    /// position advanced during the fetch, so it costs little to decode the batch anyway and start
+    /// at [`DecodedBatch::cursor_at`](crate::DecodedBatch::cursor_at).
     pub fn is_before(&self, position: i64) -> bool {
         self.last_offset().max(self.base_offset) < position
     }
@@ -275,7 +281,8 @@ impl BatchHeader {
         usize::try_from(self.length).map_or(LOG_OVERHEAD, |length| LOG_OVERHEAD + length)
     }
 
-    /// The leader epoch in which the broker appended the batch; `None` for magic 0 and 1, or if it is -1.
+    /// The leader epoch in which the broker appended the batch; `None` for magic 0 and 1, or if it
+    /// is -1.
     #[inline]
     pub fn partition_leader_epoch(&self) -> Option<i32> {
         (self.partition_leader_epoch >= 0).then_some(self.partition_leader_epoch)
@@ -321,14 +328,14 @@ impl BatchHeader {
         self.base_timestamp
     }
 
-    /// The batch's largest timestamp in milliseconds; -1 if there is none. Under LogAppendTime it applies to every
-    /// record. For magic 1 it is the message's timestamp.
+    /// The batch's largest timestamp in milliseconds; -1 if there is none. Under LogAppendTime it
+    /// applies to every record. For magic 1 it is the message's timestamp.
     pub fn max_timestamp(&self) -> i64 {
         self.max_timestamp
     }
 
-    /// The time in milliseconds after which the log cleaner may remove this batch's tombstones and markers, if set
-    /// (KIP-534). It is stored in the base timestamp field.
+    /// The time in milliseconds after which the log cleaner may remove this batch's tombstones and
+    /// markers, if set (KIP-534). It is stored in the base timestamp field.
     pub fn delete_horizon(&self) -> Option<i64> {
         (self.magic == 2 && self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
@@ -338,7 +345,8 @@ impl BatchHeader {
         self.magic == 2 && self.attributes & TRANSACTIONAL != 0
     }
 
-    /// Whether the batch holds a control record, such as a transaction marker. Such records are never delivered.
+    /// Whether the batch holds a control record, such as a transaction marker. Such records are
+    /// never delivered.
     #[inline]
     pub fn is_control(&self) -> bool {
         self.magic == 2 && self.attributes & CONTROL != 0
@@ -359,8 +367,8 @@ impl BatchHeader {
         self.base_sequence
     }
 
-    /// The stored record count, which is unverified and may be negative. `None` for magic 0 and 1, whose compressed
-    /// messages have no count.
+    /// The stored record count, which is unverified and may be negative. `None` for magic 0 and 1,
+    /// whose compressed messages have no count.
     #[inline]
     pub fn record_count(&self) -> Option<i32> {
         (self.magic == 2).then_some(self.record_count)

@@ -40,8 +40,8 @@ impl ControlType {
 }
 
 impl DecodedBatch {
-    /// The type of this batch's control record. `None` for a data batch, and for an empty control batch, which is
-    /// legal.
+    /// The type of this batch's control record. `None` for a data batch, and for an empty control
+    /// batch, which is legal.
     ///
     /// # Errors
     /// [`RecordProblem::ControlKey`] if the record's key is not a valid control key.

@@ -1,11 +1,12 @@
 //! The checksums of entries.
 //!
-//! The checksum is the largest per-byte cost of an uncompressed batch. `crc-fast` is faster than `crc32c`, covers the
-//! old formats' CRC-32, and selects its implementation at run time.
+//! The checksum is the largest per-byte cost of an uncompressed batch. `crc-fast` is faster than
+//! `crc32c`, covers the old formats' CRC-32, and selects its implementation at run time.
 
 use crate::batch_header::{LEGACY_CRC_START, V2_CRC_START};
 
-/// The CRC-32C (RFC 3720) of a whole v2 batch, which covers the bytes from its attributes to its end.
+/// The CRC-32C (RFC 3720) of a whole v2 batch, which covers the bytes from its attributes to its
+/// end.
 pub(crate) fn of_batch(batch: &[u8]) -> u32 {
     crc_fast::crc32_iscsi(batch.get(V2_CRC_START..).unwrap_or_default())
 }

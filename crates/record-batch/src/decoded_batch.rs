@@ -88,14 +88,15 @@ impl DecodedBatch {
         self.verified
     }
 
-    /// The decompressed bytes of the records. The buffer is released when all clones of these bytes, of this batch and
-    /// of slices from [`bytes_of`](Self::bytes_of) are dropped.
+    /// The decompressed bytes of the records. The buffer is released when all clones of these
+    /// bytes, of this batch and of slices from [`bytes_of`](Self::bytes_of) are dropped.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// Shares a part of one of this batch's records, such as its value, without copying it. The result keeps the whole
-    /// batch's buffer in memory, or the whole response if the batch was uncompressed.
+    /// Shares a part of one of this batch's records, such as its value, without copying it. The
+    /// result keeps the whole batch's buffer in memory, or the whole response if the batch was
+    /// uncompressed.
     ///
     /// `None` if `part` is not from this batch.
     pub fn bytes_of(&self, part: &[u8]) -> Option<Bytes> {
@@ -109,12 +110,14 @@ impl DecodedBatch {
         self.records_from(RecordCursor::default())
     }
 
-    /// Iterates over the records from `cursor` on. With a cursor from another batch, the result is unspecified.
+    /// Iterates over the records from `cursor` on. With a cursor from another batch, the result is
+    /// unspecified.
     pub fn records_from(&self, cursor: RecordCursor) -> Records<'_> {
         self.records_between(cursor, self.end())
     }
 
-    /// Iterates over the records between the cursors `from` and `to`; see [`records_from`](Self::records_from).
+    /// Iterates over the records between the cursors `from` and `to`; see
+    /// [`records_from`](Self::records_from).
     pub fn records_between(&self, from: RecordCursor, to: RecordCursor) -> Records<'_> {
         Records {
             at: from.at as usize,
@@ -131,8 +134,9 @@ impl DecodedBatch {
         RecordCursor::new(self.bytes.len() as u32, self.count)
     }
 
-    /// The cursor `count` records after `cursor`, which must be from this batch; [`end`](Self::end) if fewer remain. In
-    /// a v2 batch this parses at most 32 records or an eighth of the batch, whichever is more.
+    /// The cursor `count` records after `cursor`, which must be from this batch; [`end`](Self::end)
+    /// if fewer remain. In a v2 batch this parses at most 32 records or an eighth of the batch,
+    /// whichever is more.
     pub fn cursor_after(&self, cursor: RecordCursor, count: usize) -> RecordCursor {
         let index = cursor.index().saturating_add(count);
         if index >= self.len() {
@@ -149,8 +153,8 @@ impl DecodedBatch {
         records.cursor()
     }
 
-    /// The cursor of the first record at or after `offset`. A broker sends the whole batch that contains the fetch
-    /// offset, so the consumer must skip the records before it.
+    /// The cursor of the first record at or after `offset`. A broker sends the whole batch that
+    /// contains the fetch offset, so the consumer must skip the records before it.
     pub fn cursor_at(&self, offset: i64) -> RecordCursor {
         let mut records = self.records();
         loop {
@@ -163,8 +167,8 @@ impl DecodedBatch {
     }
 }
 
-/// A position between the records of a batch, at which iteration can resume. It is a plain value that is valid only for
-/// its own batch. The default is before the first record.
+/// A position between the records of a batch, at which iteration can resume. It is a plain value
+/// that is valid only for its own batch. The default is before the first record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecordCursor {
     at: u32,
@@ -187,8 +191,8 @@ impl RecordCursor {
     }
 }
 
-/// Iterates over the records of a batch; see [`DecodedBatch::records`]. [`cursor`](Self::cursor) returns the position
-/// at which to resume.
+/// Iterates over the records of a batch; see [`DecodedBatch::records`]. [`cursor`](Self::cursor)
+/// returns the position at which to resume.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     bytes: &'a [u8],
@@ -223,8 +227,9 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// Parses the next record of magic 0 or 1, and returns it with the position of the one after it. Not inlined, so
-    /// that the v2 path stays small enough to be inlined into the caller's loop.
+    /// Parses the next record of magic 0 or 1, and returns it with the position of the one after
+    /// it. Not inlined, so that the v2 path stays small enough to be inlined into the caller's
+    /// loop.
     #[inline(never)]
     fn message(&self) -> Option<(Record<'a>, usize)> {
         // Parsing cannot fail, because the batch was validated.

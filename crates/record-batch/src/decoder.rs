@@ -16,14 +16,16 @@ use crate::{
 /// How batches are decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecodeOptions {
-    /// `check.crcs`: whether to check the CRC of each batch, and of each message of magic 0 or 1. On by default.
+    /// `check.crcs`: whether to check the CRC of each batch, and of each message of magic 0 or 1.
+    /// On by default.
     pub check_crcs: bool,
 
-    /// The cap on one batch's decompressed size; a larger batch fails with [`BatchErrorKind::TooLarge`]. The default is
-    /// 64 MiB, and values above 4 GiB - 1 are treated as that.
+    /// The cap on one batch's decompressed size; a larger batch fails with
+    /// [`BatchErrorKind::TooLarge`]. The default is 64 MiB, and values above 4 GiB - 1 are treated
+    /// as that.
     ///
-    /// Uncompressed batches are exempt. An allocator that cannot grow a buffer in place briefly needs up to twice the
-    /// cap.
+    /// Uncompressed batches are exempt. An allocator that cannot grow a buffer in place briefly
+    /// needs up to twice the cap.
     pub max_decompressed_bytes: usize,
 }
 
@@ -36,8 +38,8 @@ impl Default for DecodeOptions {
     }
 }
 
-/// Decodes the batches of a `records` field, one at a time. Reuse it, because its codec contexts are expensive to
-/// create.
+/// Decodes the batches of a `records` field, one at a time. Reuse it, because its codec contexts
+/// are expensive to create.
 pub struct Decoder {
     options: DecodeOptions,
     codecs: Codecs,
@@ -68,18 +70,19 @@ impl Decoder {
         self.options
     }
 
-    /// Checks the CRC of an entry, decompresses it, and checks each of its records. `entry` must come from
-    /// [`entries`](crate::entries) over `records`.
+    /// Checks the CRC of an entry, decompresses it, and checks each of its records. `entry` must
+    /// come from [`entries`](crate::entries) over `records`.
     ///
-    /// An uncompressed batch is not copied: its records borrow `records`. A compressed batch takes a vector from
-    /// `buffers`, which is sealed on success and returned on an error. The options' cap bounds the memory used,
-    /// whatever sizes the entry declares.
+    /// An uncompressed batch is not copied: its records borrow `records`. A compressed batch takes
+    /// a vector from `buffers`, which is sealed on success and returned on an error. The options'
+    /// cap bounds the memory used, whatever sizes the entry declares.
     ///
-    /// One invalid record in a batch, or one invalid message inside a compressed message of magic 0 or 1, fails the
-    /// whole entry. Uncompressed messages of magic 0 or 1 are separate entries.
+    /// One invalid record in a batch, or one invalid message inside a compressed message of magic 0
+    /// or 1, fails the whole entry. Uncompressed messages of magic 0 or 1 are separate entries.
     ///
     /// # Errors
-    /// The entry is invalid; the error has the cause and the entry's declared offsets. Other entries are not affected.
+    /// The entry is invalid; the error has the cause and the entry's declared offsets. Other
+    /// entries are not affected.
     pub fn decode(
         &mut self,
         records: &Bytes,

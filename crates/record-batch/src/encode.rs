@@ -14,8 +14,8 @@ pub const HEADER_BYTES: usize = V2_HEADER;
 /// The flag in [`BatchFields::attributes`] of a batch that belongs to a transaction.
 pub const TRANSACTIONAL_FLAG: i16 = TRANSACTIONAL as i16;
 
-/// The header fields of a batch, written without validation. The default is an uncompressed CreateTime batch without a
-/// producer id.
+/// The header fields of a batch, written without validation. The default is an uncompressed
+/// CreateTime batch without a producer id.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct BatchFields {
@@ -53,7 +53,8 @@ impl Default for BatchFields {
 }
 
 impl BatchFields {
-    /// A batch with a valid CRC. `records` is the output of [`put_record`], passed through [`compress`] as `attributes` declares.
+    /// A batch with a valid CRC. `records` is the output of [`put_record`], passed through
+    /// [`compress`] as `attributes` declares.
     ///
     /// # Panics
     /// If the records exceed the format's 2 GiB limit.

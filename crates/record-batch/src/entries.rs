@@ -24,7 +24,8 @@ impl Entry {
     }
 }
 
-/// A truncated entry at the end of a `records` field. A broker cuts the field at its size limit, not between entries.
+/// A truncated entry at the end of a `records` field. A broker cuts the field at its size limit,
+/// not between entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tail {
     /// The number of bytes present, at least 1.
@@ -42,11 +43,12 @@ pub struct Entries<'a> {
     ended: bool,
 }
 
-/// Walks over the entries of the `records` field of one partition in a Fetch response. Versions may be mixed.
+/// Walks over the entries of the `records` field of one partition in a Fetch response. Versions may
+/// be mixed.
 ///
-/// Only headers are read, without CRC checks or decompression. A truncated last entry ends the iteration without an
-/// error ([`Entries::tail`]). An invalid header yields an error and also ends it, because the next entry cannot be
-/// located.
+/// Only headers are read, without CRC checks or decompression. A truncated last entry ends the
+/// iteration without an error ([`Entries::tail`]). An invalid header yields an error and also ends
+/// it, because the next entry cannot be located.
 ///
 /// ```
 /// // These 8 bytes could be the start of a batch.
@@ -69,7 +71,8 @@ impl Entries<'_> {
         self.at
     }
 
-    /// The truncated entry after the last complete one. It is known only after the iteration has ended.
+    /// The truncated entry after the last complete one. It is known only after the iteration has
+    /// ended.
     pub fn tail(&self) -> Option<Tail> {
         self.tail
     }

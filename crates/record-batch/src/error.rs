@@ -2,9 +2,11 @@ use std::fmt;
 
 use crate::{BatchHeader, Compression};
 
-/// An unreadable entry of a `records` field: its offsets, the cause, and whether the offsets are reliable.
+/// An unreadable entry of a `records` field: its offsets, the cause, and whether the offsets are
+/// reliable.
 ///
-/// The caller adds the topic and partition. The error repeats until the application seeks to [`step_over`](Self::step_over).
+/// The caller adds the topic and partition. The error repeats until the application seeks to
+/// [`step_over`](Self::step_over).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {kind}{}", Offsets(self), Advice(self))]
 #[non_exhaustive]
@@ -26,7 +28,8 @@ impl BatchError {
         }
     }
 
-    /// Creates the error for an entry with a readable header. `verified` is whether its CRC was checked and matched.
+    /// Creates the error for an entry with a readable header. `verified` is whether its CRC was
+    /// checked and matched.
     pub(crate) fn batch(header: &BatchHeader, verified: bool, kind: BatchErrorKind) -> Self {
         Self {
             base_offset: header.base_offset(),
@@ -36,8 +39,8 @@ impl BatchError {
         }
     }
 
-    /// The entry's declared base offset. For magic 0 or 1 this is the message's offset, which in a compressed message
-    /// is that of its *last* record.
+    /// The entry's declared base offset. For magic 0 or 1 this is the message's offset, which in a
+    /// compressed message is that of its *last* record.
     pub fn base_offset(&self) -> i64 {
         self.base_offset
     }
@@ -47,13 +50,15 @@ impl BatchError {
         self.last_offset
     }
 
-    /// Whether a CRC verifies the offsets. False if the CRC is wrong, was not checked, or does not cover them. The base
-    /// offset is never covered; corruption there would appear as a gap or an overlap.
+    /// Whether a CRC verifies the offsets. False if the CRC is wrong, was not checked, or does not
+    /// cover them. The base offset is never covered; corruption there would appear as a gap or an
+    /// overlap.
     pub fn offsets_verified(&self) -> bool {
         self.verified
     }
 
-    /// The offset after the entry, to which the application may seek to skip it; `None` if the header is unreadable.
+    /// The offset after the entry, to which the application may seek to skip it; `None` if the
+    /// header is unreadable.
     #[doc(alias = "next_offset")]
     pub fn step_over(&self) -> Option<i64> {
         // A negative `lastOffsetDelta` must not lead back into the batch.
@@ -274,8 +279,8 @@ pub enum RecordProblem {
         left: usize,
     },
 
-    /// A record's offset does not increase, or lies outside the batch's base and last offsets. The consumer's position
-    /// would be ambiguous.
+    /// A record's offset does not increase, or lies outside the batch's base and last offsets. The
+    /// consumer's position would be ambiguous.
     #[error("offset {offset} is not between {least} and {most}")]
     Offset {
         /// The record's offset.

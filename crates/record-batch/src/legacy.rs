@@ -103,11 +103,12 @@ pub(crate) struct Messages {
     pub(crate) last_offset: i64,
 }
 
-/// Validates all messages in a wrapper's decompressed value, so that reading them later cannot fail.
+/// Validates all messages in a wrapper's decompressed value, so that reading them later cannot
+/// fail.
 ///
-/// In a wrapper of magic 1, offsets are relative to the first message originally written, and the wrapper has the last
-/// message's absolute offset (KIP-31). Some producers leave the wrapper's offset at 0; the inner offsets are then used
-/// as they are.
+/// In a wrapper of magic 1, offsets are relative to the first message originally written, and the
+/// wrapper has the last message's absolute offset (KIP-31). Some producers leave the wrapper's
+/// offset at 0; the inner offsets are then used as they are.
 pub(crate) fn validate(
     messages: &[u8],
     wrapper: &BatchHeader,
@@ -165,7 +166,8 @@ pub(crate) fn validate(
     })
 }
 
-/// Validates the message at byte `at`. Returns its stored offset and the position of the next message.
+/// Validates the message at byte `at`. Returns its stored offset and the position of the next
+/// message.
 fn check(
     messages: &[u8],
     at: usize,

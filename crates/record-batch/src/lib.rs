@@ -3,10 +3,12 @@
 //! The crate reads one partition's `records` field from a Fetch response, without I/O, at three
 //! levels:
 //!
-//! 1. [`scan`] and [`entries`] read only headers: the batches, the next offset to fetch, and what a [`TransactionFilter`] skips.
-//! 2. [`Decoder::decode`] verifies one batch's CRC, decompresses it and validates its records. Aborted batches are never decoded.
-//! 3. [`DecodedBatch::records`] yields borrowed records, without allocating or failing. Iteration can stop at any record and
-//!    resume from a [`RecordCursor`].
+//! 1. [`scan`] and [`entries`] read only headers: the batches, the next offset to fetch, and what a
+//!    [`TransactionFilter`] skips.
+//! 2. [`Decoder::decode`] verifies one batch's CRC, decompresses it and validates its records.
+//!    Aborted batches are never decoded.
+//! 3. [`DecodedBatch::records`] yields borrowed records, without allocating or failing. Iteration
+//!    can stop at any record and resume from a [`RecordCursor`].
 //!
 //! ```
 //! use bytes::Bytes;
@@ -50,13 +52,15 @@
 //! ```
 //!
 //! # Untrusted input
-//! Declared counts and lengths are validated against the available bytes and never size an allocation. Decompressed size is
-//! capped. A malformed entry produces a [`BatchError`] with its offsets and the cause. Earlier entries are unaffected, and a
-//! consumer stays at that entry until the application seeks past it.
+//! Declared counts and lengths are validated against the available bytes and never size an
+//! allocation. Decompressed size is capped. A malformed entry produces a [`BatchError`] with its
+//! offsets and the cause. Earlier entries are unaffected, and a consumer stays at that entry until
+//! the application seeks past it.
 //!
 //! # Positions
-//! The next offset comes from the header ([`BatchHeader::next_offset`]), not from the last record, which compaction may have
-//! removed. Brokers send a whole batch even if it starts before the requested offset; see [`DecodedBatch::cursor_at`].
+//! The next offset comes from the header ([`BatchHeader::next_offset`]), not from the last record,
+//! which compaction may have removed. Brokers send a whole batch even if it starts before the
+//! requested offset; see [`DecodedBatch::cursor_at`].
 
 mod batch_header;
 mod buffers;

@@ -9,8 +9,9 @@ const MIN_STRIDE: u32 = 32;
 
 /// A sparse index of a batch: the byte position of every `stride`-th record.
 ///
-/// A poll nearly always ends inside a batch, because `max.poll.records` is not a multiple of the producers' batch
-/// sizes. The next poll's start is found from the nearest mark, without parsing all delivered records.
+/// A poll nearly always ends inside a batch, because `max.poll.records` is not a multiple of the
+/// producers' batch sizes. The next poll's start is found from the nearest mark, without parsing
+/// all delivered records.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Marks {
     /// The number of records between two marks.
@@ -25,7 +26,8 @@ impl Marks {
         positions: [0; MARKS],
     };
 
-    /// Creates the index for a batch of `count` records. Validation must [set](Self::set) each mark as it reaches it.
+    /// Creates the index for a batch of `count` records. Validation must [set](Self::set) each mark
+    /// as it reaches it.
     pub(crate) fn new(count: u32) -> Self {
         Self {
             stride: count.div_ceil(MARKS as u32).max(MIN_STRIDE),

@@ -2,7 +2,8 @@
 
 use crate::{Headers, Record, TimestampType};
 
-/// A record in one allocation. Unlike [`OwnedRecord`](crate::OwnedRecord), it has no reference count.
+/// A record in one allocation. Unlike [`OwnedRecord`](crate::OwnedRecord), it has no reference
+/// count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PackedRecord {
@@ -67,7 +68,8 @@ impl PackedRecord {
 /// The length of a null key or value.
 const NULL: u16 = u16::MAX;
 
-/// The form in which a small record shares a buffer with others. The caller keeps its length, its offset and its leader epoch.
+/// The form in which a small record shares a buffer with others. The caller keeps its length, its
+/// offset and its leader epoch.
 #[doc(hidden)]
 impl<'a> Record<'a> {
     /// The bytes that [`pack`](Self::pack) adds to the record's [size](Self::packed_size).

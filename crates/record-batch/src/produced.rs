@@ -3,8 +3,8 @@
 use crate::batch_header::{LOG_OVERHEAD, UP_TO_MAGIC};
 use crate::{BatchError, BatchErrorKind, BatchHeader, crc};
 
-/// Checks what a broker checks before an append: `batch` is exactly one complete v2 batch, its CRC matches, and its
-/// record count matches its last offset delta.
+/// Checks what a broker checks before an append: `batch` is exactly one complete v2 batch, its CRC
+/// matches, and its record count matches its last offset delta.
 ///
 /// # Errors
 /// The first check that fails.
@@ -30,9 +30,9 @@ pub fn validate(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     }
 }
 
-/// Sets the base offset and leader epoch of a v2 batch, as a broker does on append. The CRC covers neither.
-/// `log_append_time`, in milliseconds, also sets the broker's timestamp for all records; the CRC covers that, and is
-/// recomputed.
+/// Sets the base offset and leader epoch of a v2 batch, as a broker does on append. The CRC covers
+/// neither. `log_append_time`, in milliseconds, also sets the broker's timestamp for all records;
+/// the CRC covers that, and is recomputed.
 ///
 /// Returns the updated header.
 ///

@@ -1,5 +1,5 @@
-/// Reads the fields of v2 records from a slice. Their numbers are zigzag varints: seven bits per byte, least
-/// significant first.
+/// Reads the fields of v2 records from a slice. Their numbers are zigzag varints: seven bits per
+/// byte, least significant first.
 #[derive(Clone)]
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],

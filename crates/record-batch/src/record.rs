@@ -6,9 +6,9 @@ use crate::{Headers, TimestampType};
 
 /// A record that borrows from a decoded batch. It is `Copy`, and creating it does not allocate.
 ///
-/// There are two ways to keep its data after the batch is dropped. [`to_owned`](Self::to_owned) copies it, so that a
-/// small record does not keep a whole response in memory. [`DecodedBatch::bytes_of`](crate::DecodedBatch::bytes_of)
-/// shares the batch's memory instead.
+/// There are two ways to keep its data after the batch is dropped. [`to_owned`](Self::to_owned)
+/// copies it, so that a small record does not keep a whole response in memory.
+/// [`DecodedBatch::bytes_of`](crate::DecodedBatch::bytes_of) shares the batch's memory instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     pub(crate) offset: i64,
@@ -39,7 +39,8 @@ impl<'a> Record<'a> {
         self.timestamp_type
     }
 
-    /// The leader epoch in which the record's batch was appended (KIP-320); `None` for magic 0 and 1.
+    /// The leader epoch in which the record's batch was appended (KIP-320); `None` for magic 0
+    /// and 1.
     #[inline]
     pub fn leader_epoch(&self) -> Option<i32> {
         (self.leader_epoch >= 0).then_some(self.leader_epoch)

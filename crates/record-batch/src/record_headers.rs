@@ -6,7 +6,8 @@ use std::str::Utf8Error;
 use crate::reader::Reader;
 use crate::v2;
 
-/// The headers of a record (KIP-82), in the order in which they were added; names may repeat, values may be null.
+/// The headers of a record (KIP-82), in the order in which they were added; names may repeat,
+/// values may be null.
 ///
 /// This view is `Copy`, and parses the headers during iteration.
 ///

@@ -1,18 +1,21 @@
 //! Consecutive small batches that share one buffer and one reference count.
 //!
-//! A producer without linger writes batches of one record, so any cost per batch is a cost per record. Each batch keeps
-//! its header and its CRC check, because a merged batch could not hold different leader epochs or append times.
+//! A producer without linger writes batches of one record, so any cost per batch is a cost per
+//! record. Each batch keeps its header and its CRC check, because a merged batch could not hold
+//! different leader epochs or append times.
 
 use bytes::Bytes;
 
 use crate::batch_header::V2_HEADER;
 use crate::{BatchHeader, Records};
 
-/// Consecutive validated v2 batches; see [`Decoder::decode_run`](crate::Decoder::decode_run). Cloning it copies no record.
+/// Consecutive validated v2 batches; see [`Decoder::decode_run`](crate::Decoder::decode_run).
+/// Cloning it copies no record.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct BatchRun {
-    /// Batches in the log's layout, but never compressed, whatever their attributes say. Control batches are not validated.
+    /// Batches in the log's layout, but never compressed, whatever their attributes say. Control
+    /// batches are not validated.
     pub(crate) bytes: Bytes,
     /// The number of records, at least 1.
     pub records: usize,
@@ -24,12 +27,14 @@ pub struct BatchRun {
     pub records_end: i64,
     /// The offset after the run, including any skipped batches at its end.
     pub next_offset: i64,
-    /// The leader epoch that belongs to `next_offset`: that of the run's last batch, even a skipped one.
+    /// The leader epoch that belongs to `next_offset`: that of the run's last batch, even a skipped
+    /// one.
     pub leader_epoch: Option<i32>,
 }
 
 impl BatchRun {
-    /// The bytes that the records borrow: a slice of the response, or a buffer of decompressed batches.
+    /// The bytes that the records borrow: a slice of the response, or a buffer of decompressed
+    /// batches.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }

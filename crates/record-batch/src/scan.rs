@@ -31,9 +31,9 @@ pub struct Scan {
 }
 
 impl Scan {
-    /// Whether the entries advance the fetch position. If bytes arrived but do not advance it, fetching the same offset
-    /// again would return the same bytes: the first entry is truncated, an entry is corrupt, or all entries lie below
-    /// the fetch offset.
+    /// Whether the entries advance the fetch position. If bytes arrived but do not advance it,
+    /// fetching the same offset again would return the same bytes: the first entry is truncated, an
+    /// entry is corrupt, or all entries lie below the fetch offset.
     pub fn progressed(&self) -> bool {
         self.next_offset > self.fetch_offset
     }
@@ -47,10 +47,11 @@ impl Scan {
     }
 }
 
-/// Reads the entry headers of a `records` field in one pass, without checking CRCs, decompressing or parsing records.
+/// Reads the entry headers of a `records` field in one pass, without checking CRCs, decompressing
+/// or parsing records.
 ///
-/// `fetch_offset` is the requested offset. A broker responds with the batch that contains it, which may begin at a
-/// lower offset.
+/// `fetch_offset` is the requested offset. A broker responds with the batch that contains it, which
+/// may begin at a lower offset.
 ///
 /// ```
 /// let nothing = record_batch::scan(&[], 5);
@@ -97,7 +98,8 @@ pub fn scan(records: &[u8], fetch_offset: i64) -> Scan {
     scan
 }
 
-/// Brings `bytes` into the cache. The CPU overlaps these loads, whereas each header's address depends on the previous header.
+/// Brings `bytes` into the cache. The CPU overlaps these loads, whereas each header's address
+/// depends on the previous header.
 #[inline(never)]
 fn preload(bytes: &[u8; PRELOAD]) {
     let (lines, _) = bytes.as_chunks::<CACHE_LINE>();

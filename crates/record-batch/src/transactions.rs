@@ -20,15 +20,18 @@ pub enum Verdict {
     Deliver,
     /// Skip the batch, and continue at its [`next_offset`](BatchHeader::next_offset).
     Skip,
-    /// Decode the control batch, pass its type to [`TransactionFilter::marker`], and then [skip](Self::Skip) it.
+    /// Decode the control batch, pass its type to [`TransactionFilter::marker`], and then
+    /// [skip](Self::Skip) it.
     ReadMarker,
 }
 
-/// A state machine that decides from batch headers alone which batches are delivered (`isolation.level`, KIP-98).
+/// A state machine that decides from batch headers alone which batches are delivered
+/// (`isolation.level`, KIP-98).
 ///
-/// Create one for each partition of each Fetch response, from that partition's aborted transactions. Pass every batch
-/// header to [`judge`](Self::judge) in order, and act on the [`Verdict`]. After [`Verdict::ReadMarker`], call
-/// [`marker`](Self::marker) before the next batch, or the producer's later transactions are skipped too.
+/// Create one for each partition of each Fetch response, from that partition's aborted
+/// transactions. Pass every batch header to [`judge`](Self::judge) in order, and act on the
+/// [`Verdict`]. After [`Verdict::ReadMarker`], call [`marker`](Self::marker) before the next batch,
+/// or the producer's later transactions are skipped too.
 ///
 /// ```
 /// use record_batch::{AbortedTransaction, TransactionFilter};
@@ -56,8 +59,8 @@ impl TransactionFilter {
         Self::read_committed([])
     }
 
-    /// Skips the batches of the `aborted` transactions. Open transactions need no handling, because the broker sends
-    /// nothing beyond the last stable offset.
+    /// Skips the batches of the `aborted` transactions. Open transactions need no handling, because
+    /// the broker sends nothing beyond the last stable offset.
     pub fn read_committed(aborted: impl IntoIterator<Item = AbortedTransaction>) -> Self {
         let mut ahead: Vec<_> = aborted.into_iter().collect();
         // Apache Kafka sorts this list, but other implementations may not.
@@ -93,8 +96,9 @@ impl TransactionFilter {
         }
     }
 
-    /// Reports the type of a control batch for which [`judge`](Self::judge) returned [`Verdict::ReadMarker`]. After an
-    /// abort marker, the producer's next transaction is delivered unless it is also listed as aborted.
+    /// Reports the type of a control batch for which [`judge`](Self::judge) returned
+    /// [`Verdict::ReadMarker`]. After an abort marker, the producer's next transaction is delivered
+    /// unless it is also listed as aborted.
     pub fn marker(&mut self, header: &BatchHeader, control_type: Option<ControlType>) {
         if control_type == Some(ControlType::Abort)
             && let Some(producer) = header.producer_id()

@@ -1,8 +1,8 @@
 //! Parses and validates the records of a v2 batch (KIP-98).
 //!
-//! Iteration parses the validated bytes again, which costs less than storing each record's position. Offsets must
-//! increase and stay within the batch's range; otherwise the positions after a record and after its batch could
-//! disagree, and records would be repeated or skipped.
+//! Iteration parses the validated bytes again, which costs less than storing each record's
+//! position. Offsets must increase and stay within the batch's range; otherwise the positions after
+//! a record and after its batch could disagree, and records would be repeated or skipped.
 
 use crate::marks::Marks;
 use crate::reader::Reader;
@@ -13,7 +13,8 @@ const SMALLEST_RECORD: usize = 7;
 /// The minimum size of a record header: two lengths of one byte each.
 const SMALLEST_HEADER: usize = 2;
 
-/// The bytes that the fast path reads at once. They cover a record up to its key length, if the varints are short.
+/// The bytes that the fast path reads at once. They cover a record up to its key length, if the
+/// varints are short.
 const HEAD: usize = 16;
 
 /// The fields of one record, as stored.
@@ -35,11 +36,11 @@ pub(crate) fn fields(records: &[u8], at: usize) -> Result<(Fields<'_>, usize), R
     }
 }
 
-/// The fast path of [`fields`], for records whose varints take at most three bytes. `None` means that the slow path
-/// must decide; the record may still be valid.
+/// The fast path of [`fields`], for records whose varints take at most three bytes. `None` means
+/// that the slow path must decide; the record may still be valid.
 ///
-/// This function dominates the cost per record, so it takes the record's head as one array to avoid a bounds check per
-/// byte.
+/// This function dominates the cost per record, so it takes the record's head as one array to avoid
+/// a bounds check per byte.
 #[inline(always)]
 fn short_fields(records: &[u8], at: usize) -> Option<(Fields<'_>, usize)> {
     let record = records.get(at..)?;
@@ -101,7 +102,8 @@ fn short_varint<const N: usize>(head: &[u8; N], at: usize) -> Option<(u32, usize
     None
 }
 
-/// The slow path of [`fields`], which parses any valid record and reports what is wrong with an invalid one.
+/// The slow path of [`fields`], which parses any valid record and reports what is wrong with an
+/// invalid one.
 #[cold]
 #[inline(never)]
 fn any_fields(records: &[u8], at: usize) -> Result<(Fields<'_>, usize), RecordProblem> {
@@ -228,8 +230,8 @@ pub(crate) fn validate(records: &[u8], header: &BatchHeader) -> Result<Validated
     }
 }
 
-/// Validates the record at byte `at`. Returns the position of the next record, and the smallest offset delta that it
-/// may have.
+/// Validates the record at byte `at`. Returns the position of the next record, and the smallest
+/// offset delta that it may have.
 #[inline(always)]
 fn check(
     records: &[u8],

@@ -1,11 +1,12 @@
 //! Avro schemas, and the decoder's process-wide limits.
 //!
-//! The decoder is our own. `apache-avro` rejects names and defaults that Java reads, allocates from declared lengths,
-//! and resolves a value without seeing the writer's schema. The licence of `serde_avro_fast`, MPL-2.0, is not among
-//! those of `deny.toml`.
+//! The decoder is our own. `apache-avro` rejects names and defaults that Java reads, allocates from
+//! declared lengths, and resolves a value without seeing the writer's schema. The licence of
+//! `serde_avro_fast`, MPL-2.0, is not among those of `deny.toml`.
 
-// `parse` turns a schema's text into `types`, and `plan` compiles a writer's and a reader's types into nodes. `de` and
-// `json` follow the nodes through the data in one pass, with a `cursor` that enforces the `limits`.
+// `parse` turns a schema's text into `types`, and `plan` compiles a writer's and a reader's types
+// into nodes. `de` and `json` follow the nodes through the data in one pass, with a `cursor` that
+// enforces the `limits`.
 mod cursor;
 mod de;
 mod decimal;
@@ -53,7 +54,8 @@ impl Schema {
         Self::with_references(text, [])
     }
 
-    /// Parses a schema that uses named types from `references`. Each reference may use those before it.
+    /// Parses a schema that uses named types from `references`. Each reference may use those before
+    /// it.
     ///
     /// # Errors
     /// A schema is invalid, or a name is undefined.

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 use crate::Error;
 
-/// How long a failure is reused, so that an outage or an unknown id does not cost a request per record.
+/// How long a failure is reused, so that an outage or an unknown id does not cost a request per
+/// record.
 const FAILURE_TTL: Duration = Duration::from_secs(1);
 
 /// A value, or a failure with its expiry.
@@ -42,7 +43,8 @@ impl<K: Hash + Eq + Clone, V> Cache<K, V> {
         K: Borrow<Q>,
     {
         let values = &mut self.lock().values;
-        // Consecutive records mostly have one schema, and comparing a key is cheaper than hashing it.
+        // Consecutive records mostly have one schema, and comparing a key is cheaper than hashing
+        // it.
         match values.peek_mru() {
             Some((latest, value)) if latest.borrow() == key => Some(Arc::clone(value)),
             _ => values.get(key).map(Arc::clone),

@@ -40,7 +40,8 @@ struct Decoding {
 }
 
 impl Client {
-    /// Starts with comma-separated base URLs, which are tried in turn. A URL may contain `user:password@`.
+    /// Starts with comma-separated base URLs, which are tried in turn. A URL may contain
+    /// `user:password@`.
     pub fn builder(urls: &str) -> ClientBuilder {
         ClientBuilder {
             urls: urls.to_owned(),
@@ -60,8 +61,9 @@ impl Client {
         }
     }
 
-    /// Pairs a key or value with its schema. `header` is the value of the record's [`KEY_HEADER`](crate::KEY_HEADER) or
-    /// [`VALUE_HEADER`](crate::VALUE_HEADER); without it, the id is read from the start of `bytes`. Cancel-safe.
+    /// Pairs a key or value with its schema. `header` is the value of the record's
+    /// [`KEY_HEADER`](crate::KEY_HEADER) or [`VALUE_HEADER`](crate::VALUE_HEADER); without it, the
+    /// id is read from the start of `bytes`. Cancel-safe.
     ///
     /// # Errors
     /// See [`ErrorKind`]. A failed lookup is repeated after a second at the earliest.
@@ -80,8 +82,8 @@ impl Client {
             .await
     }
 
-    /// Like [`payload_of`](Self::payload_of) without a subject, so the registry searches only its default context or that of the
-    /// URL.
+    /// Like [`payload_of`](Self::payload_of) without a subject, so the registry searches only its
+    /// default context or that of the URL.
     ///
     /// # Errors
     /// As [`payload_of`](Self::payload_of).
@@ -93,7 +95,8 @@ impl Client {
         self.look_up(None, bytes, header).await
     }
 
-    /// Tests whether each URL is a registry's and accepts the credentials. Returns each URL's origin with its result.
+    /// Tests whether each URL is a registry's and accepts the credentials. Returns each URL's
+    /// origin with its result.
     pub async fn check(&self) -> Vec<(String, Result<(), Error>)> {
         let mut results = Vec::new();
         for url in &self.0.api.urls {
@@ -131,7 +134,8 @@ impl Client {
             .map_err(|error| error.context(id))
     }
 
-    /// A miss takes tens of kilobytes of future and of stack, which a hit would also pay for if they were inlined.
+    /// A miss takes tens of kilobytes of future and of stack, which a hit would also pay for if
+    /// they were inlined.
     #[cold]
     #[inline(never)]
     fn fetch<'a>(&'a self, id: SchemaId, subject: Option<Subject<'a>>) -> Fetch<'a> {
@@ -205,8 +209,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sends every request through this HTTP proxy, whose URL may contain `user:password@`. By default `HTTPS_PROXY`,
-    /// `HTTP_PROXY` and `NO_PROXY` apply, except to a registry on loopback.
+    /// Sends every request through this HTTP proxy, whose URL may contain `user:password@`. By
+    /// default `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply, except to a registry on loopback.
     pub fn proxy(mut self, url: &str) -> Self {
         self.proxy = Some(url.to_owned());
         self
@@ -230,7 +234,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Keeps this many schemas, and as many references; the least recently used is evicted. Defaults to 1000.
+    /// Keeps this many schemas, and as many references; the least recently used is evicted.
+    /// Defaults to 1000.
     pub const fn cache_capacity(mut self, schemas: usize) -> Self {
         self.cache_capacity = schemas;
         self
@@ -238,27 +243,30 @@ impl ClientBuilder {
 
     /// Rejects larger keys and values as malformed. Defaults to 8 MiB.
     ///
-    /// The lists and maps that one Protobuf record is decoded into may take 16 times this size, and at least 128 MiB.
+    /// The lists and maps that one Protobuf record is decoded into may take 16 times this size, and
+    /// at least 128 MiB.
     pub const fn max_payload_bytes(mut self, bytes: usize) -> Self {
         self.decoding.max_payload_bytes = bytes;
         self
     }
 
-    /// Whether JSON data must match its schema. Defaults to true, unlike Java's `json.fail.invalid.schema`.
+    /// Whether JSON data must match its schema. Defaults to true, unlike Java's
+    /// `json.fail.invalid.schema`.
     pub const fn validate_json(mut self, validates: bool) -> Self {
         self.decoding.validates_json = validates;
         self
     }
 
-    /// Whether to decode the stored values, **including ciphertext**, of a schema whose rules encrypt or transform the data. By
-    /// default such a schema is unusable, since this client executes no rules.
+    /// Whether to decode the stored values, **including ciphertext**, of a schema whose rules
+    /// encrypt or transform the data. By default such a schema is unusable, since this client
+    /// executes no rules.
     pub const fn ignore_rules(mut self, ignores: bool) -> Self {
         self.decoding.ignores_rules = ignores;
         self
     }
 
-    /// Whether lookups send [`Subject::KeyOf`] and [`Subject::ValueOf`], as they do by default. Turn it off for subjects that
-    /// are named after their records.
+    /// Whether lookups send [`Subject::KeyOf`] and [`Subject::ValueOf`], as they do by default.
+    /// Turn it off for subjects that are named after their records.
     pub const fn topic_subjects(mut self, for_keys: bool, for_values: bool) -> Self {
         self.decoding.sends_key_subject = for_keys;
         self.decoding.sends_value_subject = for_values;

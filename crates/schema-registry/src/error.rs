@@ -17,13 +17,17 @@ pub struct Error {
 pub enum ErrorKind {
     /// A client setting is invalid.
     Config,
-    /// The registry is unreachable, fails or rejects the credentials, or the URL is not a registry's. Retry the same record.
+    /// The registry is unreachable, fails or rejects the credentials, or the URL is not a
+    /// registry's. Retry the same record.
     Unavailable,
-    /// The registry has no schema with this id. The id is wrong or has not been replicated yet, or the user may not read its subject.
+    /// The registry has no schema with this id. The id is wrong or has not been replicated yet, or
+    /// the user may not read its subject.
     UnknownSchema,
-    /// The schema is invalid, lacks a reference, exceeds a limit, has a rule such as encryption, or has a format whose Cargo feature is off.
+    /// The schema is invalid, lacks a reference, exceeds a limit, has a rule such as encryption, or
+    /// has a format whose Cargo feature is off.
     UnusableSchema,
-    /// The data does not match the wire format, its schema or the requested type, or exceeds a limit. A retry cannot help.
+    /// The data does not match the wire format, its schema or the requested type, or exceeds a
+    /// limit. A retry cannot help.
     Malformed,
 }
 
@@ -46,7 +50,8 @@ impl Error {
         ErrorKind::Malformed.error(message)
     }
 
-    /// Keeps only the parts of a serde error that cannot quote the data, because handler errors are logged.
+    /// Keeps only the parts of a serde error that cannot quote the data, because handler errors are
+    /// logged.
     #[cfg(any(feature = "avro", feature = "json-schema"))]
     pub(crate) fn mismatch<T>(error: impl fmt::Display) -> Self {
         const PROBLEMS: [&str; 5] = [

@@ -14,7 +14,8 @@ use crate::{Error, ErrorKind, Format, SchemaId, subject};
 
 /// The limit for a response, and for a schema together with its references.
 pub(crate) const MAX_SCHEMA_BYTES: usize = 8 << 20;
-/// The registry's codes for an unknown subject, version and schema. Any other 404 comes from a wrong URL or a proxy.
+/// The registry's codes for an unknown subject, version and schema. Any other 404 comes from a
+/// wrong URL or a proxy.
 const NOT_FOUND: [u32; 3] = [40401, 40402, 40403];
 
 /// A schema as the registry returns it.
@@ -34,7 +35,8 @@ impl Document {
         self.references.as_deref().unwrap_or_default()
     }
 
-    /// The subject in the response names the context that the registry selected. The one in the request is the fallback.
+    /// The subject in the response names the context that the registry selected. The one in the
+    /// request is the fallback.
     fn qualify_references(mut self, requested: Option<&str>) -> Self {
         let parent = [self.subject.as_deref(), requested]
             .into_iter()
@@ -131,8 +133,9 @@ impl Api {
         let path = ["schemas", "ids", id];
         let query = |subject| ("subject", subject);
         match (self.get(url, &path, subject.map(query)).await, subject) {
-            // A mirrored topic, or one with another naming strategy, has no such subject. Confluent's registry then searches the
-            // default context itself, but Karapace does not, and neither does a URL that names a context.
+            // A mirrored topic, or one with another naming strategy, has no such subject.
+            // Confluent's registry then searches the default context itself, but Karapace does not,
+            // and neither does a URL that names a context.
             (Err(Failure::NotFound), Some(subject)) => {
                 let context = subject::context_of(subject);
                 self.get(url, &path, context.map(query)).await
@@ -143,7 +146,8 @@ impl Api {
 
     async fn schema_by_guid(&self, url: &Url, guid: &str) -> Result<Document, Failure> {
         match self.get(url, &["schemas", "guids", guid], None).await {
-            // Older registries lack this route. That is no outage, or any record that starts with byte 1 would be retried forever.
+            // Older registries lack this route. That is no outage, or any record that starts with
+            // byte 1 would be retried forever.
             Err(Failure::Status(StatusCode::NOT_FOUND)) => {
                 self.get::<Vec<String>>(url, &["schemas", "types"], None)
                     .await?;

@@ -1,7 +1,8 @@
-//! Decodes keys and values in Confluent's wire format, with schemas from a Confluent-compatible registry.
+//! Decodes keys and values in Confluent's wire format, with schemas from a Confluent-compatible
+//! registry.
 //!
-//! Each format has a Cargo feature: `avro`, `protobuf` and `json-schema`. This crate works on bytes; `consumer_app::schema`
-//! applies it to records.
+//! Each format has a Cargo feature: `avro`, `protobuf` and `json-schema`. This crate works on
+//! bytes; `consumer_app::schema` applies it to records.
 //!
 //! ```no_run
 //! # async fn example(value: &[u8]) -> Result<(), schema_registry::Error> {

@@ -1,10 +1,12 @@
-//! The memory limits that the Avro and Protobuf decoders share, and the estimate of what a Rust type allocates.
+//! The memory limits that the Avro and Protobuf decoders share, and the estimate of what a Rust
+//! type allocates.
 //!
-//! A decoder holds little: its buffers, and the text that it takes from the schema or prints. The Rust type decides how
-//! much memory each value takes, so that part is estimated from the sizes of the types, and has a fixed ceiling.
+//! A decoder holds little: its buffers, and the text that it takes from the schema or prints. The
+//! Rust type decides how much memory each value takes, so that part is estimated from the sizes of
+//! the types, and has a fixed ceiling.
 //!
-//! A single limit in bytes could not reject a small record with a huge result and also accept ordinary ones. A record
-//! of one byte takes 4 bytes as a struct, and 700 as a `serde_json::Value`.
+//! A single limit in bytes could not reject a small record with a huge result and also accept
+//! ordinary ones. A record of one byte takes 4 bytes as a struct, and 700 as a `serde_json::Value`.
 
 /// The decoder's own memory may take this many bytes, plus [`OWN_FACTOR`] times the record's size.
 pub(crate) const OWN_BASE: usize = 32 << 20;

@@ -41,7 +41,8 @@ pub(crate) enum Schema {
 }
 
 impl Schema {
-    /// `references` holds names and texts, each after its own references. A JSON Schema that is compiled here does not validate.
+    /// `references` holds names and texts, each after its own references. A JSON Schema that is
+    /// compiled here does not validate.
     pub(crate) fn compile(
         format: Format,
         text: &str,
@@ -116,8 +117,8 @@ impl<'a> Payload<'a> {
         }
     }
 
-    /// The full name of the Avro type or Protobuf message, or the JSON Schema's title. It tells apart the event types of a topic.
-    /// For an Avro union, it is the name of the record's branch.
+    /// The full name of the Avro type or Protobuf message, or the JSON Schema's title. It tells
+    /// apart the event types of a topic. For an Avro union, it is the name of the record's branch.
     pub fn type_name(&self) -> Option<String> {
         match &*self.schema {
             #[cfg(feature = "avro")]
@@ -137,18 +138,21 @@ impl<'a> Payload<'a> {
         self.data
     }
 
-    /// Decodes any format into a serde type, matching fields by their names in the schema. Fields that `T` lacks are
-    /// skipped. An error names the field, such as `lines[2].quantity`, or `/lines/1/count` for JSON, where a map's key appears as `*`.
+    /// Decodes any format into a serde type, matching fields by their names in the schema. Fields
+    /// that `T` lacks are skipped. An error names the field, such as `lines[2].quantity`, or
+    /// `/lines/1/count` for JSON, where a map's key appears as `*`.
     ///
     /// # Buffered types
-    /// Serde buffers the content of `#[serde(flatten)]` fields and of untagged or internally tagged enums. From Protobuf, those
-    /// receive the values that a `serde_json::Value` would. From Avro, a `Value` in there receives a union's value without the
-    /// branch's name, a float widened to a double (`123.44999694824219`), and `null` for NaN and infinity.
+    /// Serde buffers the content of `#[serde(flatten)]` fields and of untagged or internally tagged
+    /// enums. From Protobuf, those receive the values that a `serde_json::Value` would. From Avro,
+    /// a `Value` in there receives a union's value without the branch's name, a float widened to a
+    /// double (`123.44999694824219`), and `null` for NaN and infinity.
     ///
     /// # Required proto2 fields
-    /// If `T` requires an unset proto2 field that declares no default, the record is decoded again. That happens once per field,
-    /// schema and type; only a field that `T` knows by a serde alias costs passes in every record. A record gets at most 256 passes.
-    /// An `Option` or `#[serde(default)]` avoids them.
+    /// If `T` requires an unset proto2 field that declares no default, the record is decoded again.
+    /// That happens once per field, schema and type; only a field that `T` knows by a serde alias
+    /// costs passes in every record. A record gets at most 256 passes. An `Option` or
+    /// `#[serde(default)]` avoids them.
     ///
     /// # Errors
     /// The data does not match its schema or `T`, or the format's feature is off.
@@ -195,8 +199,8 @@ impl<'a> Payload<'a> {
         })
     }
 
-    /// Decodes Protobuf into a prost type. The names must match, because Protobuf would read many other messages without an error.
-    /// To skip that check, decode [`data`](Self::data) directly.
+    /// Decodes Protobuf into a prost type. The names must match, because Protobuf would read many
+    /// other messages without an error. To skip that check, decode [`data`](Self::data) directly.
     ///
     /// # Errors
     /// The data is not a valid `M`.

@@ -1,12 +1,14 @@
 //! Protobuf: a schema is a file, and indexes after the schema id select one of its message types.
 //!
-//! A schema is compiled once. `parser` or `descriptor` reads each file, `files` follows the imports, and `link` resolves
-//! the names into a `plan`. For each record, `fields` and `value` locate the values in the bytes without building them,
-//! `well_known` applies the special JSON forms, and `de` or `json` delivers the result.
+//! A schema is compiled once. `parser` or `descriptor` reads each file, `files` follows the
+//! imports, and `link` resolves the names into a `plan`. For each record, `fields` and `value`
+//! locate the values in the bytes without building them, `well_known` applies the special JSON
+//! forms, and `de` or `json` delivers the result.
 //!
-//! The decoder is our own. `prost-reflect` builds a tree for each record and can only serialize it, so a serde type
-//! would receive its values through JSON text. That is slow, and it loses bytes, NaN and defaults. Copies, names,
-//! defaults and repeated scans all count against one budget per record, which thus bounds both memory and time.
+//! The decoder is our own. `prost-reflect` builds a tree for each record and can only serialize it,
+//! so a serde type would receive its values through JSON text. That is slow, and it loses bytes,
+//! NaN and defaults. Copies, names, defaults and repeated scans all count against one budget per
+//! record, which thus bounds both memory and time.
 //!
 //! Where other libraries differ, it follows these:
 //!
@@ -17,7 +19,8 @@
 //! | an unknown number of a proto2 enum | `prost-reflect` | the number is kept, where Java leaves the field unset |
 //! | a missing `required` field | `prost-reflect` | an error only if the Rust type needs the field |
 
-// Inlining is forced only in optimized builds. Elsewhere it would enlarge the frames until 100 nested messages overflow the stack.
+// Inlining is forced only in optimized builds. Elsewhere it would enlarge the frames until 100
+// nested messages overflow the stack.
 mod de;
 mod defaults;
 mod descriptor;
@@ -45,10 +48,12 @@ use self::value::Context;
 use crate::Error;
 use crate::memory::RESULT_BYTES;
 
-/// Bounds the passes over one record. Each but the last settles the default of one field; see [`unset`].
+/// Bounds the passes over one record. Each but the last settles the default of one field; see
+/// [`unset`].
 const MAX_PASSES: usize = 256;
 
-/// The ceiling for a result is at least this multiple of the largest record that the client accepts.
+/// The ceiling for a result is at least this multiple of the largest record that the client
+/// accepts.
 const RESULT_PER_PAYLOAD_BYTE: usize = 16;
 
 pub(crate) struct Schema {
@@ -71,7 +76,8 @@ impl Schema {
         })
     }
 
-    /// Reads a count and that many indexes, all zigzag varints. A count of 0 selects the first message.
+    /// Reads a count and that many indexes, all zigzag varints. A count of 0 selects the first
+    /// message.
     pub(crate) fn split_type<'a>(&self, bytes: &'a [u8]) -> Result<(&Message, &'a [u8]), Error> {
         let mut reader = Reader::new(bytes);
         let mut next = || {

@@ -13,13 +13,15 @@ const MAX_REFERENCES: usize = 256;
 /// A reference, and the schema that it selects.
 pub(crate) type Resolved = (Reference, Arc<Document>);
 
-/// Returns every schema that `root` refers to, each after its own references. `cache` is keyed by subject and version.
+/// Returns every schema that `root` refers to, each after its own references. `cache` is keyed by
+/// subject and version.
 pub(crate) async fn resolve(
     api: &Api,
     cache: &Cache<(String, i32), Document>,
     root: &Document,
 ) -> Result<Vec<Resolved>, Error> {
-    // Avro and Protobuf have one namespace, so the first schema of a name wins, as in Java. Each JSON Schema has its own names.
+    // Avro and Protobuf have one namespace, so the first schema of a name wins, as in Java. Each
+    // JSON Schema has its own names.
     let is_json = root.schema_type == Some(Format::Json);
     let identity = |reference: &Reference| {
         let source = is_json.then(|| (reference.subject.clone(), reference.version));

@@ -1,4 +1,5 @@
-//! Data contract rules. This crate executes none, so it rejects a schema whose rules change the data that a reader sees.
+//! Data contract rules. This crate executes none, so it rejects a schema whose rules change the
+//! data that a reader sees.
 
 use serde::Deserialize;
 

@@ -6,8 +6,8 @@ use std::hash::{Hash, Hasher};
 
 use crate::SchemaId;
 
-/// The subject that data was registered under. Ids are unique only within a context, and the registry uses the subject to
-/// select one.
+/// The subject that data was registered under. Ids are unique only within a context, and the
+/// registry uses the subject to select one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Subject<'a> {
@@ -45,7 +45,8 @@ pub(crate) fn qualified(subject: &str, parent: Option<&str>) -> String {
     }
 }
 
-/// The identity of a cached schema. A record's lookup borrows its topic, so that a hit does not allocate.
+/// The identity of a cached schema. A record's lookup borrows its topic, so that a hit does not
+/// allocate.
 pub(crate) trait CacheKey: Sync {
     fn parts(&self) -> (SchemaId, Option<Subject<'_>>);
 }

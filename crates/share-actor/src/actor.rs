@@ -70,8 +70,8 @@ struct LeaderTask {
 }
 
 impl ShareActor {
-    /// Creates the actor. `metadata` must send it each [`SnapshotChanged`]. Responses are read into `memory`, the assignment is
-    /// published in `shared`, and `seed` determines the backoff jitter.
+    /// Creates the actor. `metadata` must send it each [`SnapshotChanged`]. Responses are read into
+    /// `memory`, the assignment is published in `shared`, and `seed` determines the backoff jitter.
     pub fn new(
         config: ShareConfig,
         options: LinkOptions,

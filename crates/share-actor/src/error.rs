@@ -39,8 +39,8 @@ pub enum ShareError {
         /// The last error code.
         error: ErrorCode,
     },
-    /// A batch cannot be decoded. Its records are released, and this member leaves the partition to the others for 30 s. The broker
-    /// drops the records at the delivery limit.
+    /// A batch cannot be decoded. Its records are released, and this member leaves the partition to
+    /// the others for 30 s. The broker drops the records at the delivery limit.
     #[error("{partition}: released the unreadable batch at offset {}: {}", cause.base_offset(), cause.kind())]
     #[non_exhaustive]
     CorruptBatch {
@@ -160,8 +160,9 @@ pub enum AcknowledgeError {
         "the lock has expired (share.record.lock.duration.ms) or was lost with its connection, or the record was already acknowledged"
     )]
     NotHeld,
-    /// The broker returned an error, such as `INVALID_RECORD_STATE` for an expired lock or `UNKNOWN_TOPIC_OR_PARTITION` from a former leader.
-    /// A retriable error, such as `COORDINATOR_NOT_AVAILABLE`, is reported only when the lock ends.
+    /// The broker returned an error, such as `INVALID_RECORD_STATE` for an expired lock or
+    /// `UNKNOWN_TOPIC_OR_PARTITION` from a former leader. A retriable error, such as
+    /// `COORDINATOR_NOT_AVAILABLE`, is reported only when the lock ends.
     #[error("the broker rejected the acknowledgement: {0}; {cause}", cause = rejection_cause(*_0))]
     Rejected(ErrorCode),
     /// The connection failed. The broker may have applied the acknowledgement.

@@ -1,10 +1,12 @@
-//! A member of a Kafka share group (KIP-932): heartbeats, one share session per leader, and acknowledgements.
+//! A member of a Kafka share group (KIP-932): heartbeats, one share session per leader, and
+//! acknowledgements.
 //!
-//! Every acquisition spends one of a record's delivery attempts, so nothing is prefetched: ShareFetch requests are sent only while
-//! a poll waits, and for no more records than it has requested.
+//! Every acquisition spends one of a record's delivery attempts, so nothing is prefetched:
+//! ShareFetch requests are sent only while a poll waits, and for no more records than it has
+//! requested.
 //!
-//! A state machine without clock or I/O makes the decisions, and [`ShareActor`] performs its effects. Applications use
-//! `consumer_app::share`.
+//! A state machine without clock or I/O makes the decisions, and [`ShareActor`] performs its
+//! effects. Applications use `consumer_app::share`.
 
 mod actor;
 mod config;

@@ -1,28 +1,31 @@
-//! The state machine of a share group member (KIP-932). It keeps the membership and one share session per leader,
-//! fetches records for polls and sends acknowledgements. It has no clock and does no I/O.
+//! The state machine of a share group member (KIP-932). It keeps the membership and one share
+//! session per leader, fetches records for polls and sends acknowledgements. It has no clock and
+//! does no I/O.
 //!
 //! # Inputs
 //!
 //! [`ShareMachine::handle`] applies one [`Input`] at the current time and returns the effects.
 //!
-//! - From the application: `Subscribe`, `Poll`, `Acknowledge`, `Exclude`, `Unreadable`, `Interrupt` and `Close`.
+//! - From the application: `Subscribe`, `Poll`, `Acknowledge`, `Exclude`, `Unreadable`, `Interrupt`
+//!   and `Close`.
 //! - From the metadata actor: `Metadata`.
-//! - From the shell: `Group` for the coordinator's responses, `Link` for the events of a leader's connection, and
-//!   `Timer`.
+//! - From the shell: `Group` for the coordinator's responses, `Link` for the events of a leader's
+//!   connection, and `Timer`.
 //!
 //! # Effects
 //!
-//! An [`Effect`] is a request or an operation on a connection, a message for the metadata actor, an update for the
-//! polling task, or an event to log.
+//! An [`Effect`] is a request or an operation on a connection, a message for the metadata actor, an
+//! update for the polling task, or an event to log.
 //!
 //! # The caller must
 //!
-//! - Perform the effects in order. For example, a poll's records must be emitted before `PollDone` ends it.
-//! - Report the result of every operation, including failures and timeouts: `FindCoordinator` and `Heartbeat` as
-//!   [`Input::Group`], and `Connect` and `Send` as [`Input::Link`].
+//! - Perform the effects in order. For example, a poll's records must be emitted before `PollDone`
+//!   ends it.
+//! - Report the result of every operation, including failures and timeouts: `FindCoordinator` and
+//!   `Heartbeat` as [`Input::Group`], and `Connect` and `Send` as [`Input::Link`].
 //! - Call [`ShareMachine::withdraw`] before the next input if the application has dropped its poll.
-//! - Check [`ShareMachine::is_settled`] and [`ShareMachine::is_closed`] after each input, because no effect completes a
-//!   commit or a close.
+//! - Check [`ShareMachine::is_settled`] and [`ShareMachine::is_closed`] after each input, because
+//!   no effect completes a commit or a close.
 //! - Read [`ShareMachine::next_timeout`] after each input, and pass [`Input::Timer`] at that time.
 
 mod context;
@@ -119,11 +122,13 @@ pub(crate) struct ShareMachine {
     routes: Routes,
     sessions: BTreeMap<NodeId, Session>,
     poll: Option<Poll>,
-    /// When the application last subscribed, polled or acknowledged; `None` after `max.poll.interval.ms`.
+    /// When the application last subscribed, polled or acknowledged; `None` after
+    /// `max.poll.interval.ms`.
     active_at: Option<Instant>,
     /// The deadline of the close; `None` until the application closes the consumer.
     closes_at: Option<Instant>,
-    /// When a closing member stops waiting for its acknowledgements, so that half of the timeout remains for leaving.
+    /// When a closing member stops waiting for its acknowledgements, so that half of the timeout
+    /// remains for leaving.
     leaves_at: Option<Instant>,
 }
 

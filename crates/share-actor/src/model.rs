@@ -32,8 +32,8 @@ pub struct Acquisition {
 }
 
 impl Acquisition {
-    /// Whether pending acknowledgements should be sent now. The actor sets this periodically while locks are held, so that a slow
-    /// loop sends them in time without reading a clock.
+    /// Whether pending acknowledgements should be sent now. The actor sets this periodically while
+    /// locks are held, so that a slow loop sends them in time without reading a clock.
     #[inline]
     pub fn take_reminder(&self) -> bool {
         self.has_reminder.load(Ordering::Relaxed)
@@ -88,8 +88,8 @@ pub enum IdleLeaders {
 }
 
 impl Demand {
-    /// `limits` cover all brokers together. `received` counts the [`Event::Fetched`] that the caller has taken, so that nothing
-    /// more is acquired while one is in transit.
+    /// `limits` cover all brokers together. `received` counts the [`Event::Fetched`] that the
+    /// caller has taken, so that nothing more is acquired while one is in transit.
     pub const fn new(limits: FetchLimits, deadline: Instant, received: u64) -> Self {
         Self {
             limits,

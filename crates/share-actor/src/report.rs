@@ -29,7 +29,8 @@ pub struct ShareMetrics {
     pub renewed: u64,
     /// Total records whose acknowledgement failed.
     pub acknowledgement_errors: u64,
-    /// Total ShareFetch responses with a throttle time. The broker discards their records, each of which spends a delivery attempt.
+    /// Total ShareFetch responses with a throttle time. The broker discards their records, each of
+    /// which spends a delivery attempt.
     pub throttled_fetches: u64,
 }
 
@@ -72,7 +73,8 @@ impl Traffic {
     }
 }
 
-/// The response to [`Inspect`](actor_kit::Inspect). Each failure comes with the time for which it has recurred.
+/// The response to [`Inspect`](actor_kit::Inspect). Each failure comes with the time for which it
+/// has recurred.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ShareReport {

@@ -1,5 +1,6 @@
-//! The cost of decoding an Avro order of 12 fields and three lines, beside `serde_avro_fast`. The target for `struct` is
-//! at most 1.25 times the time of that crate. Run it with `cargo bench -p stage-bench --features schemas --bench avro`.
+//! The cost of decoding an Avro order of 12 fields and three lines, beside `serde_avro_fast`. The
+//! target for `struct` is at most 1.25 times the time of that crate. Run it with `cargo bench -p
+//! stage-bench --features schemas --bench avro`.
 //!
 //! | stage | work |
 //! |---|---|

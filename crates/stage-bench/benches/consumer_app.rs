@@ -1,6 +1,7 @@
-//! The cost of delivering fetched records to the application. The consumer, its actors and the embedded broker share
-//! one thread, and all fetching is complete when the measured poll begins. The measured times are lower quartiles on an
-//! AMD EPYC under other load, and each budget is about 1.5 times its measurement.
+//! The cost of delivering fetched records to the application. The consumer, its actors and the
+//! embedded broker share one thread, and all fetching is complete when the measured poll begins.
+//! The measured times are lower quartiles on an AMD EPYC under other load, and each budget is about
+//! 1.5 times its measurement.
 //!
 //! | stage | work | measured | budget |
 //! |---|---|---|---|
@@ -61,8 +62,8 @@ impl World {
         }
     }
 
-    /// Appends `batches` batches of `records` records to each partition, and runs the actors until they have fetched
-    /// them and sent the next Fetch request.
+    /// Appends `batches` batches of `records` records to each partition, and runs the actors until
+    /// they have fetched them and sent the next Fetch request.
     fn fetch(&self, partitions: i32, batches: u64, records: u64) {
         let record = |n| {
             ProducerRecord::new(format!("value {n}"))
@@ -103,7 +104,8 @@ fn read(records: &Records) -> u64 {
     })
 }
 
-/// Measures a poll that leases one completed fetch for each of many partitions, and returns their records.
+/// Measures a poll that leases one completed fetch for each of many partitions, and returns their
+/// records.
 fn leasing(stages: &mut Stages) {
     let world = RefCell::new(World::new(PARTITIONS, RECORDS));
     let fetch = || world.borrow().fetch(PARTITIONS, 1, 1);

@@ -1,5 +1,6 @@
-//! The cost of the group leader's assignment for 200 members and 1,000 partitions, in ns per partition. The measured
-//! times are lower quartiles on an AMD EPYC under other load, and each budget is about 1.5 times its measurement.
+//! The cost of the group leader's assignment for 200 members and 1,000 partitions, in ns per
+//! partition. The measured times are lower quartiles on an AMD EPYC under other load, and each
+//! budget is about 1.5 times its measurement.
 //!
 //! | assignor | new group: measured | budget | one member replaced: measured | budget |
 //! |---|---|---|---|---|

@@ -1,5 +1,6 @@
-//! The cost of decoding a JSON order of 12 fields and three lines, beside `serde_json`. The target for `struct` is at most
-//! 1.15 times the time of that crate. Run it with `cargo bench -p stage-bench --features schemas --bench json_schema`.
+//! The cost of decoding a JSON order of 12 fields and three lines, beside `serde_json`. The target
+//! for `struct` is at most 1.15 times the time of that crate. Run it with `cargo bench -p
+//! stage-bench --features schemas --bench json_schema`.
 //!
 //! | stage | work |
 //! |---|---|

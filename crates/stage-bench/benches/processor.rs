@@ -1,5 +1,6 @@
-//! The processor's own cost per record, from the Fetch response to the finished offset. The handlers do nothing. The processor,
-//! its actors and the embedded broker share one thread, and the batches are large enough to make the broker's part negligible.
+//! The processor's own cost per record, from the Fetch response to the finished offset. The
+//! handlers do nothing. The processor, its actors and the embedded broker share one thread, and the
+//! batches are large enough to make the broker's part negligible.
 //!
 //! | stage | handler |
 //! |---|---|

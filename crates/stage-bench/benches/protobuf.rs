@@ -1,5 +1,6 @@
-//! The cost of decoding a Protobuf order of 12 fields and three lines, beside `prost`. The target for `struct` is at most
-//! 2.5 times the time of that crate. Run it with `cargo bench -p stage-bench --features schemas --bench protobuf`.
+//! The cost of decoding a Protobuf order of 12 fields and three lines, beside `prost`. The target
+//! for `struct` is at most 2.5 times the time of that crate. Run it with `cargo bench -p
+//! stage-bench --features schemas --bench protobuf`.
 //!
 //! | stage | work |
 //! |---|---|
@@ -70,7 +71,8 @@ struct Line {
     price_cents: i64,
 }
 
-/// Prost stores an enum as its number. A serde type matches the symbol, so the measurement includes that work.
+/// Prost stores an enum as its number. A serde type matches the symbol, so the measurement includes
+/// that work.
 fn status<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
     Status::deserialize(deserializer).map(|status| status as i32)
 }

@@ -1,5 +1,5 @@
-//! The cost of reading record batches, stage by stage. The measured times are lower quartiles on an AMD EPYC with
-//! AVX-512 under other load, and each budget is about 1.5 times its measurement.
+//! The cost of reading record batches, stage by stage. The measured times are lower quartiles on an
+//! AMD EPYC with AVX-512 under other load, and each budget is about 1.5 times its measurement.
 //!
 //! | stage | work | measured | budget |
 //! |---|---|---|---|
@@ -26,7 +26,8 @@ const RECORDS: u64 = 140;
 /// The number of batches in a `records` field of about 1 MiB.
 const BATCHES: u64 = 64;
 
-/// Generates a value that compresses about as well as JSON, from a small vocabulary and a seeded generator.
+/// Generates a value that compresses about as well as JSON, from a small vocabulary and a seeded
+/// generator.
 fn value(random: &mut fastrand::Rng) -> String {
     const WORDS: [&str; 16] = [
         "order", "customer", "amount", "EUR", "2026", "Berlin", "created", "shipped", "null",
@@ -120,7 +121,8 @@ fn walking(stages: &mut Stages) {
     );
 }
 
-/// Measures decoding a fetched batch: the CRC check, decompression and the validation of each record.
+/// Measures decoding a fetched batch: the CRC check, decompression and the validation of each
+/// record.
 fn decoding(stages: &mut Stages) {
     // The budgets are 8.2, 187, 92, 43 and 145 ns per record, in this order.
     let decoders = [

@@ -1,6 +1,6 @@
-//! The cost of building requests and handling responses in a fetch session (KIP-227) of 1,000 partitions, in ns per
-//! partition. The measured times are lower quartiles on an AMD EPYC under other load, and each budget is about 1.5
-//! times its measurement.
+//! The cost of building requests and handling responses in a fetch session (KIP-227) of 1,000
+//! partitions, in ns per partition. The measured times are lower quartiles on an AMD EPYC under
+//! other load, and each budget is about 1.5 times its measurement.
 //!
 //! | stage | work | measured | budget |
 //! |---|---|---|---|

@@ -1,7 +1,9 @@
-//! Benchmarks of individual data path stages. Criterion measures their time (`cargo bench --features criterion`) and
-//! callgrind counts their instructions, which `instruction-counts` compares with `counts.toml`.
+//! Benchmarks of individual data path stages. Criterion measures their time
+//! (`cargo bench --features criterion`) and callgrind counts their instructions, which
+//! `instruction-counts` compares with `counts.toml`.
 //!
-//! A benchmark is a target with `harness = false` and the required feature `criterion`, whose `main` calls [`run`]:
+//! A benchmark is a target with `harness = false` and the required feature `criterion`, whose
+//! `main` calls [`run`]:
 //!
 //! ```no_run
 //! use stage_bench::Per;
@@ -20,14 +22,16 @@ use std::hint::black_box;
 #[cfg(feature = "criterion")]
 use criterion::{BatchSize, Criterion, Throughput};
 
-/// The argument that makes a benchmark program list its stages, one per line: name, count and unit, separated by tabs.
+/// The argument that makes a benchmark program list its stages, one per line: name, count and unit,
+/// separated by tabs.
 pub const LIST: &str = "--stages";
 
-/// The argument that makes a benchmark program run a stage twice: once to warm up, and once in the function that
-/// callgrind measures.
+/// The argument that makes a benchmark program run a stage twice: once to warm up, and once in the
+/// function that callgrind measures.
 pub const COUNT: &str = "--count";
 
-/// The pattern of the function that callgrind measures. It matches both the mangled and the demangled name.
+/// The pattern of the function that callgrind measures. It matches both the mangled and the
+/// demangled name.
 pub const WATCHED: &str = "*stage_bench*watched_by_callgrind*";
 
 /// The amount of work that a stage's cost is divided by.
@@ -76,8 +80,8 @@ enum Mode {
 }
 
 impl Stages {
-    /// Adds a stage that runs `work` on the result of `setup`. Only `work` is measured; its result is dropped outside
-    /// the measurement.
+    /// Adds a stage that runs `work` on the result of `setup`. Only `work` is measured; its result
+    /// is dropped outside the measurement.
     pub fn add<S, T>(
         &mut self,
         name: &str,
@@ -90,7 +94,8 @@ impl Stages {
             Mode::List => println!("{full_name}\t{}\t{}", per.count, per.unit),
             Mode::Count { stage, found } if *stage == full_name => {
                 *found = true;
-                // This warm-up run performs one-time initialization, such as building a codec's tables.
+                // This warm-up run performs one-time initialization, such as building a codec's
+                // tables.
                 work(&mut setup());
                 let mut input = setup();
                 let mut output = None;
@@ -116,7 +121,8 @@ impl Stages {
 /// The `main` of a benchmark program. `group` is the prefix of its stage names.
 ///
 /// # Panics
-/// If the stage to count does not exist, or if stages are to be timed without the feature `criterion`.
+/// If the stage to count does not exist, or if stages are to be timed without the feature
+/// `criterion`.
 pub fn run(group: &'static str, add_stages: impl FnOnce(&mut Stages)) {
     let mut arguments = std::env::args().skip(1);
     let mode = match arguments.next().as_deref() {

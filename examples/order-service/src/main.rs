@@ -28,7 +28,8 @@ struct Order {
 }
 
 impl Order {
-    /// Rejects every order that the table would reject, so that no database error is the order's fault.
+    /// Rejects every order that the table would reject, so that no database error is the order's
+    /// fault.
     fn validate(&self) -> Result<()> {
         for (field, text) in [("id", &self.id), ("customer", &self.customer)] {
             ensure!(
@@ -59,7 +60,8 @@ async fn main() -> Result<()> {
         .config(&kafka)
         .build()
         .await?;
-    // A rebalance stops only the partitions that move. Under KIP-848 that is always so, and the broker assigns.
+    // A rebalance stops only the partitions that move. Under KIP-848 that is always so, and the
+    // broker assigns.
     let member = match kafka.group_protocol() {
         GroupProtocol::Classic => {
             Consumer::builder().set("partition.assignment.strategy", "cooperative-sticky")
@@ -127,14 +129,15 @@ async fn invoice(pool: Pool, record: Delivery) -> Result<Option<Output>> {
     let stored = store(&pool, &order, &position).await;
     let first = stored.context("cannot store the order")?;
     let first = first.ok_or_else(|| Permanent::new("a different order already has this id"))?;
-    // Only the record that inserted the row has an invoice. If a crash redelivers that record, its invoice was not committed.
+    // Only the record that inserted the row has an invoice. If a crash redelivers that record, its
+    // invoice was not committed.
     let invoice = json!({ "order": order.id, "customer": order.customer, "cents": order.cents });
     let output = Output::to("invoices").key(order.id);
     Ok((first == position).then(|| output.value(invoice.to_string())))
 }
 
-/// Returns the position of the record that inserted the order's row, or `None` if a different order has its id. The update changes
-/// nothing, but it returns an identical row.
+/// Returns the position of the record that inserted the order's row, or `None` if a different order
+/// has its id. The update changes nothing, but it returns an identical row.
 async fn store(pool: &Pool, order: &Order, position: &str) -> Result<Option<String>> {
     let sql = "INSERT INTO orders (id, customer, cents, inserted_by) VALUES ($1, $2, $3, $4)
                ON CONFLICT (id) DO UPDATE SET cents = orders.cents

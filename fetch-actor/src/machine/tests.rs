@@ -44,8 +44,8 @@ fn address(port: u16) -> Address {
 }
 
 impl World {
-    /// Creates a planner, and the metadata of a cluster with two brokers and one topic whose partitions have these
-    /// leaders. The planner has not received that metadata yet.
+    /// Creates a planner, and the metadata of a cluster with two brokers and one topic whose
+    /// partitions have these leaders. The planner has not received that metadata yet.
     fn new(leaders: &[NodeId]) -> Self {
         let mut world = Self {
             machine: PlannerMachine::new(true),
@@ -114,7 +114,8 @@ impl World {
         })
     }
 
-    /// Builds a grant such as the buffer would send in response to the planner's current offer of this lane.
+    /// Builds a grant such as the buffer would send in response to the planner's current offer of
+    /// this lane.
     fn grant(&mut self, node: NodeId, lane: Lane) -> Grant {
         self.tickets += 1;
         let plan = self.machine.nodes.get(&node).map_or(0, |node| node.plan);
@@ -143,8 +144,8 @@ impl World {
         self.run(|machine, now, effects| machine.granted(now, grant, effects))
     }
 
-    /// Makes the lane busy by passing the planner a grant for it, and asserts that the planner starts the Fetch
-    /// request.
+    /// Makes the lane busy by passing the planner a grant for it, and asserts that the planner
+    /// starts the Fetch request.
     fn busy(&mut self, node: NodeId, lane: Lane) {
         let grant = self.grant(node, lane);
         let effects = self.granted(grant);
@@ -166,14 +167,16 @@ impl World {
         self.run(|machine, _, effects| machine.unavailable(node, lane, effects))
     }
 
-    /// Advances the simulated clock to the planner's next deadline, fires its timer and returns the effects.
+    /// Advances the simulated clock to the planner's next deadline, fires its timer and returns the
+    /// effects.
     fn wait(&mut self) -> Vec<Effect> {
         self.now = self.machine.poll_timeout().expect("a deadline");
         self.run(|machine, now, effects| machine.timeout(now, effects))
     }
 }
 
-/// Formats an effect as a short string for assertions. A lane appears as `node/lane`, and a partition as its number.
+/// Formats an effect as a short string for assertions. A lane appears as `node/lane`, and a
+/// partition as its number.
 fn short(effect: &Effect) -> String {
     let number = |lane: &Lane| *lane as usize + 1;
     match effect {

@@ -1,5 +1,5 @@
-//! Drives the state machines of the buffer and the planner as their actors would: this module delivers each message to
-//! a machine and performs the resulting effects.
+//! Drives the state machines of the buffer and the planner as their actors would: this module
+//! delivers each message to a machine and performs the resulting effects.
 
 use std::time::Instant;
 
@@ -21,8 +21,8 @@ use crate::{fingerprint::Shared, world::Fault};
 type Effects = Vec<Effect<Data>>;
 
 impl World {
-    /// Passes one input to the buffer's state machine and performs its effects. Before that, it returns the memory of
-    /// Fetch responses that have been freed to the buffer's budget.
+    /// Passes one input to the buffer's state machine and performs its effects. Before that, it
+    /// returns the memory of Fetch responses that have been freed to the buffer's budget.
     pub(crate) fn buffer<R>(
         &mut self,
         event: impl FnOnce(&mut BufferMachine<Data>, Instant, &mut Effects) -> R,
@@ -30,9 +30,9 @@ impl World {
         let mut effects = Effects::new();
         self.notice_drops();
         self.account(&mut effects);
-        // Returning freed memory to the budget may have made the buffer grant Fetch requests. The model checks those
-        // grants before it applies the input, because the input could change which partitions a grant may omit (I5),
-        // for example by resuming a paused one.
+        // Returning freed memory to the budget may have made the buffer grant Fetch requests. The
+        // model checks those grants before it applies the input, because the input could change
+        // which partitions a grant may omit (I5), for example by resuming a paused one.
         for effect in std::mem::take(&mut effects) {
             self.perform(effect);
         }
@@ -62,9 +62,9 @@ impl World {
         }
     }
 
-    /// Updates the model's memory accounting for the fetched records that were freed (by Rust's `Drop`) since the last
-    /// call. When the last records of a Fetch response are freed, the response's memory is released, and the buffer is
-    /// woken if it waits for memory.
+    /// Updates the model's memory accounting for the fetched records that were freed (by Rust's
+    /// `Drop`) since the last call. When the last records of a Fetch response are freed, the
+    /// response's memory is released, and the buffer is woken if it waits for memory.
     pub(crate) fn notice_drops(&mut self) {
         for dropped in collect() {
             self.alive[dropped.partition] -= u64::from(dropped.bytes);
@@ -115,7 +115,8 @@ impl World {
                     .push_back(ToPlanner::Assignment(added, removed));
             }
             Effect::Answer(id, Lease { items }) => {
-                // Like the real buffer actor, the model removes the records of unassigned partitions from a lease.
+                // Like the real buffer actor, the model removes the records of unassigned
+                // partitions from a lease.
                 let assigned = |item: &Item<Data>| match item {
                     Item::Data(completed) => self.table.entry(completed.partition).is_some(),
                     Item::Error(_) => true,
@@ -171,9 +172,9 @@ impl World {
         }
     }
 
-    /// Checks that the lane of a new grant has no other outstanding ticket (I2). It also records which partitions have
-    /// a valid reason, such as a pause, to be left out of the fetch session. That is used to check I5 when the request
-    /// reaches its broker.
+    /// Checks that the lane of a new grant has no other outstanding ticket (I2). It also records
+    /// which partitions have a valid reason, such as a pause, to be left out of the fetch session.
+    /// That is used to check I5 when the request reaches its broker.
     fn note_grant(&mut self, grant: &Grant) {
         let rival = self
             .tickets
@@ -234,8 +235,8 @@ impl World {
         });
     }
 
-    /// Whether invariant I5 allows a Fetch request to this broker to omit the partition, for example because it is
-    /// paused or has moved. Having buffered records is not a valid reason.
+    /// Whether invariant I5 allows a Fetch request to this broker to omit the partition, for
+    /// example because it is paused or has moved. Having buffered records is not a valid reason.
     fn may_be_left_out(&self, partition: usize, node: usize) -> bool {
         let Some(entry) = self.table.entries[partition] else {
             return true;
@@ -292,8 +293,9 @@ impl World {
                 if matches!(outcome, Outcome::Failed) {
                     self.note_failure(ticket);
                 }
-                // The buffer may grant a request as soon as it learns of freed memory. The model reports freed memory
-                // in a separate step, so that such a grant is checked against the state from before this Fetch result.
+                // The buffer may grant a request as soon as it learns of freed memory. The model
+                // reports freed memory in a separate step, so that such a grant is checked against
+                // the state from before this Fetch result.
                 self.buffer(|_, _, _| ());
                 self.tickets.retain(|live| live.id != ticket);
                 self.note_replies(&outcome);
@@ -326,8 +328,9 @@ impl World {
         }
     }
 
-    /// If the failed Fetch request was on lane 2, marks its partitions as allowed to wait for lane 1's next request.
-    /// The liveness check (I8) then does not require lane 2 to fetch them during lane 1's long poll.
+    /// If the failed Fetch request was on lane 2, marks its partitions as allowed to wait for lane
+    /// 1's next request. The liveness check (I8) then does not require lane 2 to fetch them during
+    /// lane 1's long poll.
     fn note_failure(&mut self, ticket: buffer_actor::TicketId) {
         let mut live = self.tickets.iter();
         if let Some(live) = live.find(|live| live.id == ticket && live.lane == Lane::Quick) {
@@ -492,8 +495,8 @@ impl World {
         self.to_buffer.push_back(ToBuffer::Take(request));
     }
 
-    /// Replaces the consumer's assigned partitions. `starts` has the starting position of each assigned partition, and
-    /// `None` for each unassigned one.
+    /// Replaces the consumer's assigned partitions. `starts` has the starting position of each
+    /// assigned partition, and `None` for each unassigned one.
     pub(crate) fn assign(&mut self, starts: [Option<Start>; PARTITIONS]) {
         let wanted: Vec<_> = starts
             .into_iter()
@@ -504,6 +507,6 @@ impl World {
     }
 }
 
-/// The timeout of the application's polls in the model. It is longer than every other timeout and backoff, so those
-/// always expire before a poll times out.
+/// The timeout of the application's polls in the model. It is longer than every other timeout and
+/// backoff, so those always expire before a poll times out.
 const LONG: std::time::Duration = std::time::Duration::from_secs(100_000_000);

@@ -1,5 +1,5 @@
-//! A model of two brokers as a consumer sees them: the logs, the leaders and each node's fetch session cache (KIP-227). The
-//! behaviour was measured on Apache Kafka 4.4.
+//! A model of two brokers as a consumer sees them: the logs, the leaders and each node's fetch
+//! session cache (KIP-227). The behaviour was measured on Apache Kafka 4.4.
 
 use session_actor::fetch_session::Plan;
 
@@ -30,8 +30,8 @@ pub(crate) struct Wanted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Cached {
     wanted: Wanted,
-    /// The high watermark that the broker last returned for the partition. A value of -1 makes the next response
-    /// include the partition.
+    /// The high watermark that the broker last returned for the partition. A value of -1 makes the
+    /// next response include the partition.
     high_watermark: i64,
 }
 
@@ -46,8 +46,8 @@ struct Session {
 /// A Fetch request that the simulated broker has received and not yet responded to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Pending {
-    /// For an incremental Fetch request, the session id and the session's epoch after the broker accepted the request.
-    /// It is `None` for a full Fetch request.
+    /// For an incremental Fetch request, the session id and the session's epoch after the broker
+    /// accepted the request. It is `None` for a full Fetch request.
     session: Option<(i32, i32)>,
     begins_session: bool,
     parts: Vec<Wanted>,
@@ -79,7 +79,8 @@ pub(crate) struct ReplyPart {
 pub(crate) struct Logs {
     /// The number of batches in each partition.
     pub(crate) batches: [i64; PARTITIONS],
-    /// For each partition, the size in bytes of its even-numbered batches and of its odd-numbered batches.
+    /// For each partition, the size in bytes of its even-numbered batches and of its odd-numbered
+    /// batches.
     pub(crate) sizes: [[u32; 2]; PARTITIONS],
     /// For each partition, the index of the broker that leads it.
     pub(crate) leaders: [usize; PARTITIONS],
@@ -121,15 +122,16 @@ pub(crate) struct Broker {
     pub(crate) begun: i32,
 }
 
-/// The broker's reaction to a Fetch request: an immediate response, or a long poll that waits for data.
+/// The broker's reaction to a Fetch request: an immediate response, or a long poll that waits for
+/// data.
 pub(crate) enum Received {
     Response(Reply),
     Wait(Pending),
 }
 
 impl Broker {
-    /// Handles a Fetch request at the simulated broker: updates the fetch session, and then either responds at once or
-    /// holds the request as a long poll.
+    /// Handles a Fetch request at the simulated broker: updates the fetch session, and then either
+    /// responds at once or holds the request as a long poll.
     pub(crate) fn receive(
         &mut self,
         node: usize,
@@ -207,11 +209,12 @@ impl Broker {
         }
     }
 
-    /// Whether the broker must respond to a Fetch request now instead of holding it as a long poll. It must if the
-    /// request allows no wait, or if a partition has an error or records to return.
+    /// Whether the broker must respond to a Fetch request now instead of holding it as a long poll.
+    /// It must if the request allows no wait, or if a partition has an error or records to return.
     ///
-    /// A partition with a byte limit of 0 counts only when the request arrives (`arrives`), because Kafka then sends
-    /// the first batch regardless of the limit. Records produced to it during the long poll do not end the wait.
+    /// A partition with a byte limit of 0 counts only when the request arrives (`arrives`), because
+    /// Kafka then sends the first batch regardless of the limit. Records produced to it during the
+    /// long poll do not end the wait.
     pub(crate) fn is_due(
         &self,
         node: usize,
@@ -230,8 +233,8 @@ impl Broker {
     pub(crate) fn respond(&mut self, node: usize, logs: &Logs, pending: &Pending) -> Reply {
         let index = match pending.session {
             None => None,
-            // If the session was evicted during the long poll, the request is still served, from the list of partitions
-            // that was saved when it arrived.
+            // If the session was evicted during the long poll, the request is still served, from
+            // the list of partitions that was saved when it arrived.
             Some((id, _)) => self.find(id),
         };
         if let (Some(index), Some((_, epoch))) = (index, pending.session)
@@ -271,8 +274,9 @@ impl Broker {
             return 0;
         }
         self.begun += 1;
-        // The session id is made large so that the model checker hashes its exact value. In the hash of a state, small
-        // integers are taken for counters, and only their relative order is hashed.
+        // The session id is made large so that the model checker hashes its exact value. In the
+        // hash of a state, small integers are taken for counters, and only their relative order is
+        // hashed.
         let id = 1_000_000 + self.begun;
         let cached = |(&wanted, part): (&Wanted, &ReplyPart)| Cached {
             wanted,
@@ -303,8 +307,8 @@ impl Broker {
         self.sessions.retain(|session| session.id != id);
     }
 
-    /// Returns the partitions in the broker's fetch session with this id, with the offset and byte limit stored for
-    /// each.
+    /// Returns the partitions in the broker's fetch session with this id, with the offset and byte
+    /// limit stored for each.
     pub(crate) fn parts_of(&self, id: i32) -> impl Iterator<Item = Wanted> {
         let session = self.find(id).map(|index| &self.sessions[index]);
         session
@@ -320,9 +324,10 @@ impl Session {
             .position(|part| part.wanted.partition == partition)
     }
 
-    /// Returns whether an incremental Fetch response must include the partition: it must if the partition has records,
-    /// an error or a changed high watermark. Also stores the high watermark in the session, and moves a partition that
-    /// returned records to the end of the order in which the session's partitions are read (KAFKA-12330).
+    /// Returns whether an incremental Fetch response must include the partition: it must if the
+    /// partition has records, an error or a changed high watermark. Also stores the high watermark
+    /// in the session, and moves a partition that returned records to the end of the order in which
+    /// the session's partitions are read (KAFKA-12330).
     fn update_cached(&mut self, part: &ReplyPart) -> bool {
         let Some(at) = self.position(part.partition) else {
             return true;
@@ -331,8 +336,8 @@ impl Session {
         let changed = part.records.is_some()
             || part.error_code != 0
             || cached.high_watermark != part.high_watermark;
-        // After an error the cached high watermark is -1, so the partition's next successful result differs from the
-        // cache and is included in the response.
+        // After an error the cached high watermark is -1, so the partition's next successful result
+        // differs from the cache and is included in the response.
         cached.high_watermark = part.high_watermark;
         if part.records.is_some() {
             let last = self.parts.remove(at);
@@ -342,9 +347,9 @@ impl Session {
     }
 }
 
-/// Builds each partition's part of a Fetch response, in the request's order. The first batch of the first partition
-/// with data is sent even if it exceeds the byte limits (KIP-74). Every other batch is sent only if it fits the limits
-/// whole.
+/// Builds each partition's part of a Fetch response, in the request's order. The first batch of the
+/// first partition with data is sent even if it exceeds the byte limits (KIP-74). Every other batch
+/// is sent only if it fits the limits whole.
 fn read(node: usize, logs: &Logs, pending: &Pending) -> Vec<ReplyPart> {
     let mut left = pending.max_bytes;
     let mut first = true;
@@ -362,8 +367,8 @@ fn read(node: usize, logs: &Logs, pending: &Pending) -> Vec<ReplyPart> {
         if part.error_code == 0 {
             part.high_watermark = logs.end(p);
             let limit = left.min(i64::from(wanted.max_bytes));
-            // As in Kafka, the response begins with the whole batch that contains the fetch offset, including its
-            // records before that offset.
+            // As in Kafka, the response begins with the whole batch that contains the fetch offset,
+            // including its records before that offset.
             let begin = wanted.offset / BATCH;
             let mut end = begin;
             while end < logs.batches[p] {

@@ -1,21 +1,22 @@
-//! The progress check, which finds lost wake-ups and deadlocks. It *drains* a state of the model: it keeps polling,
-//! delivering messages and firing timers, and injects no further faults. Every record must then reach the application
-//! within a bounded number of steps, and no memory or ticket may remain in use after all partitions are revoked.
+//! The progress check, which finds lost wake-ups and deadlocks. It *drains* a state of the model:
+//! it keeps polling, delivering messages and firing timers, and injects no further faults. Every
+//! record must then reach the application within a bounded number of steps, and no memory or ticket
+//! may remain in use after all partitions are revoked.
 
 use crate::broker::PARTITIONS;
 use crate::events::{Allowances, Event};
 use crate::world::World;
 
-/// The progress check reports a stall if the records are not all delivered within this many rounds. A round runs each
-/// pending event and a poll once. A correct system needs far fewer rounds.
+/// The progress check reports a stall if the records are not all delivered within this many rounds.
+/// A round runs each pending event and a poll once. A correct system needs far fewer rounds.
 const ROUNDS: usize = 400;
-/// How many times the progress check may skip ahead in simulated time, to the end of a long poll or to the next timer,
-/// before it reports that the records are never delivered.
+/// How many times the progress check may skip ahead in simulated time, to the end of a long poll or
+/// to the next timer, before it reports that the records are never delivered.
 const WAITS: usize = 60;
 
 impl World {
-    /// Checks that the system can make progress from this state: on a copy that runs without further faults, every
-    /// record must reach the application and nothing may leak.
+    /// Checks that the system can make progress from this state: on a copy that runs without
+    /// further faults, every record must reach the application and nothing may leak.
     pub(crate) fn check_progress(&self) -> Result<(), String> {
         let mut world = self.clone();
         world.left = Allowances::ALL;
@@ -59,8 +60,9 @@ impl World {
         self.check()
     }
 
-    /// Runs one round of the progress check: each pending internal event and due timer runs once, and the application
-    /// polls. Returns false if nothing happened except a poll that returned no records.
+    /// Runs one round of the progress check: each pending internal event and due timer runs once,
+    /// and the application polls. Returns false if nothing happened except a poll that returned no
+    /// records.
     fn round(&mut self) -> Result<bool, String> {
         let mut events = Vec::new();
         self.steps(&mut events);
@@ -77,7 +79,8 @@ impl World {
         let before = self.next_offset();
         let mut happened = false;
         for event in events {
-            // An event that ran earlier in this loop may have made this event impossible, so it is checked again.
+            // An event that ran earlier in this loop may have made this event impossible, so it is
+            // checked again.
             if event == Event::Poll || self.is_still_enabled(event) {
                 self.go(event)?;
                 happened |= event != Event::Poll;
@@ -101,10 +104,10 @@ impl World {
         self.table.entries.map(|entry| entry?.next_offset)
     }
 
-    /// Lets simulated time pass when nothing else can happen. It ends the long polls that the brokers hold or, if there
-    /// are none, advances the clock to the next timer. Every eighth call advances the clock in any case, so that
-    /// repeated long polls cannot keep timers from firing. Returns false if there is nothing to wait for, or after
-    /// `WAITS` calls.
+    /// Lets simulated time pass when nothing else can happen. It ends the long polls that the
+    /// brokers hold or, if there are none, advances the clock to the next timer. Every eighth call
+    /// advances the clock in any case, so that repeated long polls cannot keep timers from firing.
+    /// Returns false if there is nothing to wait for, or after `WAITS` calls.
     fn let_time_pass(&mut self, waits: &mut usize) -> Result<bool, String> {
         *waits += 1;
         if *waits > WAITS {
@@ -126,8 +129,8 @@ impl World {
         Ok(!polling.is_empty())
     }
 
-    /// Revokes all partitions, as closing the consumer does, and checks that no memory and no ticket remains in use
-    /// (I4).
+    /// Revokes all partitions, as closing the consumer does, and checks that no memory and no
+    /// ticket remains in use (I4).
     fn end(&mut self) -> Result<(), String> {
         for p in 0..PARTITIONS {
             if self.table.entries[p].is_some() {
@@ -145,8 +148,8 @@ impl World {
                 }
             }
         }
-        // The model cancels any waiting poll. It then runs one step of the buffer that only reports freed memory, so
-        // that the leak check below sees the current memory use.
+        // The model cancels any waiting poll. It then runs one step of the buffer that only reports
+        // freed memory, so that the leak check below sees the current memory use.
         self.go(Event::Cancel)?;
         self.buffer(|_, _, _| ());
         let used = self.buffer.get().memory_used();

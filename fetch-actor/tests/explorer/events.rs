@@ -1,5 +1,5 @@
-//! The events that can occur in the model, with the conditions under which each is possible and its effect on the
-//! state.
+//! The events that can occur in the model, with the conditions under which each is possible and its
+//! effect on the state.
 
 use buffer_actor::{CommittedOffset, EpochAnswer, EpochEnd, ResetTo, Sought, Start};
 
@@ -9,27 +9,30 @@ use crate::lane::{Wire, lane_of};
 use crate::notes::Seen;
 use crate::world::{World, node_id};
 
-/// The simulated group's only committed offset, as `(partition, offset)`. The other partition has none.
+/// The simulated group's only committed offset, as `(partition, offset)`. The other partition has
+/// none.
 const COMMITTED: (usize, i64) = (0, 1);
 
-/// One thing that can happen in the model, such as a message delivery, a network step, a call by the application or a
-/// fault. The model checker tries these in every order.
+/// One thing that can happen in the model, such as a message delivery, a network step, a call by
+/// the application or a fault. The model checker tries these in every order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Event {
     /// The buffer handles the first message in its mailbox.
     Buffer,
     /// The planner handles the first message in its mailbox.
     Planner,
-    /// The connection of the lane with this index advances by one step: it opens, its request reaches the broker, its
-    /// response arrives, or the response body is read.
+    /// The connection of the lane with this index advances by one step: it opens, its request
+    /// reaches the broker, its response arrives, or the response body is read.
     Wire(usize),
-    /// The long poll of the lane with this index reaches its maximum wait, and the broker responds without records.
+    /// The long poll of the lane with this index reaches its maximum wait, and the broker responds
+    /// without records.
     Expire(usize),
     /// The connection of the lane with this index breaks.
     Lose(usize),
     /// The metadata actor returns the result of a ListOffsets or OffsetForLeaderEpoch lookup.
     Found,
-    /// The buffer receives the result of its oldest pending lookup of a committed offset (OffsetFetch).
+    /// The buffer receives the result of its oldest pending lookup of a committed offset
+    /// (OffsetFetch).
     Committed,
     /// The application polls.
     Poll,
@@ -37,10 +40,11 @@ pub(crate) enum Event {
     Continue,
     /// The application cancels a waiting poll, as by dropping its future.
     Cancel,
-    /// An event that does not come from the buffer, such as a rebalance or a consumer-wide error, wakes a waiting poll.
+    /// An event that does not come from the buffer, such as a rebalance or a consumer-wide error,
+    /// wakes a waiting poll.
     Wake,
-    /// The application frees records that an earlier poll delivered and that it had held on to. This may release the
-    /// memory of their Fetch response.
+    /// The application frees records that an earlier poll delivered and that it had held on to.
+    /// This may release the memory of their Fetch response.
     DropRecords,
     /// The application seeks the partition to this target.
     Seek(usize, Target),
@@ -53,14 +57,16 @@ pub(crate) enum Event {
     Move(usize),
     /// The planner is sent cluster metadata with the current leaders.
     Snapshot,
-    /// The planner is sent cluster metadata in which this partition has no leader, as during an election.
+    /// The planner is sent cluster metadata in which this partition has no leader, as during an
+    /// election.
     Elect(usize),
     /// The broker with this index evicts all its fetch sessions.
     Evict(usize),
-    /// The broker with this index will decline the next attempt to create a fetch session, as if its session cache were
-    /// full.
+    /// The broker with this index will decline the next attempt to create a fetch session, as if
+    /// its session cache were full.
     Refuse(usize),
-    /// The simulated clock advances to the earliest timer deadline of the buffer, the planner and the lanes.
+    /// The simulated clock advances to the earliest timer deadline of the buffer, the planner and
+    /// the lanes.
     Time,
     /// A timer of the buffer, the planner or a lane fires.
     Fire(Timer),
@@ -71,7 +77,8 @@ pub(crate) enum Target {
     Begin,
     /// A seek to the application's current position.
     Here,
-    /// A seek this many records ahead of the current position, to an offset that may already be buffered.
+    /// A seek this many records ahead of the current position, to an offset that may already be
+    /// buffered.
     Ahead(u8),
     /// A seek to the start of the log, whose offset must first be looked up.
     Earliest,
@@ -110,7 +117,8 @@ pub(crate) enum Allowance {
 
 const KINDS: usize = 19;
 
-/// For each kind of event, such as a seek or a lost connection, how many more times the scenario allows it to occur.
+/// For each kind of event, such as a seek or a lost connection, how many more times the scenario
+/// allows it to occur.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Allowances(pub(crate) [u8; KINDS]);
 
@@ -199,7 +207,8 @@ impl Event {
 }
 
 impl World {
-    /// Returns the events that can occur now, omitting the kinds whose limit in the scenario is used up.
+    /// Returns the events that can occur now, omitting the kinds whose limit in the scenario is
+    /// used up.
     pub(crate) fn enabled(&self) -> Vec<Event> {
         let mut events = Vec::with_capacity(16);
         let left = &self.left;
@@ -255,8 +264,8 @@ impl World {
         events
     }
 
-    /// Appends to `events` the steps that the system takes by itself: message deliveries, network steps and lookup
-    /// results. Application calls, timers and faults are not included.
+    /// Appends to `events` the steps that the system takes by itself: message deliveries, network
+    /// steps and lookup results. Application calls, timers and faults are not included.
     pub(crate) fn steps(&self, events: &mut Vec<Event>) {
         if !self.to_buffer.is_empty() {
             events.push(Event::Buffer);
@@ -333,8 +342,8 @@ impl World {
         }
     }
 
-    /// Appends to `events` a `Fire` event for each timer of the buffer, the planner or a lane whose deadline has been
-    /// reached.
+    /// Appends to `events` a `Fire` event for each timer of the buffer, the planner or a lane whose
+    /// deadline has been reached.
     pub(crate) fn timers(&self, events: &mut Vec<Event>) {
         let due = |at: Option<std::time::Instant>| at.is_some_and(|at| at <= self.now);
         if due(self.buffer.get().poll_timeout()) {
@@ -353,7 +362,8 @@ impl World {
         }
     }
 
-    /// Returns the earliest timer deadline of all machines, or `None` if there is none or it has already passed.
+    /// Returns the earliest timer deadline of all machines, or `None` if there is none or it has
+    /// already passed.
     pub(crate) fn next_deadline(&self) -> Option<std::time::Instant> {
         let lanes = (0..4).filter_map(|index| self.lane_at(index)?.deadline());
         let next = [
@@ -367,7 +377,8 @@ impl World {
         (next > self.now).then_some(next)
     }
 
-    /// Runs pending internal events, such as message deliveries and network steps, until none is left.
+    /// Runs pending internal events, such as message deliveries and network steps, until none is
+    /// left.
     pub(crate) fn settle(&mut self) {
         loop {
             let mut steps = Vec::new();
@@ -403,8 +414,9 @@ impl World {
                 self.buffer(|machine, now, effects| match sought {
                     Sought::End(_) => machine.position_found([(id, epoch, 0)], effects),
                     Sought::EpochEnd(leader_epoch) => {
-                        // The model's logs are never truncated. The simulated OffsetForLeaderEpoch response therefore
-                        // has the highest possible end offset, so that the buffer detects no truncation.
+                        // The model's logs are never truncated. The simulated OffsetForLeaderEpoch
+                        // response therefore has the highest possible end offset, so that the
+                        // buffer detects no truncation.
                         let end = EpochAnswer::Ends(EpochEnd {
                             leader_epoch,
                             offset: i64::MAX,
@@ -474,8 +486,9 @@ impl World {
         let (records, keeps) = (scenario.poll_records, scenario.keeps);
         let mut takes = Vec::new();
         let run = self.reader.run(&mut self.table, records, keeps, &mut takes);
-        // This flag means that a rebalance or a consumer-wide error is waiting for `poll` to notice it. The real `poll`
-        // checks for both whenever it runs, so the simulated `poll` clears the flag.
+        // This flag means that a rebalance or a consumer-wide error is waiting for `poll` to notice
+        // it. The real `poll` checks for both whenever it runs, so the simulated `poll` clears the
+        // flag.
         self.has_outside_event = false;
         for take in takes {
             self.send_take(take);
@@ -494,8 +507,8 @@ impl World {
             Target::Ahead(_) => self.reader.lease_of(p).cloned(),
             _ => None,
         };
-        // Cloning the leased records creates one more reference to their Fetch response's memory, which the model must
-        // count.
+        // Cloning the leased records creates one more reference to their Fetch response's memory,
+        // which the model must count.
         if let Some(leased) = &leased
             && let Some(held) = self
                 .held
@@ -523,8 +536,9 @@ impl World {
             Target::Earliest => machine.seek_to(now, &name, ResetTo::Earliest, effects),
         });
         if skipped && let Some((entry, since)) = self.table.entries[p].as_mut().zip(fetched_since) {
-            // The forward seek only skipped records that were already fetched, so the fetch position did not change.
-            // The model treats every seek as a restart of fetching, so those changes to its bookkeeping are undone.
+            // The forward seek only skipped records that were already fetched, so the fetch
+            // position did not change. The model treats every seek as a restart of fetching, so
+            // those changes to its bookkeeping are undone.
             self.notes.see(Seen::Skipped);
             (self.newly_fetchable[p], self.last_failed[p]) = fetch_state;
             entry.fetched_since = since;

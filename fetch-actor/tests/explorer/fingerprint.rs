@@ -1,22 +1,23 @@
-//! Computes the *fingerprint* of a model state: the hash by which the search recognizes states that it has already
-//! visited. States that behave alike should have the same fingerprint.
+//! Computes the *fingerprint* of a model state: the hash by which the search recognizes states that
+//! it has already visited. States that behave alike should have the same fingerprint.
 //!
-//! The machines number their tickets, epochs, partition lists and requests with increasing counters, which they only
-//! compare and increment. Two states that differ only in how far the counters have advanced therefore behave alike. So
-//! a fingerprint hashes the relative order of the counters, not their values. As a result, a long poll that expires and
-//! is sent again leads back to a visited state.
+//! The machines number their tickets, epochs, partition lists and requests with increasing
+//! counters, which they only compare and increment. Two states that differ only in how far the
+//! counters have advanced therefore behave alike. So a fingerprint hashes the relative order of the
+//! counters, not their values. As a result, a long poll that expires and is sent again leads back
+//! to a visited state.
 //!
-//! Counters are distinguished from other numbers by their magnitude: [`World`](crate::world::World) chooses byte sizes, durations
-//! and node ids that are 0 or at least [`COUNTERS`]. Integer arrays are hashed as bytes, so a counter in one would be hashed by
-//! value; the model has no such array.
+//! Counters are distinguished from other numbers by their magnitude: [`World`](crate::world::World)
+//! chooses byte sizes, durations and node ids that are 0 or at least [`COUNTERS`]. Integer arrays
+//! are hashed as bytes, so a counter in one would be hashed by value; the model has no such array.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
-/// When a model state is hashed, a `u64` or `i32` from 1 up to this bound is taken for a counter, such as an epoch or a
-/// ticket id. Only its order relative to the other counters is hashed, so states that differ only in how far their
-/// counters have advanced get the same hash.
+/// When a model state is hashed, a `u64` or `i32` from 1 up to this bound is taken for a counter,
+/// such as an epoch or a ticket id. Only its order relative to the other counters is hashed, so
+/// states that differ only in how far their counters have advanced get the same hash.
 pub(crate) const COUNTERS: u64 = 1 << 16;
 
 const COUNTER_64: u64 = 1 << 63;
@@ -70,8 +71,9 @@ impl<T: Clone + Hash> Shared<T> {
         &mut part.value
     }
 
-    /// Returns true the first time that it is called for a new or modified value, and false afterwards. Model states
-    /// that share the value also share this flag, so an expensive check runs once per value and not once per state.
+    /// Returns true the first time that it is called for a new or modified value, and false
+    /// afterwards. Model states that share the value also share this flag, so an expensive check
+    /// runs once per value and not once per state.
     pub(crate) fn is_new(&self) -> bool {
         !self.0.is_known.replace(true)
     }
@@ -85,13 +87,13 @@ impl<T: Clone + Hash> Shared<T> {
     }
 }
 
-/// The cached hash input of one part of the model's state, such as the buffer. Counters (epochs, ticket ids and the
-/// like) are kept in a list and not hashed yet, because only their order across the whole state matters. All other data
-/// is already hashed.
+/// The cached hash input of one part of the model's state, such as the buffer. Counters (epochs,
+/// ticket ids and the like) are kept in a list and not hashed yet, because only their order across
+/// the whole state matters. All other data is already hashed.
 #[derive(Debug)]
 struct Tape {
-    /// The hash of all data in this part of the model's state except the values of counters such as epochs and ticket
-    /// ids. Each counter contributes only a fixed placeholder.
+    /// The hash of all data in this part of the model's state except the values of counters such as
+    /// epochs and ticket ids. Each counter contributes only a fixed placeholder.
     plain: u64,
     counters: Vec<u64>,
 }
@@ -172,13 +174,15 @@ impl Hasher for Tape {
     }
 }
 
-/// The set of the values of all counters (epochs, ticket ids and the like) in one model state. It maps each value to
-/// its rank, the number of smaller values in the set. The state's hash uses the ranks in place of the values.
+/// The set of the values of all counters (epochs, ticket ids and the like) in one model state. It
+/// maps each value to its rank, the number of smaller values in the set. The state's hash uses the
+/// ranks in place of the values.
 struct Ranks {
     bits: Vec<u64>,
     before: Vec<u32>,
-    /// The length of the prefix of the bit set `bits` that may have bits set. Only this prefix is cleared and counted,
-    /// which saves time because the set is rebuilt for every state of the search.
+    /// The length of the prefix of the bit set `bits` that may have bits set. Only this prefix is
+    /// cleared and counted, which saves time because the set is rebuilt for every state of the
+    /// search.
     end: usize,
 }
 
@@ -222,8 +226,8 @@ thread_local! {
     static RANKS: RefCell<[Ranks; 2]> = RefCell::new([Ranks::new(), Ranks::new()]);
 }
 
-/// Combines the parts of a model state into one hash, by which the search recognizes states that it has already
-/// visited.
+/// Combines the parts of a model state into one hash, by which the search recognizes states that it
+/// has already visited.
 pub(crate) struct Fingerprint<'a> {
     tapes: Vec<&'a Tape>,
     own: Tape,
@@ -276,7 +280,8 @@ impl<'a> Fingerprint<'a> {
     }
 }
 
-/// Mixes one word into the hash, using a 128-bit product whose upper and lower halves are combined by XOR.
+/// Mixes one word into the hash, using a 128-bit product whose upper and lower halves are combined
+/// by XOR.
 fn mix(sum: u64, word: u64) -> u64 {
     let product =
         u128::from(sum ^ 0xa076_1d64_78bd_642f) * u128::from(word ^ 0xe703_7ed1_a0b4_28db);

@@ -1,5 +1,5 @@
-//! Joins the consecutive fetches of a partition in a lease, as the buffer's actor does. The copy counts against the
-//! budget, and the responses that it was copied from are freed.
+//! Joins the consecutive fetches of a partition in a lease, as the buffer's actor does. The copy
+//! counts against the budget, and the responses that it was copied from are freed.
 
 use buffer_actor::{Completed, Item};
 

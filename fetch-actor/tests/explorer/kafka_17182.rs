@@ -1,6 +1,7 @@
-//! A regression test for KAFKA-17182, in which the Java consumer kept removing partitions with buffered records from
-//! its fetch session. The application takes few records per poll, so records are often buffered when the next Fetch
-//! request is built. Over thousands of responses, no partition may leave its fetch session and no session may end.
+//! A regression test for KAFKA-17182, in which the Java consumer kept removing partitions with
+//! buffered records from its fetch session. The application takes few records per poll, so records
+//! are often buffered when the next Fetch request is built. Over thousands of responses, no
+//! partition may leave its fetch session and no session may end.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,9 +16,9 @@ use crate::world::World;
 
 const RESPONSES: u64 = 3_000;
 
-/// Runs the model for `RESPONSES` Fetch responses, choosing each event pseudo-randomly, and returns the final state.
-/// Batches are produced to one partition constantly, but never enough to reach its prefetch limit, and to the other
-/// partition occasionally.
+/// Runs the model for `RESPONSES` Fetch responses, choosing each event pseudo-randomly, and returns
+/// the final state. Batches are produced to one partition constantly, but never enough to reach its
+/// prefetch limit, and to the other partition occasionally.
 fn run(policy: Policy, leaders: [usize; 2]) -> World {
     let scenario = Scenario {
         policy,

@@ -8,8 +8,8 @@ use session_actor::machine::{Request, SessionConfig, SessionMachine};
 
 use crate::broker::{PARTITIONS, Pending, Reply};
 
-/// The header bytes of a simulated Fetch response, to which `PARTITION_OVERHEAD` is added for each partition. The sum
-/// is less than the memory that the buffer reserves for a response's headers.
+/// The header bytes of a simulated Fetch response, to which `PARTITION_OVERHEAD` is added for each
+/// partition. The sum is less than the memory that the buffer reserves for a response's headers.
 const RESPONSE_OVERHEAD: u64 = 100;
 const PARTITION_OVERHEAD: u64 = 60;
 
@@ -32,8 +32,8 @@ pub(crate) enum Wire {
 /// What the lane does with the body of a response whose length it knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Body {
-    /// The response is larger than the memory reserved for it, so the lane waits for the buffer to decide whether the
-    /// body is read or discarded.
+    /// The response is larger than the memory reserved for it, so the lane waits for the buffer to
+    /// decide whether the body is read or discarded.
     Waits,
     Read,
     Skip,
@@ -44,10 +44,11 @@ pub(crate) enum Body {
 pub(crate) struct Work {
     /// The ticket of the granted Fetch request, or `None` if the request is a keep-alive touch.
     pub(crate) ticket: Option<TicketId>,
-    /// For each partition, the offset and limits that the buffer granted, or `None` if the grant omits the partition.
+    /// For each partition, the offset and limits that the buffer granted, or `None` if the grant
+    /// omits the partition.
     pub(crate) asks: [Option<Ask>; PARTITIONS],
-    /// For each partition, whether it had a valid reason under invariant I5, such as a pause, to be left out of the
-    /// fetch session.
+    /// For each partition, whether it had a valid reason under invariant I5, such as a pause, to be
+    /// left out of the fetch session.
     pub(crate) excused: [bool; PARTITIONS],
     pub(crate) is_long_poll: bool,
     /// Whether the broker may hold the request for longer than `fetch.max.wait.ms`.
@@ -80,8 +81,8 @@ impl LaneActor {
         self.work.is_none() && self.machine.poll_timeout().is_some()
     }
 
-    /// Whether the lane's connection has no network step to simulate: it is closed or idle, the broker is holding its
-    /// long poll, or its response is waiting for memory.
+    /// Whether the lane's connection has no network step to simulate: it is closed or idle, the
+    /// broker is holding its long poll, or its response is waiting for memory.
     pub(crate) const fn is_quiet(&self) -> bool {
         matches!(
             self.wire,
@@ -89,8 +90,8 @@ impl LaneActor {
         )
     }
 
-    /// Returns the offset and byte limit with which the lane's request in flight fetches this partition. Returns `None`
-    /// if there is no request, or if it omits or parks the partition.
+    /// Returns the offset and byte limit with which the lane's request in flight fetches this
+    /// partition. Returns `None` if there is no request, or if it omits or parks the partition.
     pub(crate) fn ask(&self, partition: usize) -> Option<&Ask> {
         let work = self.work.as_ref()?;
         work.asks[partition].as_ref().filter(|ask| !ask.parked)

@@ -1,6 +1,6 @@
-//! A bounded model checker for the data path. It runs the real machines of the buffer, the planner and the sessions against
-//! simulated brokers, connections and an application, in every interleaving. It checks the invariants I1 to I9 of
-//! `ARCHITECTURE.md`.
+//! A bounded model checker for the data path. It runs the real machines of the buffer, the planner
+//! and the sessions against simulated brokers, connections and an application, in every
+//! interleaving. It checks the invariants I1 to I9 of `ARCHITECTURE.md`.
 
 mod actors;
 mod broker;
@@ -30,8 +30,8 @@ use crate::report::Report;
 use crate::scenario::{ALL, Scenario, WIDE};
 use crate::search::Search;
 
-/// The minimum number of distinct states that the searches of all scenarios must visit together. Fewer would mean that
-/// the test has lost coverage.
+/// The minimum number of distinct states that the searches of all scenarios must visit together.
+/// Fewer would mean that the test has lost coverage.
 const STATES: usize = 1_000_000;
 /// The number of variants of `Event`. The test asserts that each of them occurred in some search.
 const EVENTS: usize = 25;
@@ -95,8 +95,9 @@ fn fetch_invariants_hold_in_every_event_order_of_a_seek() {
     assert!(matches!(&reports[..], [report] if !report.cut && report.states > 0));
 }
 
-/// A scenario that allows every kind of event has too many states to visit them all, so this test runs random sequences
-/// of events. The environment variable `EXPLORER_STATES` sets how many states it visits.
+/// A scenario that allows every kind of event has too many states to visit them all, so this test
+/// runs random sequences of events. The environment variable `EXPLORER_STATES` sets how many states
+/// it visits.
 #[test]
 fn fetch_invariants_hold_in_random_sequences_of_all_event_kinds() {
     let limit = std::env::var("EXPLORER_STATES").map_or(200_000, |text| {

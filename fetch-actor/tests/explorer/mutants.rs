@@ -1,5 +1,5 @@
-//! Tests of the model checker itself. Each test injects a fault into a state machine or into the model, and the checker
-//! must quickly report a violation of the expected invariant.
+//! Tests of the model checker itself. Each test injects a fault into a state machine or into the
+//! model, and the checker must quickly report a violation of the expected invariant.
 
 use buffer_actor::Policy;
 use buffer_actor::machine::Mutant;
@@ -12,8 +12,9 @@ use crate::world::{Fault, World};
 /// The model checker must detect each injected fault within this many visited states.
 const MAX_STATES: usize = 100_000;
 
-/// Builds a model checker run that starts from the named scenario but allows only the listed kinds of event, each the
-/// given number of times. A test lists just those that expose its injected fault, which keeps the run short.
+/// Builds a model checker run that starts from the named scenario but allows only the listed kinds
+/// of event, each the given number of times. A test lists just those that expose its injected
+/// fault, which keeps the run short.
 fn search<const N: usize>(scenario: &str, allowances: [(A, u8); N]) -> Search {
     let scenario = Scenario {
         allowances: Allowances::of(allowances),
@@ -27,8 +28,8 @@ fn search<const N: usize>(scenario: &str, allowances: [(A, u8); N]) -> Search {
     }
 }
 
-/// Runs the model checker, and asserts that it reports a violation of one of the invariants in `breaches`, such as
-/// `I5`.
+/// Runs the model checker, and asserts that it reports a violation of one of the invariants in
+/// `breaches`, such as `I5`.
 fn assert_detected(search: &Search, breaches: &[&str]) {
     let report = search.run();
     let Some(violation) = &report.violation else {
@@ -131,8 +132,8 @@ fn model_checker_detects_a_planner_that_never_returns_an_unused_grant() {
     assert_detected(&search, &["I4"]);
 }
 
-/// Leaving partitions with buffered records out of the fetch session is the Java client's bug KAFKA-17182. The model
-/// checker must report it as a violation of I5.
+/// Leaving partitions with buffered records out of the fetch session is the Java client's bug
+/// KAFKA-17182. The model checker must report it as a violation of I5.
 #[test]
 fn model_checker_detects_partitions_leaving_the_fetch_session_because_they_have_buffered_records() {
     let mut search = search("pause", []);

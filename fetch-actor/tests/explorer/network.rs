@@ -20,7 +20,8 @@ const OPENED: Opened = Opened {
 };
 
 impl World {
-    /// Passes one input to the session state machine of the lane with this index, and performs its effects.
+    /// Passes one input to the session state machine of the lane with this index, and performs its
+    /// effects.
     pub(crate) fn session(
         &mut self,
         index: usize,
@@ -59,8 +60,8 @@ impl World {
         let (node, lane) = lane_of(index);
         let id = node_id(node);
         match effect {
-            // If the scenario has no connection failures, the connection opens within this same step. A separate step
-            // would add states to the search without testing anything more.
+            // If the scenario has no connection failures, the connection opens within this same
+            // step. A separate step would add states to the search without testing anything more.
             Effect::Connect if !self.frame.scenario.allowances.has(Allowance::Lose) => {
                 self.set_wire(index, Wire::Open);
                 self.session(index, |machine, now, effects| {
@@ -107,9 +108,9 @@ impl World {
         }
     }
 
-    /// Marks the lane's request as finished when the lane reports to the planner that it is idle or backing off. Only a
-    /// touch may end this way. A Fetch request's result must be sent to the buffer first, so an unfinished one is
-    /// reported as a violation of I7.
+    /// Marks the lane's request as finished when the lane reports to the planner that it is idle or
+    /// backing off. Only a touch may end this way. A Fetch request's result must be sent to the
+    /// buffer first, so an unfinished one is reported as a violation of I7.
     fn end_work(&mut self, index: usize) {
         let Some(actor) = self.lane_mut(index) else {
             return;
@@ -131,8 +132,8 @@ impl World {
         }
     }
 
-    /// A response that exceeds its reserved memory waits until the buffer decides whether it is read or discarded
-    /// unread. This passes that decision to the lane that holds `ticket`.
+    /// A response that exceeds its reserved memory waits until the buffer decides whether it is
+    /// read or discarded unread. This passes that decision to the lane that holds `ticket`.
     pub(crate) fn memory(&mut self, ticket: TicketId, kept: bool) {
         let index = (0..4).find(|&index| {
             self.lane_at(index).is_some_and(|actor| {
@@ -147,8 +148,8 @@ impl World {
         }
     }
 
-    /// Advances the connection of the lane with this index by one step: it opens, its request reaches the broker, its
-    /// response arrives, or the response body is read.
+    /// Advances the connection of the lane with this index by one step: it opens, its request
+    /// reaches the broker, its response arrives, or the response body is read.
     pub(crate) fn advance(&mut self, index: usize) {
         let Some(actor) = self.lane_mut(index) else {
             return;
@@ -294,7 +295,8 @@ impl World {
         }
     }
 
-    /// Checks that every partition in a request's forgotten list has a valid reason to leave the fetch session (I5).
+    /// Checks that every partition in a request's forgotten list has a valid reason to leave the
+    /// fetch session (I5).
     fn check_plan(&mut self, index: usize, plan: &Plan) {
         let Some(work) = self.lane_at(index).and_then(|actor| actor.work.clone()) else {
             self.violated("a request without a grant is in transit".into());
@@ -311,9 +313,9 @@ impl World {
         }
     }
 
-    /// Checks I5 after the broker has applied an incremental Fetch request: the broker's fetch session may contain only
-    /// partitions that the buffer granted, with the granted offsets and byte limits. After a touch, every byte limit
-    /// must be 0.
+    /// Checks I5 after the broker has applied an incremental Fetch request: the broker's fetch
+    /// session may contain only partitions that the buffer granted, with the granted offsets and
+    /// byte limits. After a touch, every byte limit must be 0.
     fn check_session(&mut self, index: usize, session: i32) {
         let (node, _) = lane_of(index);
         let Some(work) = self.lane_at(index).and_then(|actor| actor.work.as_ref()) else {
@@ -327,8 +329,8 @@ impl World {
         }
     }
 
-    /// Makes the brokers respond to the long polls that can now complete, because a batch was produced or a leader
-    /// changed.
+    /// Makes the brokers respond to the long polls that can now complete, because a batch was
+    /// produced or a leader changed.
     pub(crate) fn wake(&mut self) {
         for index in 0..4 {
             let (node, _) = lane_of(index);
@@ -361,8 +363,8 @@ impl World {
         }
     }
 
-    /// Simulates a broken connection for the lane with this index. Any request or response in transit is lost, and the
-    /// lane's session machine is notified of the failure.
+    /// Simulates a broken connection for the lane with this index. Any request or response in
+    /// transit is lost, and the lane's session machine is notified of the failure.
     pub(crate) fn lose(&mut self, index: usize) {
         self.set_wire(index, Wire::Closed);
         self.session(index, |machine, now, effects| {
@@ -394,7 +396,8 @@ fn fetched(
     Some(Fetched {
         bytes: part.bytes,
         next_offset: next,
-        // The value of the leader epoch is irrelevant, because the model's logs are never truncated.
+        // The value of the leader epoch is irrelevant, because the model's logs are never
+        // truncated.
         leader_epoch: Some(0),
         largest_batch: part.largest_batch,
         flaw: Flaw::None,

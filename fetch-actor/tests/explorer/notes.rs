@@ -1,33 +1,36 @@
-//! Counts how often a search reaches situations of interest, such as a parked partition, so that the test can assert
-//! that each was covered.
+//! Counts how often a search reaches situations of interest, such as a parked partition, so that
+//! the test can assert that each was covered.
 
 use std::cell::Cell;
 
 use buffer_actor::machine::BufferCounters;
 
-/// The situations of interest, each of which must occur in at least one of the model checker's searches.
+/// The situations of interest, each of which must occur in at least one of the model checker's
+/// searches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Seen {
     Overdrawn,
     Discarded,
     StaleReply,
     DroppedPaused,
-    /// A Fetch request on lane 1 keeps a partition in the fetch session with a byte limit of 0, because lane 2 is
-    /// fetching that partition.
+    /// A Fetch request on lane 1 keeps a partition in the fetch session with a byte limit of 0,
+    /// because lane 2 is fetching that partition.
     Parked,
-    /// Lane 2 sends a Fetch request with no wait, for a partition that has just become fetchable, for example after a
-    /// seek or a resume.
+    /// Lane 2 sends a Fetch request with no wait, for a partition that has just become fetchable,
+    /// for example after a seek or a resume.
     QuickEvent,
-    /// Lane 2 sends a long poll in place of lane 1. This happens while lane 1 is not fetching, or while lane 1 is in a
-    /// long poll that exceeds `fetch.max.wait.ms` because the broker declined a fetch session.
+    /// Lane 2 sends a long poll in place of lane 1. This happens while lane 1 is not fetching, or
+    /// while lane 1 is in a long poll that exceeds `fetch.max.wait.ms` because the broker declined
+    /// a fetch session.
     QuickRest,
-    /// Lane 2 sends a Fetch request with a short wait for partitions that are not in lane 1's long poll.
+    /// Lane 2 sends a Fetch request with a short wait for partitions that are not in lane 1's long
+    /// poll.
     QuickPoll,
-    /// Lane 1 sends a Fetch request with a short `max_wait_ms` in place of a long poll. It then ends soon, and lane 1's
-    /// next request can take over the partitions that lane 2 is fetching.
+    /// Lane 1 sends a Fetch request with a short `max_wait_ms` in place of a long poll. It then
+    /// ends soon, and lane 1's next request can take over the partitions that lane 2 is fetching.
     Settles,
-    /// Lane 1 sends a long poll that exceeds `fetch.max.wait.ms`. It does so when the broker has declined a fetch
-    /// session, to send fewer full Fetch requests.
+    /// Lane 1 sends a long poll that exceeds `fetch.max.wait.ms`. It does so when the broker has
+    /// declined a fetch session, to send fewer full Fetch requests.
     ExtendedWait,
     Touched,
     Abandoned,
@@ -40,13 +43,14 @@ pub(crate) enum Seen {
     SessionRefused,
     Failed,
     PartitionError,
-    /// A Fetch request prefetches: its offset is ahead of the next record that the application will receive.
+    /// A Fetch request prefetches: its offset is ahead of the next record that the application will
+    /// receive.
     Ahead,
-    /// A Fetch response has records of a parked partition, although its byte limit was 0. The lane discards those
-    /// records.
+    /// A Fetch response has records of a parked partition, although its byte limit was 0. The lane
+    /// discards those records.
     Stray,
-    /// A forward seek targets an offset that has already been fetched, so the buffer skips to it within the fetched
-    /// records and does not fetch them again.
+    /// A forward seek targets an offset that has already been fetched, so the buffer skips to it
+    /// within the fetched records and does not fetch them again.
     Skipped,
     /// A lease has several small fetches of one partition, which are copied into one buffer.
     Joined,

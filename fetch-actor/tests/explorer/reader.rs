@@ -1,10 +1,11 @@
-//! A model of the application and its reader. It polls, takes leases and delivers records one by one, and checks each record
-//! against the one that must come next (I6).
+//! A model of the application and its reader. It polls, takes leases and delivers records one by
+//! one, and checks each record against the one that must come next (I6).
 //!
-//! The model imitates the reader of `consumer-app`. The buffer increments a shared counter on every seek, pause or
-//! reassignment. The reader checks that counter at the start of a poll and after every response to a take. If it has
-//! changed, the reader first waits for the responses to all takes that it has sent, including those of cancelled polls.
-//! It then discards stale records and hands those of paused partitions back to the buffer.
+//! The model imitates the reader of `consumer-app`. The buffer increments a shared counter on every
+//! seek, pause or reassignment. The reader checks that counter at the start of a poll and after
+//! every response to a take. If it has changed, the reader first waits for the responses to all
+//! takes that it has sent, including those of cancelled polls. It then discards stale records and
+//! hands those of paused partitions back to the buffer.
 
 use std::collections::VecDeque;
 
@@ -17,25 +18,26 @@ use crate::data::Data;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     pub(crate) id: PartitionId,
-    /// The partition's current data epoch. Records with an older epoch are stale and must not be delivered.
+    /// The partition's current data epoch. Records with an older epoch are stale and must not be
+    /// delivered.
     pub(crate) data_epoch: FetchEpoch,
-    /// The partition's epoch after the last seek or reset that restarted fetching. A forward seek within the fetched
-    /// records increases `data_epoch` but not this field. The model uses it to check that records kept across such a
-    /// seek were requested after the last restart.
+    /// The partition's epoch after the last seek or reset that restarted fetching. A forward seek
+    /// within the fetched records increases `data_epoch` but not this field. The model uses it to
+    /// check that records kept across such a seek were requested after the last restart.
     pub(crate) fetched_since: FetchEpoch,
-    /// The offset of the next record that the application must receive, or `None` while the partition's starting offset
-    /// is being looked up.
+    /// The offset of the next record that the application must receive, or `None` while the
+    /// partition's starting offset is being looked up.
     pub(crate) next_offset: Option<i64>,
     pub(crate) paused: bool,
 }
 
-/// The state that the buffer shares with the reader: an entry per assigned partition, and a counter (`word`) that
-/// increases with every seek, pause or reassignment.
+/// The state that the buffer shares with the reader: an entry per assigned partition, and a counter
+/// (`word`) that increases with every seek, pause or reassignment.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Table {
     pub(crate) entries: [Option<Entry>; PARTITIONS],
-    /// For each partition, the internal `PartitionId` that it had when it was last unassigned. Each assignment gets a
-    /// new id, so records with this id are stale.
+    /// For each partition, the internal `PartitionId` that it had when it was last unassigned. Each
+    /// assignment gets a new id, so records with this id are stale.
     pub(crate) retired: [Option<PartitionId>; PARTITIONS],
     pub(crate) word: u64,
 }
@@ -61,8 +63,8 @@ impl Table {
 /// The state of the application's `poll` call that is in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Poll {
-    /// Each partition's id, data epoch and pause flag as they were when the poll began. The model uses them to check
-    /// that the poll returns no record that was already stale or paused then.
+    /// Each partition's id, data epoch and pause flag as they were when the poll began. The model
+    /// uses them to check that the poll returns no record that was already stale or paused then.
     began: [Option<Entry>; PARTITIONS],
     retired: [Option<PartitionId>; PARTITIONS],
     /// The partitions that were resumed since the poll began.
@@ -73,13 +75,13 @@ pub(crate) struct Poll {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Stage {
     Begin,
-    /// The poll has noticed a seek, pause or reassignment, and waits for the buffer's responses to all earlier takes
-    /// before it removes the affected records. The value is the buffer's count of such changes when the poll noticed
-    /// it.
+    /// The poll has noticed a seek, pause or reassignment, and waits for the buffer's responses to
+    /// all earlier takes before it removes the affected records. The value is the buffer's count of
+    /// such changes when the poll noticed it.
     SettleTakes(u64),
-    /// After a seek, pause or reassignment, the poll has discarded its stale records and sent a take that hands the
-    /// records of paused partitions back to the buffer. It now waits for the response to that take, which the buffer
-    /// sends without waiting for new records.
+    /// After a seek, pause or reassignment, the poll has discarded its stale records and sent a
+    /// take that hands the records of paused partitions back to the buffer. It now waits for the
+    /// response to that take, which the buffer sends without waiting for new records.
     ChangeApplied,
     /// The poll has nothing to deliver, and waits for the buffer to respond to a take.
     Wait,
@@ -89,7 +91,8 @@ enum Stage {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Awaited {
     take: u64,
-    /// Whether the buffer may delay its response to this take until it has records, instead of responding at once.
+    /// Whether the buffer may delay its response to this take until it has records, instead of
+    /// responding at once.
     waits: bool,
     response: Option<Vec<Item<Data>>>,
 }
@@ -97,18 +100,19 @@ struct Awaited {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Reader {
     pub(crate) poll: Option<Poll>,
-    /// The takes whose response the reader has not processed yet, oldest first. Cancelling a poll does not remove them,
-    /// so the next poll processes their responses.
+    /// The takes whose response the reader has not processed yet, oldest first. Cancelling a poll
+    /// does not remove them, so the next poll processes their responses.
     awaited: VecDeque<Awaited>,
     lease: VecDeque<Completed<Data>>,
-    /// The buffer counts seeks, pauses and reassignments in a shared counter. This is the value up to which the reader
-    /// has handled them; a different value means that some of the reader's records may be stale or paused.
+    /// The buffer counts seeks, pauses and reassignments in a shared counter. This is the value up
+    /// to which the reader has handled them; a different value means that some of the reader's
+    /// records may be stale or paused.
     seen: u64,
     takes: u64,
     /// The number of takes whose result the reader has processed so far.
     received: u64,
-    /// The records that the application still holds after they were delivered. They keep their response's memory in
-    /// use.
+    /// The records that the application still holds after they were delivered. They keep their
+    /// response's memory in use.
     pub(crate) kept: Vec<Data>,
 }
 
@@ -122,7 +126,8 @@ pub(crate) struct Take {
 }
 
 impl Reader {
-    /// Creates a reader with no records. Its requests to the buffer (takes) are numbered from `takes + 1`.
+    /// Creates a reader with no records. Its requests to the buffer (takes) are numbered from
+    /// `takes + 1`.
     pub(crate) const fn new(takes: u64) -> Self {
         Self {
             poll: None,
@@ -144,8 +149,8 @@ impl Reader {
         });
     }
 
-    /// Stores the buffer's response to the take with this id, for the poll to process. Returns false if the reader was
-    /// not waiting for a response to that take.
+    /// Stores the buffer's response to the take with this id, for the poll to process. Returns
+    /// false if the reader was not waiting for a response to that take.
     pub(crate) fn store_response(&mut self, take: u64, items: Vec<Item<Data>>) -> bool {
         let awaited = self
             .awaited
@@ -156,20 +161,22 @@ impl Reader {
             .is_some()
     }
 
-    /// Whether a poll is waiting and the buffer has responded to the reader's oldest outstanding take.
+    /// Whether a poll is waiting and the buffer has responded to the reader's oldest outstanding
+    /// take.
     pub(crate) fn can_continue(&self) -> bool {
         let has_response = |awaited: &Awaited| awaited.response.is_some();
         self.poll.is_some() && self.awaited.front().is_some_and(has_response)
     }
 
-    /// Whether a poll is in progress and is blocked on a take that the buffer holds until it has records.
+    /// Whether a poll is in progress and is blocked on a take that the buffer holds until it has
+    /// records.
     pub(crate) fn is_waiting(&self) -> bool {
         let waits = |awaited: &Awaited| awaited.waits && awaited.response.is_none();
         self.poll.is_some() && self.awaited.iter().any(waits)
     }
 
-    /// Continues the poll in progress until it delivers records or must wait for the buffer. Returns the number of
-    /// records delivered, or `None` if it must wait.
+    /// Continues the poll in progress until it delivers records or must wait for the buffer.
+    /// Returns the number of records delivered, or `None` if it must wait.
     pub(crate) fn run(
         &mut self,
         table: &mut Table,
@@ -230,8 +237,8 @@ impl Reader {
         }
     }
 
-    /// Adds the records that the buffer returned for the oldest outstanding take to the reader's lease. Returns false
-    /// if the buffer has not responded to that take yet.
+    /// Adds the records that the buffer returned for the oldest outstanding take to the reader's
+    /// lease. Returns false if the buffer has not responded to that take yet.
     fn receive(&mut self) -> bool {
         let Some(items) = self
             .awaited
@@ -250,8 +257,9 @@ impl Reader {
         true
     }
 
-    /// Discards the leased records that a seek or revocation has made stale. Also removes the leased records of paused
-    /// partitions, and returns those so that the caller can hand them back to the buffer.
+    /// Discards the leased records that a seek or revocation has made stale. Also removes the
+    /// leased records of paused partitions, and returns those so that the caller can hand them back
+    /// to the buffer.
     fn prune_lease(&mut self, table: &Table) -> Vec<Completed<Data>> {
         let mut returned = Vec::new();
         for completed in std::mem::take(&mut self.lease) {
@@ -292,8 +300,9 @@ impl Reader {
         });
     }
 
-    /// Delivers up to `max_records` leased records to the application, which ends the poll, and returns their number.
-    /// If the reader has no records, it returns `None` and the poll stays in progress.
+    /// Delivers up to `max_records` leased records to the application, which ends the poll, and
+    /// returns their number. If the reader has no records, it returns `None` and the poll stays in
+    /// progress.
     fn deliver(
         &mut self,
         table: &mut Table,
@@ -325,8 +334,9 @@ impl Reader {
         Ok(Some(count))
     }
 
-    /// Returns the fetched records of this partition that the reader holds on lease. The caller passes them to the
-    /// buffer on a forward seek, so that a target offset among them need not be fetched again.
+    /// Returns the fetched records of this partition that the reader holds on lease. The caller
+    /// passes them to the buffer on a forward seek, so that a target offset among them need not be
+    /// fetched again.
     pub(crate) fn lease_of(&self, partition: usize) -> Option<&Completed<Data>> {
         self.lease
             .iter()
@@ -354,15 +364,16 @@ impl Reader {
     }
 }
 
-/// Checks the record that the poll is about to deliver: it must have the partition's next expected offset, and must not
-/// have been stale or paused when the poll began (I3, I6). Then advances the expected offset.
+/// Checks the record that the poll is about to deliver: it must have the partition's next expected
+/// offset, and must not have been stale or paused when the poll began (I3, I6). Then advances the
+/// expected offset.
 fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<(), String> {
     let data = &completed.data;
     let p = data.partition;
     let offset = completed.from;
-    // Valid records normally have the epoch under which they were requested. The one exception is a forward seek within
-    // the fetched records, which keeps them and relabels them with the new data epoch. Any other mismatch means that a
-    // stale response was used (I3).
+    // Valid records normally have the epoch under which they were requested. The one exception is a
+    // forward seek within the fetched records, which keeps them and relabels them with the new data
+    // epoch. Any other mismatch means that a stale response was used (I3).
     let is_carried =
         |entry: &Entry| data.epoch >= entry.fetched_since && completed.epoch == entry.data_epoch;
     if completed.epoch != data.epoch
@@ -384,9 +395,10 @@ fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<
         |entry: &Entry| entry.id == completed.partition && completed.epoch >= entry.data_epoch;
     let was_stale = match &poll.began[p] {
         Some(entry) if entry.id == completed.partition => completed.epoch < entry.data_epoch,
-        // Each assignment of a partition gets a new `PartitionId`, and this record's id is not the one that was
-        // assigned when the poll began. If it is the id of the assignment revoked before the poll, the record was stale
-        // from the start. Otherwise the partition was assigned during the poll.
+        // Each assignment of a partition gets a new `PartitionId`, and this record's id is not the
+        // one that was assigned when the poll began. If it is the id of the assignment revoked
+        // before the poll, the record was stale from the start. Otherwise the partition was
+        // assigned during the poll.
         _ => poll.retired[p] == Some(completed.partition),
     };
     if was_stale {
@@ -395,8 +407,9 @@ fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<
         ));
     }
     let Some(entry) = table.entries[p].as_mut().filter(|entry| valid(entry)) else {
-        // A seek or revocation that happened while this poll was in progress made the record stale. I6 applies only to
-        // polls that begin afterwards, so this is no violation, and the next expected offset stays unchanged.
+        // A seek or revocation that happened while this poll was in progress made the record stale.
+        // I6 applies only to polls that begin afterwards, so this is no violation, and the next
+        // expected offset stays unchanged.
         return Ok(());
     };
     let was_paused = poll.began[p].is_some_and(|began| began.id == entry.id && began.paused);

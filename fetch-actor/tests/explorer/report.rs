@@ -15,7 +15,8 @@ pub(crate) struct Report {
     pub(crate) at_rest: u64,
     pub(crate) drained: u64,
     pub(crate) deepest: usize,
-    /// Whether the search stopped early because it had visited the scenario's maximum number of states.
+    /// Whether the search stopped early because it had visited the scenario's maximum number of
+    /// states.
     pub(crate) cut: bool,
     pub(crate) events: BTreeMap<&'static str, u64>,
     pub(crate) seen: BTreeMap<Seen, u64>,
@@ -51,8 +52,8 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Returns a description of the invariant violation and the events that led to it, or `None` if the search found no
-    /// violation.
+    /// Returns a description of the invariant violation and the events that led to it, or `None` if
+    /// the search found no violation.
     pub(crate) fn verdict(&self) -> Option<String> {
         let violation = self.violation.as_ref()?;
         Some(format!(

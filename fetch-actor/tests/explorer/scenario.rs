@@ -1,5 +1,5 @@
-//! The model checker's scenarios. Each defines the initial state of one search and limits the events that may occur in
-//! it.
+//! The model checker's scenarios. Each defines the initial state of one search and limits the
+//! events that may occur in it.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     /// The initial number of batches in each log.
     pub(crate) batches: [i64; PARTITIONS],
-    /// For each partition, the size in bytes of its even-numbered batches and of its odd-numbered batches.
+    /// For each partition, the size in bytes of its even-numbered batches and of its odd-numbered
+    /// batches.
     pub(crate) sizes: [[u32; 2]; PARTITIONS],
     pub(crate) leaders: [usize; PARTITIONS],
     /// The partitions that are assigned initially.
@@ -27,19 +28,23 @@ pub(crate) struct Scenario {
     pub(crate) memory: u64,
     /// The consumer's `max.partition.fetch.bytes` setting.
     pub(crate) partition_max: u32,
-    /// Whether the application has left that setting at its default, which makes it a starting size.
+    /// Whether the application has left that setting at its default, which makes it a starting
+    /// size.
     pub(crate) sizes_automatically: bool,
-    /// The response time that the buffer measures. It does not advance the clock. Windows grow only at a distance.
+    /// The response time that the buffer measures. It does not advance the clock. Windows grow only
+    /// at a distance.
     pub(crate) round_trip: Duration,
     /// The consumer's `max.poll.records` setting.
     pub(crate) poll_records: u32,
-    /// Whether the application holds on to delivered records for an arbitrary time, which keeps their memory in use.
+    /// Whether the application holds on to delivered records for an arbitrary time, which keeps
+    /// their memory in use.
     pub(crate) keeps: bool,
-    /// Whether a response's length prefix and its body arrive in separate steps, so that other events can occur between
-    /// them.
+    /// Whether a response's length prefix and its body arrive in separate steps, so that other
+    /// events can occur between them.
     pub(crate) splits_bodies: bool,
-    /// Whether the search skips the consumer's startup. If so, the initial messages and Fetch requests run in one fixed
-    /// order, and the search begins when no message or network step is pending.
+    /// Whether the search skips the consumer's startup. If so, the initial messages and Fetch
+    /// requests run in one fixed order, and the search begins when no message or network step is
+    /// pending.
     pub(crate) warm: bool,
     pub(crate) allowances: Allowances,
     /// The number of states at which the search stops, or `None` for an exhaustive search.
@@ -47,7 +52,8 @@ pub(crate) struct Scenario {
 }
 
 impl Scenario {
-    /// A partition's fetch size before its window grows. An automatic one lets two partitions hold four fetches each.
+    /// A partition's fetch size before its window grows. An automatic one lets two partitions hold
+    /// four fetches each.
     pub(crate) fn first_window(&self) -> u64 {
         match self.sizes_automatically {
             true => u64::from(self.partition_max).min(self.memory / 8),
@@ -56,12 +62,12 @@ impl Scenario {
     }
 }
 
-/// The size of a record batch in bytes. It is just below the scenarios' `max.partition.fetch.bytes`, so a response has
-/// at most one batch per partition.
+/// The size of a record batch in bytes. It is just below the scenarios'
+/// `max.partition.fetch.bytes`, so a response has at most one batch per partition.
 const BATCH: u32 = 1_000_000;
 const PARTITION_MAX: u32 = 1 << 20;
-/// A fetch of one such batch is small enough to be joined. A fingerprint takes this size for a counter, but it is above
-/// every real one, so it changes no other rank.
+/// A fetch of one such batch is small enough to be joined. A fingerprint takes this size for a
+/// counter, but it is above every real one, so it changes no other rank.
 const SMALL_BATCH: u32 = 65_000;
 
 const PLAIN: Scenario = Scenario {
@@ -84,8 +90,8 @@ const PLAIN: Scenario = Scenario {
     limit: None,
 };
 
-/// A scenario that allows every kind of event. It has too many states to visit them all, so it is tested with random
-/// sequences of events.
+/// A scenario that allows every kind of event. It has too many states to visit them all, so it is
+/// tested with random sequences of events.
 pub(crate) const WIDE: Scenario = Scenario {
     name: "wide",
     warm: false,

@@ -1,5 +1,5 @@
-//! The model checker's search. It visits the states that a scenario can reach, depth first or by random walks, and
-//! checks the invariants in each.
+//! The model checker's search. It visits the states that a scenario can reach, depth first or by
+//! random walks, and checks the invariants in each.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -14,7 +14,8 @@ use crate::report::{Report, Violation};
 use crate::scenario::Scenario;
 use crate::world::{Fault, World};
 
-/// A hasher that returns its input unchanged, because the keys of the visited set are already hashes of states.
+/// A hasher that returns its input unchanged, because the keys of the visited set are already
+/// hashes of states.
 #[derive(Default)]
 struct AsIs(u64);
 
@@ -32,14 +33,15 @@ impl Hasher for AsIs {
     }
 }
 
-/// The setup of one search: its scenario, and optionally an injected fault. `fault` breaks the simulated environment,
-/// and `prepare` can break a real state machine.
+/// The setup of one search: its scenario, and optionally an injected fault. `fault` breaks the
+/// simulated environment, and `prepare` can break a real state machine.
 pub(crate) struct Search {
     pub(crate) scenario: Scenario,
     pub(crate) fault: Option<Fault>,
     pub(crate) prepare: fn(&mut World),
-    /// How often the search runs the costly check that every record can still be delivered: once per this many newly
-    /// visited states. The check also runs in every state in which no message or network step is pending.
+    /// How often the search runs the costly check that every record can still be delivered: once
+    /// per this many newly visited states. The check also runs in every state in which no message
+    /// or network step is pending.
     pub(crate) drain_every: u64,
 }
 
@@ -118,17 +120,17 @@ impl Random {
         (self.0 >> 33) as usize % bound
     }
 
-    /// Chooses the next event of a random walk, or `None` to end the walk. Internal events such as message deliveries
-    /// are preferred; otherwise the scenario's limited seeks, pauses and faults would be used up before any fetch
-    /// began.
+    /// Chooses the next event of a random walk, or `None` to end the walk. Internal events such as
+    /// message deliveries are preferred; otherwise the scenario's limited seeks, pauses and faults
+    /// would be used up before any fetch began.
     fn turn(&mut self, world: &World) -> Option<Event> {
         let mut events = Vec::new();
         world.steps(&mut events);
         if events.is_empty() || self.below(6) == 0 {
             events = world.enabled();
-            // A long poll without records can expire and be sent again endlessly, so a random walk might never run out
-            // of events. When only such expiries and timers are possible, each step therefore ends the walk with a
-            // probability of one in six.
+            // A long poll without records can expire and be sent again endlessly, so a random walk
+            // might never run out of events. When only such expiries and timers are possible, each
+            // step therefore ends the walk with a probability of one in six.
             let ends = events
                 .iter()
                 .all(|event| matches!(event, Event::Expire(_) | Event::Time | Event::Fire(_)));
@@ -161,9 +163,9 @@ impl Search {
         world
     }
 
-    /// Returns the possible events in the order in which the search tries them. If the search may visit only a limited
-    /// number of states, the order is shuffled. Without shuffling, a depth-first search would use up that limit on
-    /// near-identical event sequences.
+    /// Returns the possible events in the order in which the search tries them. If the search may
+    /// visit only a limited number of states, the order is shuffled. Without shuffling, a
+    /// depth-first search would use up that limit on near-identical event sequences.
     fn turns(&self, world: &World, visited: usize) -> Vec<Event> {
         let mut events = world.enabled();
         if self.scenario.limit.is_some() {
@@ -221,8 +223,8 @@ impl Search {
         tour.end()
     }
 
-    /// Repeats random walks from the initial state until the scenario's limit of states is reached. This suits scenarios that are
-    /// too large for an exhaustive search.
+    /// Repeats random walks from the initial state until the scenario's limit of states is reached.
+    /// This suits scenarios that are too large for an exhaustive search.
     pub(crate) fn walk(&self) -> Report {
         let mut tour = Tour::new(self);
         let first = self.begin(Rc::clone(&tour.notes));
@@ -242,8 +244,8 @@ impl Search {
         tour.end()
     }
 
-    /// Shortens the sequence of events that led to a violation, by removing those that are not needed to reproduce it,
-    /// and records a readable trace of the rest.
+    /// Shortens the sequence of events that led to a violation, by removing those that are not
+    /// needed to reproduce it, and records a readable trace of the rest.
     fn explain(&self, path: &[Event], text: String) -> Violation {
         let kind = kind_of(&text);
         let mut path = path.to_vec();
@@ -268,8 +270,8 @@ impl Search {
         }
     }
 
-    /// Replays `path` from the initial state, skipping the events that are not possible when their turn comes. Returns
-    /// the events that ran, the violation if there is one, and the trace.
+    /// Replays `path` from the initial state, skipping the events that are not possible when their
+    /// turn comes. Returns the events that ran, the violation if there is one, and the trace.
     fn replay(
         &self,
         path: &[Event],
@@ -305,8 +307,8 @@ impl Search {
     }
 }
 
-/// Calls `run`, and converts a panic in it, such as a failed assertion of a state machine, into an error that the
-/// search reports as a violation.
+/// Calls `run`, and converts a panic in it, such as a failed assertion of a state machine, into an
+/// error that the search reports as a violation.
 fn guarded<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         data::record(false);
@@ -318,7 +320,8 @@ fn guarded<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     })
 }
 
-/// Returns the first word of a violation message, which names the violated invariant, for example `I5`.
+/// Returns the first word of a violation message, which names the violated invariant, for example
+/// `I5`.
 fn kind_of(text: &str) -> &str {
     let text = text.strip_prefix("panic: ").unwrap_or(text);
     text.split([':', ' ']).next().unwrap_or(text)

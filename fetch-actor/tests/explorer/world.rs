@@ -1,12 +1,15 @@
-//! The whole data path as one value: the real machines, their mailboxes, the brokers and the application.
+//! The whole data path as one value: the real machines, their mailboxes, the brokers and the
+//! application.
 //!
-//! Four modules implement the behaviour of [`World`]: the [buffer and planner](crate::actors), the [connections](crate::network),
-//! the [application and other events](crate::events), and the [invariants](crate::checks).
+//! Four modules implement the behaviour of [`World`]: the [buffer and planner](crate::actors), the
+//! [connections](crate::network), the [application and other events](crate::events), and the
+//! [invariants](crate::checks).
 //!
-//! As in actix, an actor's mailbox keeps messages in the order in which they were sent, and the actor may handle them
-//! at any time. The model gives session actors no mailbox, because a delay in it would look the same as a slow
-//! connection. The application's commands and timers bypass the buffer's mailbox: they can already occur at any moment,
-//! so queueing them would add no new event orders.
+//! As in actix, an actor's mailbox keeps messages in the order in which they were sent, and the
+//! actor may handle them at any time. The model gives session actors no mailbox, because a delay in
+//! it would look the same as a slow connection. The application's commands and timers bypass the
+//! buffer's mailbox: they can already occur at any moment, so queueing them would add no new event
+//! orders.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -63,8 +66,8 @@ pub(crate) enum ToPlanner {
     Unavailable(NodeId, Lane),
 }
 
-/// Where a ticket currently is: in a mailbox, at the planner or at a lane. The model tracks this to detect leaked
-/// tickets (I4).
+/// Where a ticket currently is: in a mailbox, at the planner or at a lane. The model tracks this to
+/// detect leaked tickets (I4).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Place {
     ToPlanner,
@@ -83,16 +86,18 @@ pub(crate) struct LiveTicket {
     pub(crate) excused: [bool; PARTITIONS],
 }
 
-/// A fault that a test injects into the simulated message delivery or network, to verify that the model checker detects
-/// it. Faults inside the real state machines are injected separately.
+/// A fault that a test injects into the simulated message delivery or network, to verify that the
+/// model checker detects it. Faults inside the real state machines are injected separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// A lane reports to the planner that it is idle before it sends the response to the buffer, which violates I7.
+    /// A lane reports to the planner that it is idle before it sends the response to the buffer,
+    /// which violates I7.
     IdleBeforeDone,
-    /// A Fetch request's list of forgotten partitions is removed in transit, so they stay in the broker's fetch
-    /// session, which violates I5.
+    /// A Fetch request's list of forgotten partitions is removed in transit, so they stay in the
+    /// broker's fetch session, which violates I5.
     ForgottenNotSent,
-    /// The planner discards an unused grant without returning its ticket to the buffer, which violates I4.
+    /// The planner discards an unused grant without returning its ticket to the buffer, which
+    /// violates I4.
     TicketLost,
 }
 
@@ -103,9 +108,9 @@ pub(crate) struct Frame {
     pub(crate) fault: Option<Fault>,
     topic: Arc<Topic>,
     names: [TopicPartition; PARTITIONS],
-    /// The initial fetch session state of each of the four lanes. Their request counters start far apart, so that one
-    /// lane's counter never overtakes another's. The search hashes the relative order of counters, so overtaking would
-    /// make equivalent states look different.
+    /// The initial fetch session state of each of the four lanes. Their request counters start far
+    /// apart, so that one lane's counter never overtakes another's. The search hashes the relative
+    /// order of counters, so overtaking would make equivalent states look different.
     sessions: Vec<FetchSession>,
     session_config: SessionConfig,
     addresses: [Address; NODES],
@@ -128,14 +133,14 @@ pub(crate) struct World {
     pub(crate) reader: Reader,
     pub(crate) table: Table,
     pub(crate) tickets: Vec<LiveTicket>,
-    /// The Fetch responses whose memory is still in use, because the buffer, the reader or the application still holds
-    /// some of their records.
+    /// The Fetch responses whose memory is still in use, because the buffer, the reader or the
+    /// application still holds some of their records.
     pub(crate) held: Vec<Held>,
-    /// The total size of the Fetch responses that have been freed, but that the buffer still counts against its memory
-    /// budget. The buffer is notified of it before its next input.
+    /// The total size of the Fetch responses that have been freed, but that the buffer still counts
+    /// against its memory budget. The buffer is notified of it before its next input.
     pub(crate) released: u64,
-    /// Whether the buffer is waiting for memory. If so, the model sends it `MemoryReleased` when the next Fetch
-    /// response is freed.
+    /// Whether the buffer is waiting for memory. If so, the model sends it `MemoryReleased` when
+    /// the next Fetch response is freed.
     pub(crate) wanted: bool,
     /// For each partition, the bytes of fetched records that are still in memory.
     pub(crate) alive: [u64; PARTITIONS],
@@ -146,28 +151,32 @@ pub(crate) struct World {
     /// The leaders in the last snapshot that was sent to the planner.
     pub(crate) published_leaders: [Option<usize>; PARTITIONS],
     pub(crate) refresh_wanted: bool,
-    /// For each partition, whether the last Fetch response that included it had an error code for it.
+    /// For each partition, whether the last Fetch response that included it had an error code for
+    /// it.
     pub(crate) last_failed: [bool; PARTITIONS],
-    /// For each partition, whether it became fetchable, for example by an assignment, a seek or a resume, and has not
-    /// been in a Fetch request since.
+    /// For each partition, whether it became fetchable, for example by an assignment, a seek or a
+    /// resume, and has not been in a Fetch request since.
     pub(crate) newly_fetchable: [bool; PARTITIONS],
-    /// For each partition, whether its last Fetch request was on lane 2 and failed. Such a partition may wait for lane
-    /// 1's long poll to end without violating the liveness invariant (I8).
+    /// For each partition, whether its last Fetch request was on lane 2 and failed. Such a
+    /// partition may wait for lane 1's long poll to end without violating the liveness invariant
+    /// (I8).
     pub(crate) left_to_lane_1: [bool; PARTITIONS],
-    /// For each partition, whether its last grant had a window that has grown. Only the statistics depend on it.
+    /// For each partition, whether its last grant had a window that has grown. Only the statistics
+    /// depend on it.
     pub(crate) has_grown: [bool; PARTITIONS],
     pub(crate) left: Allowances,
-    /// Whether a rebalance, a consumer-wide error or a similar event has occurred that no poll has noticed yet. A poll
-    /// must not keep waiting for records while this is set (I8).
+    /// Whether a rebalance, a consumer-wide error or a similar event has occurred that no poll has
+    /// noticed yet. A poll must not keep waiting for records while this is set (I8).
     pub(crate) has_outside_event: bool,
-    /// The sequence number of the last Fetch response that reached the consumer, or of the last copy of joined fetches.
+    /// The sequence number of the last Fetch response that reached the consumer, or of the last
+    /// copy of joined fetches.
     pub(crate) replies: u64,
     pub(crate) violation: Option<String>,
 }
 
-/// The initial value of the buffer's fetch epoch counter. The model starts each of its counters in a separate range, so
-/// that none overtakes another. The search hashes the relative order of counters, so overtaking would make equivalent
-/// states look different.
+/// The initial value of the buffer's fetch epoch counter. The model starts each of its counters in
+/// a separate range, so that none overtakes another. The search hashes the relative order of
+/// counters, so overtaking would make equivalent states look different.
 const FIRST_EPOCH: u32 = 8_000;
 const FIRST_REPLY: u64 = 20_000;
 const FIRST_TAKE: u64 = 28_000;
@@ -221,8 +230,9 @@ impl Frame {
     }
 }
 
-/// A backoff of zero, so that the simulated clock need not advance for retries. The search still decides when a retry
-/// happens, by choosing when [`Event::Fire`](crate::events::Event) runs its timer.
+/// A backoff of zero, so that the simulated clock need not advance for retries. The search still
+/// decides when a retry happens, by choosing when [`Event::Fire`](crate::events::Event) runs its
+/// timer.
 const NO_BACKOFF: Backoff = Backoff {
     base: Duration::ZERO,
     max: Duration::ZERO,
@@ -276,8 +286,8 @@ fn moment() -> Instant {
 }
 
 impl World {
-    /// Creates the initial state. The scenario's partitions are assigned, and the assignment and the first snapshot are sent to
-    /// the planner.
+    /// Creates the initial state. The scenario's partitions are assigned, and the assignment and
+    /// the first snapshot are sent to the planner.
     pub(crate) fn new(scenario: Scenario, fault: Option<Fault>, notes: Rc<Notes>) -> Self {
         let config = BufferConfig {
             buffer_memory: scenario.memory,
@@ -295,8 +305,9 @@ impl World {
         if scenario.sizes_automatically {
             buffer.size_fetches_automatically();
         }
-        // Each partition with a leader change increments the buffer's fetch epoch counter. Reporting leader changes for
-        // `FIRST_EPOCH` partitions that do not exist therefore advances the counter to that starting value.
+        // Each partition with a leader change increments the buffer's fetch epoch counter.
+        // Reporting leader changes for `FIRST_EPOCH` partitions that do not exist therefore
+        // advances the counter to that starting value.
         let placeholders = (0..FIRST_EPOCH).map(|slot| PartitionId::new(slot, 0));
         buffer.leaders_changed(placeholders, &mut Vec::new());
         let mut world = Self {
@@ -391,9 +402,9 @@ impl World {
         self.violation.get_or_insert(text);
     }
 
-    /// Injects a fault into the lanes that open from now on: their fetch sessions do not record the offsets and byte
-    /// limits that a keep-alive touch sent. The next incremental request then omits changes that the broker needs,
-    /// which violates I5.
+    /// Injects a fault into the lanes that open from now on: their fetch sessions do not record the
+    /// offsets and byte limits that a keep-alive touch sent. The next incremental request then
+    /// omits changes that the broker needs, which violates I5.
     pub(crate) fn forget_touches(&mut self) {
         if let Some(frame) = Rc::get_mut(&mut self.frame) {
             for session in &mut frame.sessions {
@@ -402,8 +413,8 @@ impl World {
         }
     }
 
-    /// Sends the planner a cluster snapshot with the current leaders. If `unknown` names a partition, that partition
-    /// has no leader in the snapshot, as during an election.
+    /// Sends the planner a cluster snapshot with the current leaders. If `unknown` names a
+    /// partition, that partition has no leader in the snapshot, as during an election.
     pub(crate) fn send_snapshot(&mut self, unknown: Option<usize>) {
         let leader =
             |partition: usize| (Some(partition) != unknown).then(|| self.logs.leaders[partition]);

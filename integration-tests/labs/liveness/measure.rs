@@ -1,4 +1,5 @@
-//! Runs the measurement: the consumers start, records arrive one at a time, and an idle period follows.
+//! Runs the measurement: the consumers start, records arrive one at a time, and an idle period
+//! follows.
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -8,7 +9,8 @@ use integration_tests::lab::Broker;
 
 use super::clients::{Client, Mode};
 
-/// Unmeasured records, during which the consumers find their leaders and positions and the JVMs warm up.
+/// Unmeasured records, during which the consumers find their leaders and positions and the JVMs
+/// warm up.
 const WARMUP_RECORDS: usize = 200;
 /// The timeout for steps that are normally quick. It allows for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(90);

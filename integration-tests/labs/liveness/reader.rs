@@ -1,4 +1,5 @@
-//! Our consumer, in its own process. It prints the same lines as the Java class `LivenessLab` in `read` mode.
+//! Our consumer, in its own process. It prints the same lines as the Java class `LivenessLab` in
+//! `read` mode.
 
 use std::io::{self, Write};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -48,7 +49,8 @@ fn print_records(records: &Records) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns ns since the Unix epoch. The system clock is used because times are compared across processes.
+/// Returns ns since the Unix epoch. The system clock is used because times are compared across
+/// processes.
 fn now() -> u128 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or_default().as_nanos()

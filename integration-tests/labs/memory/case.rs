@@ -8,8 +8,9 @@ use serde::{Deserialize, Serialize};
 /// Partitions of each topic.
 pub(crate) const PARTITIONS: i32 = 100;
 pub(crate) const NODES: usize = 3;
-/// A topic with one small compressed record per partition. The baseline memory is measured after reading it, so that
-/// code pages and codec contexts, which the budget does not cover, are already resident.
+/// A topic with one small compressed record per partition. The baseline memory is measured after
+/// reading it, so that code pages and codec contexts, which the budget does not cover, are already
+/// resident.
 pub(crate) const IDLE: &str = "idle";
 /// One record in this many is incompressible; the others compress to almost nothing.
 const ONE_IN: u32 = 20;
@@ -36,8 +37,8 @@ impl Load {
         self.records / partitions + (partition < self.records % partitions) as u32
     }
 
-    /// The interval between incompressible records. `None` if the topic is uncompressed, or if its records are large
-    /// and all have the same kind of content.
+    /// The interval between incompressible records. `None` if the topic is uncompressed, or if its
+    /// records are large and all have the same kind of content.
     pub(crate) const fn one_in(&self) -> Option<u32> {
         if self.compressed && self.record_bytes < 1 << 20 {
             Some(ONE_IN)
@@ -151,7 +152,8 @@ impl Extent {
             let of = |load| [Stop, Keep, One].map(|application| (load, application, all));
             loads.into_iter().flat_map(of).collect()
         };
-        // A topic of 8 MB records has at most one per partition, so a single partition has no backlog to read.
+        // A topic of 8 MB records has at most one per partition, so a single partition has no
+        // backlog to read.
         rows.retain(|&(load, application, _)| application != One || load.records >= 1_000);
         let mut cases = Vec::new();
         for (load, application, memories) in rows {

@@ -11,7 +11,8 @@ use super::case::{Application, Case, Client, Extent, NODES, PARTITIONS};
 use super::reading::Task;
 use crate::Child;
 
-/// The measurements that a consumer process printed, by name. `idle`, `stopped` and `end` are the resident bytes at those moments.
+/// The measurements that a consumer process printed, by name. `idle`, `stopped` and `end` are the
+/// resident bytes at those moments.
 pub(crate) struct Measured(pub(crate) BTreeMap<String, u64>);
 
 impl Measured {

@@ -92,8 +92,8 @@ pub(crate) async fn run(task: Task) -> Result<()> {
         "records": records,
         "held": peaks.held.load(Ordering::Relaxed),
         "kept": peaks.kept.load(Ordering::Relaxed),
-        // The idle topic's connections are not counted. They close on reassignment, because no node has a partition
-        // until the new leaders are known.
+        // The idle topic's connections are not counted. They close on reassignment, because no node
+        // has a partition until the new leaders are known.
         "connections": after.fetch_connections - before,
         "sessions_lost": after.sessions_lost,
         "overdrawn": after.overdrawn_replies,
@@ -183,8 +183,8 @@ impl Reader<'_> {
 }
 
 impl Peaks {
-    /// Updates the peaks from the lower of two readings. The used and the kept bytes are not read atomically, so memory
-    /// freed between the two would count as held.
+    /// Updates the peaks from the lower of two readings. The used and the kept bytes are not read
+    /// atomically, so memory freed between the two would count as held.
     async fn sample(&self, consumer: &ConsumerHandle) -> Result<()> {
         let mut held = u64::MAX;
         for _ in 0..2 {

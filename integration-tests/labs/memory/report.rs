@@ -8,8 +8,8 @@ const SLACK: f64 = 1.1;
 /// The bytes allowed for the framing of a response that exceeds its reservation.
 const FRAMING: u64 = 64 * 1024;
 
-/// The allowance beyond the budget: one batch, if batches are decompressed or a response exceeded its reservation
-/// (KIP-74).
+/// The allowance beyond the budget: one batch, if batches are decompressed or a response exceeded
+/// its reservation (KIP-74).
 fn batch_allowance(case: &Case, measured: &Measured) -> u64 {
     if case.load.compressed || measured.get("overdrawn") > 0 {
         case.load.batch_bytes() + FRAMING

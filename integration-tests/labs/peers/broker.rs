@@ -22,13 +22,15 @@ pub(crate) fn start_three() -> Result<Cluster> {
     start_from(Cluster::builder().nodes(3).short_share_timeouts())
 }
 
-/// Starts a broker that serves all connections on one thread. With several threads, the order of a client's connections selects the
-/// one that sends the records, and the client's CPU time depends on the core on which that thread runs.
+/// Starts a broker that serves all connections on one thread. With several threads, the order of a
+/// client's connections selects the one that sends the records, and the client's CPU time depends
+/// on the core on which that thread runs.
 pub(crate) fn start_with_one_network_thread() -> Result<Cluster> {
     start_from(Cluster::builder().property("num.network.threads", "1"))
 }
 
-/// Starts the broker with a further listener for each line, through which clients reach it. Also returns those listeners' addresses.
+/// Starts the broker with a further listener for each line, through which clients reach it. Also
+/// returns those listeners' addresses.
 pub(crate) fn start_behind(lines: &[&Line]) -> Result<(Cluster, Vec<SocketAddr>)> {
     let named = || (0..).map(|index| format!("FAR{index}")).zip(lines);
     // A distant broker needs the kernel's tuning instead of its fixed buffers of 100 KiB.
@@ -65,7 +67,8 @@ fn start_from(builder: Builder) -> Result<Cluster> {
         .property("ssl.keystore.certificate.chain", &identity.certificate)
         .start()?;
     fs::write(tls(&kafka)?.1, ca.pem())?;
-    // This creates the offsets topic, because the baseline reader commits without sending FindCoordinator.
+    // This creates the offsets topic, because the baseline reader commits without sending
+    // FindCoordinator.
     kafka.committed("peers")?;
     Ok(kafka)
 }
@@ -137,7 +140,8 @@ fn process_cpu(pid: u32) -> Result<f64> {
     Ok((ticks(11)? + ticks(12)?) / TICKS)
 }
 
-/// The CPU seconds used on this machine, excluding idle time, I/O wait and time stolen by a hypervisor.
+/// The CPU seconds used on this machine, excluding idle time, I/O wait and time stolen by a
+/// hypervisor.
 fn machine_cpu() -> Result<f64> {
     let stat = fs::read_to_string("/proc/stat")?;
     let fields = stat.lines().next().context("/proc/stat")?;

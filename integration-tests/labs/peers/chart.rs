@@ -12,7 +12,8 @@ const PANEL: f64 = 440.0;
 const NAMES: f64 = 150.0;
 /// The same for names that include a figure.
 pub(crate) const LONG_NAMES: f64 = 185.0;
-/// The same in the overview, and the width for a figure and a client's name, right of its longest bar.
+/// The same in the overview, and the width for a figure and a client's name, right of its longest
+/// bar.
 const OVERVIEW_MARGINS: (f64, f64) = (230.0, 120.0);
 /// The width reserved for the numbers, right of the longest bar.
 const NUMBERS: f64 = 60.0;
@@ -35,7 +36,8 @@ fn begin(width: f64, height: f64, title: &str) -> String {
     )
 }
 
-/// Draws our CPU time relative to the best other client's, for every topic of these results, from the lowest to the highest.
+/// Draws our CPU time relative to the best other client's, for every topic of these results, from
+/// the lowest to the highest.
 pub(crate) fn overview(suites: &[Results<'_>]) -> String {
     const HEADING: &str =
         "CPU time per record, relative to the best other client (lower is better)";
@@ -63,7 +65,8 @@ pub(crate) fn overview(suites: &[Results<'_>]) -> String {
         &legend,
         false,
     );
-    // The figures form a column beyond the longest bar, so that the reference line crosses none of them.
+    // The figures form a column beyond the longest bar, so that the reference line crosses none of
+    // them.
     let figures = left + PARITY * longest;
     for (line, (name, row)) in rows.iter().enumerate() {
         let is_lost = row.of_best > 1.0;

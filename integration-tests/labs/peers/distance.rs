@@ -27,8 +27,8 @@ use row::{Link, ROWS, Workload};
 /// gives its median and range over nine rounds, in a table of its own.
 const VARYING_ROW: Row = Row::new(Workload::Produce, Link::Zone);
 
-/// Prints the table, and publishes it after a complete run. Returns whether every client succeeded and, unless the run was short,
-/// every target was met.
+/// Prints the table, and publishes it after a complete run. Returns whether every client succeeded
+/// and, unless the run was short, every target was met.
 pub(crate) fn compare(arguments: &Arguments, only: &[Row]) -> Result<bool> {
     let is_whole = only.is_empty() && arguments.settings.is_none() && arguments.is_whole();
     let folder = match &arguments.out {

@@ -8,7 +8,8 @@ use crate::peers::topic::{TOPICS, Topic};
 
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// The median. For an even count it is the mean of the two middle values, and for no values it is NaN.
+/// The median. For an even count it is the mean of the two middle values, and for no values it is
+/// NaN.
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
@@ -19,7 +20,8 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     }
 }
 
-/// Formats a figure with three significant digits, because further digits differ between any two runs.
+/// Formats a figure with three significant digits, because further digits differ between any two
+/// runs.
 pub(crate) fn rounded(value: f64) -> String {
     let scientific = format!("{value:.2e}");
     let exponent = (scientific.split_once('e')).and_then(|(_, text)| text.parse::<i32>().ok());

@@ -108,7 +108,8 @@ impl<R: DeserializeOwned + Serialize> Measured<R> {
 }
 
 impl Measured {
-    /// Writes tables and chart, and shows the tables. Returns whether every client succeeded and, unless the run was short, every target was met.
+    /// Writes tables and chart, and shows the tables. Returns whether every client succeeded and,
+    /// unless the run was short, every target was met.
     pub(crate) fn report(&self, folder: &Path) -> Result<bool> {
         let results = Results::of(&self.runs);
         let verdicts = verdicts(&results);
@@ -144,7 +145,8 @@ impl Measured {
         )
     }
 
-    /// Writes the summary into the benchmarks page, unless a client failed: the best other client might be missing.
+    /// Writes the summary into the benchmarks page, unless a client failed: the best other client
+    /// might be missing.
     pub(crate) fn publish(&self, suite: Suite) -> Result<()> {
         ensure!(
             self.failures.is_empty(),

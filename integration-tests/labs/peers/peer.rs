@@ -37,8 +37,8 @@ impl Program {
         }
     }
 
-    /// Java's JIT compiler needs about four passes to reach a steady state. The other clients need one pass to allocate
-    /// their buffers.
+    /// Java's JIT compiler needs about four passes to reach a steady state. The other clients need
+    /// one pass to allocate their buffers.
     pub(crate) fn passes(self, short: bool) -> Passes {
         let (all, counted) = match (self, short) {
             (Self::Java, false) => (8, 4),
@@ -258,7 +258,8 @@ pub(crate) static PEERS: [Peer; 18] = [
 ];
 
 impl Peer {
-    /// Its properties for a workload; `None` if it takes no part. The production suite runs one variant of each client.
+    /// Its properties for a workload; `None` if it takes no part. The production suite runs one
+    /// variant of each client.
     pub(crate) fn properties(&self, workload: Workload) -> Option<Properties> {
         let takes_part = match (self.name, workload) {
             (_, Workload::Bulk) => return self.large,
@@ -268,7 +269,8 @@ impl Peer {
             (_, Workload::PacedLogEnd) => false,
             (FLOOR | OURS | JAVA | FRANZ_POOLS | KRAFKA, _) => true,
             (CONFLUENT, Workload::Backlog | Workload::LogEnd) => true,
-            // The batch API waits until its batch is full, so it neither follows the log end nor polls 500 records.
+            // The batch API waits until its batch is full, so it neither follows the log end nor
+            // polls 500 records.
             (LIBRDKAFKA_BATCH, Workload::Backlog | Workload::Tls) => true,
             (LIBRDKAFKA, Workload::LogEnd | Workload::Commits) => true,
             (LOCAL | PROCESSOR, Workload::LogEnd) => true,

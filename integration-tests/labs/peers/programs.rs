@@ -23,8 +23,8 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    /// Builds the programs that `peers` need. Each is built separately, so that Cargo does not unify their
-    /// dependencies' features.
+    /// Builds the programs that `peers` need. Each is built separately, so that Cargo does not
+    /// unify their dependencies' features.
     pub(crate) fn build(peers: &[&Peer]) -> Result<Self> {
         let programs = Self {
             target: Path::new(SOURCES).join("target"),
@@ -38,7 +38,8 @@ impl Programs {
         Ok(programs)
     }
 
-    /// Builds only our program, from another checkout of this project and into that checkout's target folder.
+    /// Builds only our program, from another checkout of this project and into that checkout's
+    /// target folder.
     pub(crate) fn build_ours_in(checkout: &Path) -> Result<Self> {
         let sources = checkout.join("integration-tests/peers");
         let programs = Self {
@@ -125,7 +126,8 @@ impl Programs {
         Ok(command)
     }
 
-    /// The command with which a peer reads `records` records of the topic `name`, which has the shape of `topic`.
+    /// The command with which a peer reads `records` records of the topic `name`, which has the
+    /// shape of `topic`.
     pub(crate) fn command(
         &self,
         peer: &Peer,

@@ -1,6 +1,7 @@
 //! Compares the CPU time of this client with that of its build in another checkout.
 //!
-//! A machine's speed drifts by more than the limit, so the builds run in adjacent pairs, and the median of the pairs' ratios counts.
+//! A machine's speed drifts by more than the limit, so the builds run in adjacent pairs, and the
+//! median of the pairs' ratios counts.
 
 use std::path::Path;
 
@@ -22,7 +23,8 @@ struct Pair {
     earlier: f64,
 }
 
-/// Prints a row per topic and variant. Returns whether all are within the limit, which a short run does not apply.
+/// Prints a row per topic and variant. Returns whether all are within the limit, which a short run
+/// does not apply.
 pub(crate) fn check(arguments: &Arguments, checkout: &Path) -> Result<bool> {
     let mut peers = arguments.peers();
     peers.retain(|peer| peer.program == Program::Ours);
@@ -57,7 +59,8 @@ pub(crate) fn check(arguments: &Arguments, checkout: &Path) -> Result<bool> {
             };
             let mut pairs = Vec::new();
             for round in 0..rounds {
-                // The builds take turns at running first. Fields are evaluated in the order written.
+                // The builds take turns at running first. Fields are evaluated in the order
+                // written.
                 pairs.push(if round % 2 == 0 {
                     Pair {
                         current: measure(&current)?,

@@ -41,7 +41,8 @@ pub(crate) struct Run {
     pub(crate) bytes_out: f64,
     /// The broker's CPU time per pass, in seconds.
     pub(crate) broker_cpu_s: f64,
-    /// The cores used by anything other than the passes and the broker, including the peer's startup.
+    /// The cores used by anything other than the passes and the broker, including the peer's
+    /// startup.
     pub(crate) other_load: f64,
 }
 
@@ -133,8 +134,8 @@ impl Job<'_> {
         })
     }
 
-    /// The peer follows a new topic through a warm-up, the measured records, and a last one that ends its pass. Its CPU clock is
-    /// read from here, to exclude startup and warm-up.
+    /// The peer follows a new topic through a warm-up, the measured records, and a last one that
+    /// ends its pass. Its CPU clock is read from here, to exclude startup and warm-up.
     fn follow(&self) -> Result<Observed> {
         let Filled { topic, records, .. } = *self.filled;
         let produce = |records, interval| {

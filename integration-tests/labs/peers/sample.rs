@@ -3,8 +3,8 @@
 use crate::pass::Pass;
 use crate::peers::run::Run;
 
-/// A run with one pass of a million records with 100-byte values and 10-byte keys. Its log of 100 MiB is fetched once,
-/// in 100 requests.
+/// A run with one pass of a million records with 100-byte values and 10-byte keys. Its log of
+/// 100 MiB is fetched once, in 100 requests.
 pub(crate) fn run(round: usize, topic: &str, peer: &str, cpu_ns: f64, mb_per_s: f64) -> Run {
     let (records, bytes) = (1_000_000, 110_000_000);
     let log = 100.0 * 1024.0 * 1024.0;

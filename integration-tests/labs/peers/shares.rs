@@ -1,5 +1,5 @@
-//! Compares this client's share processor with franz-go's share consumer on three brokers: how long a record waits at the log end,
-//! and how many bytes a member downloads for a backlog.
+//! Compares this client's share processor with franz-go's share consumer on three brokers: how long
+//! a record waits at the log end, and how many bytes a member downloads for a backlog.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -140,7 +140,8 @@ impl Report {
     }
 }
 
-/// Prints the table, and publishes it after a complete run. Returns whether the targets were met, which a short run does not require.
+/// Prints the table, and publishes it after a complete run. Returns whether the targets were met,
+/// which a short run does not require.
 pub(crate) fn compare(arguments: &Arguments) -> Result<bool> {
     let peers = [Member::Processor.peer()?, Member::Franz.peer()?];
     let bench = Bench::start(Programs::build(&peers)?)?;
@@ -241,7 +242,8 @@ impl Bench {
         (1..=3).map(of_node).sum()
     }
 
-    /// Returns a pass with the latencies of single records, which are sent to random partitions at random times.
+    /// Returns a pass with the latencies of single records, which are sent to random partitions at
+    /// random times.
     fn follow(&self, member: Member, name: &str) -> Result<Pass> {
         self.kafka.create_topic(name, PARTITIONS, 1, &[])?;
         let first = usize::try_from(PARTITIONS)?;
@@ -271,7 +273,8 @@ impl Bench {
         Ok(())
     }
 
-    /// Waits until the group has accepted the records of every partition, which shows that its member is at each log end.
+    /// Waits until the group has accepted the records of every partition, which shows that its
+    /// member is at each log end.
     fn await_acceptance(&self, group: &str) -> Result<()> {
         let (began, partitions) = (Instant::now(), usize::try_from(PARTITIONS)?);
         loop {

@@ -27,8 +27,8 @@ pub(crate) struct Topic {
 /// How a topic is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Workload {
-    /// A backlog in large batches, read by most variants of every client. All other workloads form the production
-    /// suite.
+    /// A backlog in large batches, read by most variants of every client. All other workloads form
+    /// the production suite.
     Bulk,
     /// A backlog with one-record batches, many partitions or very large records.
     Backlog,

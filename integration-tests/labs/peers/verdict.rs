@@ -7,7 +7,8 @@ use crate::peers::peer::{
 };
 use crate::peers::topic::{LOG_END, PACED_LOG_END, SINGLE, TLS, Topic, Workload};
 
-/// Per topic, the maximum CPU time per record, relative to the baseline and to the best other client.
+/// Per topic, the maximum CPU time per record, relative to the baseline and to the best other
+/// client.
 const CPU: [(&str, f64, Option<f64>); 6] = [
     ("100B-none", 1.4, Some(0.25)),
     ("100B-lz4", 1.4, Some(0.4)),
@@ -16,25 +17,29 @@ const CPU: [(&str, f64, Option<f64>); 6] = [
     ("1KiB-lz4", 1.2, None),
     ("1KiB-zstd", 1.2, None),
 ];
-/// The topic on which our consumer must be twice as fast as the best other client. On the others it must not be slower.
+/// The topic on which our consumer must be twice as fast as the best other client. On the others it
+/// must not be slower.
 const TWICE_AS_FAST: &str = "100B-none";
 /// The maximum CPU time per one-record fetch, relative to the baseline.
 const SMALL_FETCHES: [(&str, f64); 2] = [(OURS, 3.0), (BACKLOG, 1.8)];
-/// A production workload passes if its CPU time is within this multiple of the baseline's, regardless of the other
-/// clients.
+/// A production workload passes if its CPU time is within this multiple of the baseline's,
+/// regardless of the other clients.
 const NEAR_FLOOR: f64 = 1.25;
-/// The maximum CPU time per record at the log end with `spawn_local`, relative to the best other client.
+/// The maximum CPU time per record at the log end with `spawn_local`, relative to the best other
+/// client.
 const LOCAL_AT_LOG_END: f64 = 0.65;
 /// The maximum CPU time per record of the processor at the log end, relative to our own poll loop.
 const PROCESSOR_AT_LOG_END: f64 = 1.3;
-/// The maximum CPU time per record at the log end, relative to librdkafka, if both have the tuning guide's settings.
+/// The maximum CPU time per record at the log end, relative to librdkafka, if both have the tuning
+/// guide's settings.
 const PACED_AT_LOG_END: f64 = 0.75;
-/// The maximum CPU time per record of `recv` on a backlog, relative to rdkafka's `StreamConsumer::recv`.
+/// The maximum CPU time per record of `recv` on a backlog, relative to rdkafka's
+/// `StreamConsumer::recv`.
 const RECV_ON_BACKLOG: f64 = 0.5;
 /// The maximum CPU time per record of our first pass over TLS, relative to Java after its warm-up.
 const FIRST_TLS_PASS: f64 = 0.5;
-/// The maximum bytes received per byte of the log. It exceeds 1 because the broker truncates a response's last batch,
-/// which is then fetched again.
+/// The maximum bytes received per byte of the log. It exceeds 1 because the broker truncates a
+/// response's last batch, which is then fetched again.
 const AMPLIFICATION: f64 = 1.03;
 const AMPLIFICATION_8_MIB: f64 = 1.005;
 /// The maximum number of fetch requests, relative to Java's.

@@ -1,4 +1,5 @@
-//! Compares the clients' producers. Each run writes a topic of its own, whose end offsets must then match the records.
+//! Compares the clients' producers. Each run writes a topic of its own, whose end offsets must then
+//! match the records.
 
 mod report;
 
@@ -170,7 +171,8 @@ impl Kind {
     fn passes(self, program: Program, short: bool) -> Passes {
         match self {
             Self::Enqueue | Self::Concurrent | Self::Cluster => program.passes(short),
-            // Latencies include the broker's own warm-up, so every client gets as many passes as Java.
+            // Latencies include the broker's own warm-up, so every client gets as many passes as
+            // Java.
             Self::Single => Program::Java.passes(short),
             Self::Distant => Passes { all: 2, counted: 1 },
             Self::DistantSingle | Self::Outage => Passes { all: 1, counted: 1 },
@@ -196,7 +198,8 @@ struct Bench {
     short: bool,
 }
 
-/// Prints the table, and publishes it after a complete run. Returns whether every target was met, which a short run does not require.
+/// Prints the table, and publishes it after a complete run. Returns whether every target was met,
+/// which a short run does not require.
 pub(crate) fn compare(arguments: &Arguments, only: &[&Workload]) -> Result<bool> {
     let peers = Vec::from_iter(arguments.peers().into_iter().filter(|peer| peer.writes()));
     let (programs, line) = (Programs::build(&peers)?, Line::with_delay(ROUND_TRIP / 2)?);

@@ -1,4 +1,5 @@
-//! Avro orders from Kafka into a handler, beside the Java consumer with Java Avro (`java/avro/AvroLab.java`).
+//! Avro orders from Kafka into a handler, beside the Java consumer with Java Avro
+//! (`java/avro/AvroLab.java`).
 
 #[path = "../../../crates/schema-registry/tests/support/fake_registry.rs"]
 mod fake_registry;

@@ -1,4 +1,5 @@
-//! One pass of a client with handlers, measured after a warm-up. `java/timed/Timed.java` does the same for Java.
+//! One pass of a client with handlers, measured after a warm-up. `java/timed/Timed.java` does the
+//! same for Java.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -134,8 +135,9 @@ impl Task {
     }
 }
 
-/// Waits `millis` on average. Tokio's timer oversleeps by about 1 ms and Java's by 0.1 ms, which would decide the comparison, so
-/// the handlers of both clients deduct up to 2 ms of recent oversleeping.
+/// Waits `millis` on average. Tokio's timer oversleeps by about 1 ms and Java's by 0.1 ms, which
+/// would decide the comparison, so the handlers of both clients deduct up to 2 ms of recent
+/// oversleeping.
 async fn wait(millis: u64) {
     const MS: u64 = 1_000_000;
     let deduction = |overslept: u64| (overslept / MS).min(2) * MS;

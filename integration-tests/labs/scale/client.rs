@@ -12,8 +12,8 @@ use tokio::task::{JoinHandle, spawn_local};
 
 use super::workload::{Api, GROUP, Layout, LongPoll, OUTPUT, PATTERN};
 
-/// The longest that a measurement may take. The broker's timeouts are as long, because its clock does not wait for the
-/// client.
+/// The longest that a measurement may take. The broker's timeouts are as long, because its clock
+/// does not wait for the client.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30 * 60);
 const POLL: Duration = Duration::from_millis(500);
 const SECOND: Duration = Duration::from_secs(1);
@@ -24,7 +24,8 @@ pub(crate) static HANDLED: Handled = Handled {
     reached: Notify::const_new(),
 };
 
-/// Counts the handled records. It wakes its one waiter only at the awaited count, so that waiting costs nothing.
+/// Counts the handled records. It wakes its one waiter only at the awaited count, so that waiting
+/// costs nothing.
 pub(crate) struct Handled {
     count: AtomicU64,
     awaited: AtomicU64,

@@ -1,7 +1,7 @@
 //! A clock that stands still while the client computes.
 //!
-//! On the real clock, a client that is slowed by valgrind or by a busy machine skips periodic work, and handles more
-//! events in each round. Both would hide the cost of a round.
+//! On the real clock, a client that is slowed by valgrind or by a busy machine skips periodic work,
+//! and handles more events in each round. Both would hide the cost of a round.
 
 use std::thread;
 use std::time::Duration;
@@ -15,8 +15,8 @@ const STEP: Duration = Duration::from_millis(10);
 pub(crate) fn exclude_computation() {
     pause();
     tokio::spawn(async {
-        // Tokio does not advance a paused clock during a blocking task. The clock is therefore never faster than the
-        // broker's, and requests do not time out.
+        // Tokio does not advance a paused clock during a blocking task. The clock is therefore
+        // never faster than the broker's, and requests do not time out.
         while spawn_blocking(|| thread::sleep(STEP)).await.is_ok() {
             sleep(STEP).await;
         }

@@ -13,10 +13,12 @@ pub(crate) struct Line {
     /// The smaller size, and what it is the number of.
     pub(crate) n: (i32, &'static str),
     pub(crate) meter: Meter,
-    /// The most that the count at 10 n may be, as a multiple of the count at n. Concurrent calls are compared per call.
+    /// The most that the count at 10 n may be, as a multiple of the count at n. Concurrent calls
+    /// are compared per call.
     ///
-    /// It is 3 where the job stays the same, 30 where the job grows tenfold, and 100 where a quadratic algorithm is
-    /// accepted. Other bounds leave room for a part that must grow, such as the periodic commit of all offsets.
+    /// It is 3 where the job stays the same, 30 where the job grows tenfold, and 100 where a
+    /// quadratic algorithm is accepted. Other bounds leave room for a part that must grow, such as
+    /// the periodic commit of all offsets.
     pub(crate) bound: f64,
     pub(crate) workload: fn(i32) -> Workload,
 }

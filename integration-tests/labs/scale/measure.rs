@@ -1,4 +1,5 @@
-//! Runs a task in a child process. The broker stays in this process, so that its work is not counted.
+//! Runs a task in a child process. The broker stays in this process, so that its work is not
+//! counted.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -18,8 +19,8 @@ use crate::Child;
 const MESSAGE_INTERVAL: Duration = Duration::from_millis(2);
 const PROFILE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Measures the task, in its meter's unit. A count of instructions ends early once it exceeds `limit`, because a
-/// quadratic algorithm could run for hours under valgrind.
+/// Measures the task, in its meter's unit. A count of instructions ends early once it exceeds
+/// `limit`, because a quadratic algorithm could run for hours under valgrind.
 pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<u64> {
     let broker = match task.workload {
         Workload::Consume(layout, _, activity) => Some(start_broker(layout, activity)?),

@@ -24,7 +24,8 @@ pub(crate) enum Meter {
 }
 
 impl Meter {
-    /// Begins the measurement, and returns the amount to subtract from the final [`read`](Self::read).
+    /// Begins the measurement, and returns the amount to subtract from the final
+    /// [`read`](Self::read).
     pub(crate) async fn start(self, consumer: Option<&ConsumerHandle>) -> Result<u64> {
         match self {
             Self::Instructions => callgrind_profile::start_counting().map(|()| 0),

@@ -1,8 +1,8 @@
-//! Forms a large group with racks on Apache Kafka, with a session so short that a slow assignor would cost the leader
-//! its membership.
+//! Forms a large group with racks on Apache Kafka, with a session so short that a slow assignor
+//! would cost the leader its membership.
 //!
-//! Each of the three brokers has its own rack, because an assignor ignores racks that hold a replica of every partition
-//! (KIP-881). The share of local partitions shows that it used them.
+//! Each of the three brokers has its own rack, because an assignor ignores racks that hold a
+//! replica of every partition (KIP-881). The share of local partitions shows that it used them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -86,8 +86,8 @@ fn start_kafka() -> Result<Cluster> {
     Ok(builder.start()?)
 }
 
-/// Returns the time from the first member's start until each partition has one owner and all members have equally many,
-/// and each member's partitions.
+/// Returns the time from the first member's start until each partition has one owner and all
+/// members have equally many, and each member's partitions.
 #[tokio::main(flavor = "current_thread")]
 async fn form_group(servers: &str) -> Result<(Duration, Vec<Vec<TopicPartition>>)> {
     let started = Instant::now();

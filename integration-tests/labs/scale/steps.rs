@@ -1,7 +1,7 @@
 //! Bounds the time for which the actors' thread can keep a heartbeat waiting.
 //!
-//! A watcher on that thread queues itself again whenever it runs. The CPU time between two of its turns is that of all
-//! tasks that were ready, so it is at least that of the longest step.
+//! A watcher on that thread queues itself again whenever it runs. The CPU time between two of its
+//! turns is that of all tasks that were ready, so it is at least that of the longest step.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -92,7 +92,8 @@ fn end_step() {
     }
 }
 
-/// Measures each poll of the application's `future` as a step of its own, instead of adding it to the actors' next one.
+/// Measures each poll of the application's `future` as a step of its own, instead of adding it to
+/// the actors' next one.
 pub(super) async fn separately<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     poll_fn(|context| {

@@ -10,10 +10,12 @@ use super::meter::Meter;
 use super::selection::Selection;
 use super::subject::Task;
 
-/// Checks that counts of instructions, requests and bytes grow no faster than the job. Needs valgrind.
+/// Checks that counts of instructions, requests and bytes grow no faster than the job. Needs
+/// valgrind.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// Measures CPU time instead of instructions. That is quicker and needs no valgrind, but it is noisy.
+    /// Measures CPU time instead of instructions. That is quicker and needs no valgrind, but it is
+    /// noisy.
     #[arg(long)]
     times: bool,
     #[command(flatten)]

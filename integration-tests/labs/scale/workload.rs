@@ -48,7 +48,8 @@ pub(crate) struct Group {
 pub(crate) enum Rebalance {
     /// The first assignment of members in three racks. Each partition has replicas in two of them.
     FirstWithRacks,
-    /// A member joins a balanced group, in which every second member has just subscribed to one more topic.
+    /// A member joins a balanced group, in which every second member has just subscribed to one
+    /// more topic.
     RollingDeployment,
 }
 
@@ -117,8 +118,8 @@ pub(crate) enum Activity {
     Start,
     /// No records arrive for this long.
     Idle(Duration),
-    /// Records arrive on one partition. Each is produced only after the one before it was handled, so that a slow
-    /// client cannot save work by fetching several at once.
+    /// Records arrive on one partition. Each is produced only after the one before it was handled,
+    /// so that a slow client cannot save work by fetching several at once.
     Trickle { records: u64, interval: Duration },
     /// The client starts, and reads the whole backlog.
     Drain(Backlog),

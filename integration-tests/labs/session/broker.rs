@@ -1,4 +1,5 @@
-//! Reads the brokers' view of fetch sessions: JMX gauges and counters, and the log lines about creations and evictions.
+//! Reads the brokers' view of fetch sessions: JMX gauges and counters, and the log lines about
+//! creations and evictions.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Seek, SeekFrom};
@@ -114,7 +115,8 @@ pub(crate) struct Logged {
     /// Full fetch requests (epoch 0) that created a session, and those that got no slot.
     pub(crate) created: u64,
     pub(crate) rejected: u64,
-    /// Evictions of sessions that had not been used for longer than [`SESSION_AGE`](crate::session::setting::SESSION_AGE).
+    /// Evictions of sessions that had not been used for longer than
+    /// [`SESSION_AGE`](crate::session::setting::SESSION_AGE).
     pub(crate) evicted_by_age: u64,
     /// Evictions in favour of a larger session.
     pub(crate) evicted_by_size: u64,
@@ -152,7 +154,8 @@ impl Logged {
         } else if line.contains(" Evicting ") {
             self.evicted_by_size += 1;
         } else if line.contains(" Created a new incremental FetchContext ") {
-            // The line ends like this: "added 0 partition(s), updated 2 partition(s), removed 0 partition(s)".
+            // The line ends like this: "added 0 partition(s), updated 2 partition(s), removed 0
+            // partition(s)".
             let removed = line
                 .rsplit_once(" removed ")
                 .and_then(|(_, rest)| rest.split_once(' '))
@@ -163,7 +166,8 @@ impl Logged {
     }
 }
 
-/// Checks that the brokers' eviction counter matches their logs. A mismatch means that the logs are parsed incorrectly.
+/// Checks that the brokers' eviction counter matches their logs. A mismatch means that the logs are
+/// parsed incorrectly.
 pub(crate) fn check_evictions(
     mode: Mode,
     load: &Load,

@@ -33,8 +33,8 @@ impl Clients {
         })
     }
 
-    /// Starts `load.readers` consumers of one kind, which simulate the load's work after each poll. If `life` is set,
-    /// each is closed after the first duration and replaced after the second.
+    /// Starts `load.readers` consumers of one kind, which simulate the load's work after each poll.
+    /// If `life` is set, each is closed after the first duration and replaced after the second.
     pub(crate) fn read(
         (client, version): (Client, Version),
         life: Option<(Duration, Duration)>,

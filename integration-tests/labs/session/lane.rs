@@ -12,8 +12,8 @@ use super::mode::{Client, Mode, Version};
 use super::ours::Readers;
 use super::setting::{Habit, Load, VISIT};
 
-/// The lifetime of a newcomer. It is replaced regularly, because a consumer that has a session stops competing for a
-/// slot.
+/// The lifetime of a newcomer. It is replaced regularly, because a consumer that has a session
+/// stops competing for a slot.
 const NEWCOMER_LIFETIME: Duration = Duration::from_secs(30);
 /// The interval between samples of the session gauges.
 const SAMPLE: Duration = Duration::from_secs(2);
@@ -24,8 +24,8 @@ const SESSION_CREATION_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
     pub(crate) load: Load,
-    /// The number of short-lived Java 4.4.0 consumers that compete for slots. Each requests a session for all
-    /// partitions with every fetch until it gets one.
+    /// The number of short-lived Java 4.4.0 consumers that compete for slots. Each requests a
+    /// session for all partitions with every fetch until it gets one.
     pub(crate) newcomers: u32,
 }
 
@@ -40,15 +40,16 @@ pub(crate) struct Measured {
     pub(crate) request_bytes: f64,
     pub(crate) response_bytes: f64,
     pub(crate) logged: Logged,
-    /// The mean number of sessions in the samples. The next two fields are the mean and the lowest number of partitions
-    /// per session.
+    /// The mean number of sessions in the samples. The next two fields are the mean and the lowest
+    /// number of partitions per session.
     pub(crate) sessions: f64,
     pub(crate) size: f64,
     pub(crate) lowest_size: f64,
     pub(crate) records: u64,
     /// Requests that only kept a session alive; Java has none.
     pub(crate) touches: Option<u64>,
-    /// Partitions that were paused or revoked, and so must leave their sessions; not counted for Java.
+    /// Partitions that were paused or revoked, and so must leave their sessions; not counted for
+    /// Java.
     pub(crate) released: Option<u64>,
 }
 

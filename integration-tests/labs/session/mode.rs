@@ -27,7 +27,8 @@ pub(crate) enum Client {
 /// A version of the Java client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
-    /// A version from before the fix of KAFKA-17182, which removes buffered partitions from the session.
+    /// A version from before the fix of KAFKA-17182, which removes buffered partitions from the
+    /// session.
     V3_9_1,
     /// A version that does not fetch from a node that leads buffered partitions.
     V4_4_0,

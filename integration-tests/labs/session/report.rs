@@ -9,8 +9,8 @@ use super::setting::{PARTITIONS, SESSION_AGE, Setting};
 
 /// The maximum request bytes, as a multiple of the Java client's in the same run.
 const MAX_REQUEST_BYTES: f64 = 1.2;
-/// The maximum when partitions are resumed during long polls. It is higher because our consumer fetches them at once,
-/// whereas Java waits until the long poll ends.
+/// The maximum when partitions are resumed during long polls. It is higher because our consumer
+/// fetches them at once, whereas Java waits until the long poll ends.
 const MAX_REQUEST_BYTES_PAUSING: f64 = 2.5;
 const DEFAULT: Mode = Mode::Ours(Policy::ReadAhead);
 
@@ -66,8 +66,8 @@ pub(crate) fn table(setting: Setting, plan: &Plan, all: &[Measured]) -> String {
     text
 }
 
-/// Checks the default policy's targets, and the controls that show that the lab can detect lost sessions. Each applies only if
-/// its modes ran.
+/// Checks the default policy's targets, and the controls that show that the lab can detect lost
+/// sessions. Each applies only if its modes ran.
 pub(crate) fn targets(setting: Setting, all: &[Measured]) -> Vec<Target> {
     let of = |mode: Mode| all.iter().find(|one| one.mode == mode);
     let mut targets = Vec::new();
@@ -129,7 +129,8 @@ pub(crate) fn targets(setting: Setting, all: &[Measured]) -> Vec<Target> {
             }
         }
     }
-    // The controls are known to lose sessions. If they lose none, the absence of evictions proves nothing.
+    // The controls are known to lose sessions. If they lose none, the absence of evictions proves
+    // nothing.
     let controls: &[Mode] = match setting {
         Setting::E => &[
             Mode::Ours(Policy::OmitBuffered),
@@ -147,8 +148,8 @@ pub(crate) fn targets(setting: Setting, all: &[Measured]) -> Vec<Target> {
             control.evictions > 0.0,
         );
     }
-    // These settings have a slot for every consumer, so the control must remove extra partitions from its sessions
-    // instead.
+    // These settings have a slot for every consumer, so the control must remove extra partitions
+    // from its sessions instead.
     if matches!(setting, Setting::F | Setting::G)
         && let Some(omit) = of(Mode::Ours(Policy::OmitBuffered))
     {

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
-/// The number of partitions in the topic. A consumer's sessions together hold this many if none was removed.
+/// The number of partitions in the topic. A consumer's sessions together hold this many if none was
+/// removed.
 pub(crate) const PARTITIONS: i32 = 24;
-/// How long a broker protects a session from eviction (`MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`, a constant of
-/// Apache Kafka).
+/// How long a broker protects a session from eviction (`MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`,
+/// a constant of Apache Kafka).
 pub(crate) const SESSION_AGE: Duration = Duration::from_secs(120);
 
 /// A scenario in which some partitions have buffered records while others are fetched.
@@ -15,7 +16,8 @@ pub(crate) const SESSION_AGE: Duration = Duration::from_secs(120);
 pub(crate) enum Setting {
     /// Consuming the buffered records takes longer than a broker protects an unused session.
     C,
-    /// The memory budget holds less than one record per partition, and the application does not poll for 300 s.
+    /// The memory budget holds less than one record per partition, and the application does not
+    /// poll for 300 s.
     D,
     /// A trickle on three brokers: each poll returns all buffered records, and more arrive while
     /// the application works. Each consumer has a session on each broker.
@@ -59,7 +61,8 @@ pub(crate) struct Load {
     pub(crate) readers: u32,
     pub(crate) habit: Habit,
     pub(crate) brokers: i32,
-    /// Each broker's `max.incremental.fetch.session.cache.slots`; a multiple of 8, the number of cache shards.
+    /// Each broker's `max.incremental.fetch.session.cache.slots`; a multiple of 8, the number of
+    /// cache shards.
     pub(crate) slots: u32,
     /// Our consumer's `buffer.memory`; `None` uses the default.
     pub(crate) buffer_memory: Option<u32>,
@@ -80,7 +83,8 @@ impl Setting {
         }
     }
 
-    /// The setting's parameters. C reproduces a load under which Java clients are known to lose sessions.
+    /// The setting's parameters. C reproduces a load under which Java clients are known to lose
+    /// sessions.
     pub(crate) const fn load(self) -> Load {
         let trickle = Load {
             records: 2,
@@ -103,9 +107,9 @@ impl Setting {
                 brokers: 3,
                 ..trickle
             },
-            // With half of its partitions revoked or paused, a session is smaller than a newcomer's, and the broker
-            // rightly evicts it. So these settings have a slot for every consumer, and the lab counts the partitions
-            // that leave their sessions.
+            // With half of its partitions revoked or paused, a session is smaller than a
+            // newcomer's, and the broker rightly evicts it. So these settings have a slot for every
+            // consumer, and the lab counts the partitions that leave their sessions.
             Self::F => Load {
                 habit: Habit::InGroup,
                 slots: 40,

@@ -1,7 +1,7 @@
 //! Counts a member's live allocations, which reveal a leak earlier than resident memory does.
 //!
-//! All labs share the program's allocator. The counters would add to the CPU time that the others measure, so they run only
-//! after [`start_counting`].
+//! All labs share the program's allocator. The counters would add to the CPU time that the others
+//! measure, so they run only after [`start_counting`].
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +32,8 @@ macro_rules! forward {
     };
 }
 
-// SAFETY: Both branches pass their arguments to `System` unchanged, so either may free the other's memory.
+// SAFETY: Both branches pass their arguments to `System` unchanged, so either may free the other's
+// memory.
 #[expect(unsafe_code, reason = "an allocator cannot be written without it")]
 unsafe impl GlobalAlloc for Allocator {
     forward!(alloc(layout: Layout) -> *mut u8);

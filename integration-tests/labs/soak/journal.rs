@@ -14,7 +14,8 @@ use super::member::Group;
 /// A record's partition and offset.
 type Entry = (i32, i64);
 
-/// The size of an entry. It divides the page size, so a write that a kill cuts short ends between two entries.
+/// The size of an entry. It divides the page size, so a write that a kill cuts short ends between
+/// two entries.
 const ENTRY: usize = 16;
 
 pub(crate) struct Journal(File);
@@ -51,8 +52,8 @@ pub(crate) fn read(folder: &Path, group: Group) -> Result<Vec<Entry>> {
     entries.collect()
 }
 
-/// Requires that each input was processed, and for the first time in the order of its key. Kills and seeks repeat
-/// records, so repeats are only counted.
+/// Requires that each input was processed, and for the first time in the order of its key. Kills
+/// and seeks repeat records, so repeats are only counted.
 pub(crate) fn judge(group: Group, entries: &[Entry], inputs: &[JavaText]) -> Target {
     let keys: HashMap<Entry, &str> = inputs
         .iter()

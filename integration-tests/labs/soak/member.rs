@@ -1,5 +1,5 @@
-//! A member in its own process, which consumes as its [`Group`] does. It takes commands from stdin, and closes when stdin
-//! does.
+//! A member in its own process, which consumes as its [`Group`] does. It takes commands from stdin,
+//! and closes when stdin does.
 
 use std::io::{self, BufRead};
 use std::path::PathBuf;
@@ -112,7 +112,8 @@ pub(crate) struct Task {
     pub(crate) protocol: Protocol,
     /// The directory of the CA certificate and the journals.
     pub(crate) folder: PathBuf,
-    /// Whether a consumer's actors run in the application's runtime, so that their tasks are counted.
+    /// Whether a consumer's actors run in the application's runtime, so that their tasks are
+    /// counted.
     pub(crate) one_thread: bool,
 }
 
@@ -257,7 +258,8 @@ async fn transform(task: &Task, commands: UnboundedReceiver<Command>) -> Result<
         .await?)
 }
 
-/// Returns when stdin closes, or when a command fails. The lab then finds that the member has stopped.
+/// Returns when stdin closes, or when a command fails. The lab then finds that the member has
+/// stopped.
 async fn serve_samples(processor: ProcessorHandle, mut commands: UnboundedReceiver<Command>) {
     let served = async {
         while let Some(command) = commands.recv().await {
@@ -322,8 +324,8 @@ async fn print_sample(consumer: &ConsumerHandle) -> Result<()> {
     Ok(())
 }
 
-/// Seeks back in one partition, pauses about half of the partitions, or resumes all. Errors are only logged, because a
-/// partition may have been revoked meanwhile.
+/// Seeks back in one partition, pauses about half of the partitions, or resumes all. Errors are
+/// only logged, because a partition may have been revoked meanwhile.
 async fn random_action(consumer: &Consumer, random: &mut Rng) {
     let handle = consumer.handle();
     let all = handle.assignment();

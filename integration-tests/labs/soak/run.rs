@@ -1,4 +1,5 @@
-//! Runs the producer and the members, schedules the samples and the churn, and collects the results.
+//! Runs the producer and the members, schedules the samples and the churn, and collects the
+//! results.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -27,7 +28,8 @@ const CHURN: Duration = Duration::from_secs(8);
 const REJOINS: Duration = Duration::from_secs(45);
 /// The time in which each group must commit the whole topic after the last fault.
 const CATCH_UP: Duration = Duration::from_secs(600);
-/// The timeout for a member to close. It covers a processor's drain and final commit during a broker's restart.
+/// The timeout for a member to close. It covers a processor's drain and final commit during a
+/// broker's restart.
 const CLOSE: Duration = Duration::from_secs(60);
 
 /// The name of the consumer whose actors run on the application's thread.

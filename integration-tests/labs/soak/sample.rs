@@ -18,15 +18,16 @@ pub(crate) struct Sample {
     pub(crate) rss: u64,
     /// The live heap memory, in KiB.
     pub(crate) heap: u64,
-    /// The number of live allocations. Each task, queued message and buffer accounts for at least one.
+    /// The number of live allocations. Each task, queued message and buffer accounts for at least
+    /// one.
     pub(crate) allocations: u64,
     /// The number of open file descriptors.
     pub(crate) descriptors: u64,
     pub(crate) threads: u64,
     /// The runtime's live tasks, including the actors' if they run in it.
     pub(crate) tasks: u64,
-    /// The duration of a metrics request to all actors, in microseconds. It waits behind their queued messages, so it
-    /// stands in for the mailbox lengths, which cannot be read.
+    /// The duration of a metrics request to all actors, in microseconds. It waits behind their
+    /// queued messages, so it stands in for the mailbox lengths, which cannot be read.
     pub(crate) echo: u64,
     /// The part of `buffer.memory` in use, in KiB.
     pub(crate) buffered: u64,

@@ -1,6 +1,7 @@
 //! Runs three instances of `examples/order-service` under load, while they and their database fail.
 //!
-//! One instance lasts, and is sampled. The other two, the guests, are killed or stopped in turn, and then replaced.
+//! One instance lasts, and is sampled. The other two, the guests, are killed or stopped in turn,
+//! and then replaced.
 //!
 //! | check | rule |
 //! |---|---|
@@ -38,7 +39,8 @@ pub(crate) const ORDERS: &str = "orders";
 pub(crate) const INVOICES: &str = "invoices";
 const DEAD_LETTERS: &str = "orders.dlq";
 const GROUP: &str = "order-service";
-/// The interval at which a guest is replaced. It exceeds the session timeout, so that the group settles in between.
+/// The interval at which a guest is replaced. It exceeds the session timeout, so that the group
+/// settles in between.
 const CHURN: Duration = Duration::from_secs(25);
 
 pub(crate) struct Plan {
@@ -123,7 +125,8 @@ impl<'a> Service<'a> {
         })
     }
 
-    /// Lets the group commit all orders, stops the instances, and compares the results with the requests.
+    /// Lets the group commit all orders, stops the instances, and compares the results with the
+    /// requests.
     pub(crate) fn finish(self, kafka: &Cluster) -> Result<Results> {
         let mut instances = self.guests.into_iter().chain([self.lasting]);
         let end = await_commits(kafka, GROUP, ORDERS)

@@ -1,4 +1,5 @@
-//! Checks that the members keep pushing their metrics (KIP-714), which `TelemetryReceiver.java` logs on each broker.
+//! Checks that the members keep pushing their metrics (KIP-714), which `TelemetryReceiver.java`
+//! logs on each broker.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -21,8 +22,8 @@ pub(crate) fn subscribe(kafka: &Cluster) -> Result<()> {
     Ok(kafka.subscribe_to_metrics(INTERVAL, arguments)?)
 }
 
-/// Requires three quarters of the pushes from each running client, and then one more. A client misses some when its
-/// broker restarts.
+/// Requires three quarters of the pushes from each running client, and then one more. A client
+/// misses some when its broker restarts.
 pub(crate) fn judge(kafka: &Cluster, clients: &[String], length: Duration) -> Result<Vec<Target>> {
     let during = count_pushes(kafka, clients)?;
     let mut after = vec![0; clients.len()];

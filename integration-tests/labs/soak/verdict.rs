@@ -7,25 +7,28 @@ use super::sample::Sample;
 /// Extracts one metric from a sample.
 type Metric = fn(&Sample) -> u64;
 
-/// A limit on a metric. The growth rules ignore the first third of the run, in which caches and pools fill.
+/// A limit on a metric. The growth rules ignore the first third of the run, in which caches and
+/// pools fill.
 enum Rule {
     /// The least-squares line through the last two thirds rises by at most this much per hour.
     Slope(f64),
     /// The maximum of the last third exceeds that of the middle third by at most this much.
     Maximum(u64),
-    /// The minimum of the last third exceeds that of the middle third by at most this much. Minima are unaffected by
-    /// work in progress. A sample without partitions does not count, because it lacks their state.
+    /// The minimum of the last third exceeds that of the middle third by at most this much. Minima
+    /// are unaffected by work in progress. A sample without partitions does not count, because it
+    /// lacks their state.
     Minimum(u64),
     /// No sample exceeds this value.
     Limit(u64),
 }
 
-/// The allowed memory growth, in KiB per hour. The allocator's retained pages fluctuate, so it cannot be zero.
+/// The allowed memory growth, in KiB per hour. The allocator's retained pages fluctuate, so it
+/// cannot be zero.
 const MEMORY: f64 = 16.0 * 1024.0;
 /// The members' `buffer.memory`, in KiB.
 const BUFFER_MEMORY: u64 = 8 * 1024;
-/// The heap allowed besides buffers, in KiB. Buffers in use and those kept for reuse together stay within
-/// `buffer.memory`.
+/// The heap allowed besides buffers, in KiB. Buffers in use and those kept for reuse together stay
+/// within `buffer.memory`.
 const BESIDE_BUFFERS: u64 = 2 * 1024;
 
 const RULES: &[(&str, Metric, Rule)] = &[
@@ -150,7 +153,8 @@ fn slope(samples: &[Sample], metric: Metric) -> f64 {
 mod tests {
     use super::*;
 
-    /// Judges half an hour of noisy samples after `change` has modified them, and returns the failed rules.
+    /// Judges half an hour of noisy samples after `change` has modified them, and returns the
+    /// failed rules.
     fn soak(change: impl Fn(usize, &mut Sample)) -> Vec<String> {
         let samples: Vec<Sample> = (0..180)
             .map(|index| {

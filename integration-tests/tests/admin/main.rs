@@ -173,7 +173,8 @@ async fn changes_wait_for_a_controller_that_restarts() -> Result<()> {
     for topic in ["deleted", "changed"] {
         kafka.create_topic(topic, 1, 1, &[])?;
     }
-    // The requests time out at the client several times, while the broker still tries to forward them.
+    // The requests time out at the client several times, while the broker still tries to forward
+    // them.
     let builder = clients.builder().set("request.timeout.ms", "1000");
     let admin = builder
         .set("default.api.timeout.ms", "120000")

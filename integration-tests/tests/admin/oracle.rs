@@ -1,4 +1,5 @@
-//! Makes each admin call with this client and with Java's, and compares the results in the format of the Java helper.
+//! Makes each admin call with this client and with Java's, and compares the results in the format
+//! of the Java helper.
 
 use std::time::Duration;
 
@@ -188,7 +189,8 @@ impl<'a> Clients<'a> {
         Ok(java)
     }
 
-    /// Waits until Java's results have satisfied `is_done` for a second, since each may come from another broker.
+    /// Waits until Java's results have satisfied `is_done` for a second, since each may come from
+    /// another broker.
     async fn settled(
         &self,
         call: &str,
@@ -331,7 +333,8 @@ impl<'a> Clients<'a> {
         assert!(error.contains(name) && error.contains(cause), "{error}");
     }
 
-    /// Each client deletes records of a topic of its own, and adds partitions to it. This needs two brokers.
+    /// Each client deletes records of a topic of its own, and adds partitions to it. This needs two
+    /// brokers.
     pub(crate) async fn partitions(&self) -> Result<()> {
         let (grow, delete) = ("createPartitions", "deleteRecords");
         let (java, ours) = ("java-log", "our-log");
@@ -397,7 +400,8 @@ impl<'a> Clients<'a> {
         self.retention(topic.name(), json!("5000")).await
     }
 
-    /// Starts a member of the group that has its protocol's name. It reads the topic `t` until the result is dropped.
+    /// Starts a member of the group that has its protocol's name. It reads the topic `t` until the
+    /// result is dropped.
     pub(crate) fn join(&self, group: &'static str, client: &'static str) -> JoinSet<Result<()>> {
         let builder = self.builder().group_id(group).client_id(client);
         let mut member = JoinSet::new();
@@ -449,7 +453,8 @@ impl<'a> Clients<'a> {
         assert_eq!(offsets["state"], "Empty");
         let mut java = self.kafka.java_admin("listGroups", "", &[])?;
         let listed = java.as_object_mut().into_iter().flat_map(Map::values_mut);
-        // Java reports no type if the broker does not, although such a broker has only classic groups.
+        // Java reports no type if the broker does not, although such a broker has only classic
+        // groups.
         listed
             .filter(|it| it[1].is_null())
             .for_each(|it| it[1] = json!("Classic"));

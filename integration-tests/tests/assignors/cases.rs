@@ -10,7 +10,8 @@ use fastrand::Rng;
 use integration_tests::kafka::{AssignCase, CaseMember};
 use record_batch::TopicPartition;
 
-/// The input of an assignor: the topics with their replicas' racks, and the members with their previous partitions.
+/// The input of an assignor: the topics with their replicas' racks, and the members with their
+/// previous partitions.
 #[derive(Clone)]
 pub(crate) struct Case {
     seed: u64,
@@ -65,9 +66,9 @@ impl Case {
         case
     }
 
-    /// Sets the previous owners. Most partitions get one owner of the current generation. Some members have missed a
-    /// rebalance, some partitions have several claimants, and some claims name a deleted topic, an unsubscribed topic
-    /// or a partition that never existed.
+    /// Sets the previous owners. Most partitions get one owner of the current generation. Some
+    /// members have missed a rebalance, some partitions have several claimants, and some claims
+    /// name a deleted topic, an unsubscribed topic or a partition that never existed.
     fn set_previous_owners(&mut self, rng: &mut Rng) {
         if rng.u8(..4) == 0 {
             return;
@@ -111,8 +112,8 @@ impl Case {
         }
     }
 
-    /// Whether a member claims a missing or unsubscribed partition, or subscribes to no existing topic. Java's sticky
-    /// assignors may fail on such a group.
+    /// Whether a member claims a missing or unsubscribed partition, or subscribes to no existing
+    /// topic. Java's sticky assignors may fail on such a group.
     pub(crate) fn is_inconsistent(&self) -> bool {
         self.members.iter().any(|member| {
             let idle = !member
@@ -142,8 +143,8 @@ impl Case {
         metadata
     }
 
-    /// Returns the members as they would join with this assignor. Under an eager assignor they report no owned
-    /// partitions.
+    /// Returns the members as they would join with this assignor. Under an eager assignor they
+    /// report no owned partitions.
     pub(crate) fn group(&self, assignor: &dyn Assignor) -> Vec<Member> {
         let cooperative = assignor.name() == "cooperative-sticky";
         let join = |joining: &Joining| {
@@ -218,7 +219,8 @@ fn members(rng: &mut Rng, topics: &BTreeMap<String, Vec<Vec<String>>>) -> Vec<Jo
             let rack =
                 (with_racks && rng.u8(..5) > 0).then(|| RACKS[rng.usize(..RACKS.len())].to_owned());
             Joining {
-                // The ids are unordered, and two of them sort differently in Java (UTF-16) than by their UTF-8 bytes.
+                // The ids are unordered, and two of them sort differently in Java (UTF-16) than by
+                // their UTF-8 bytes.
                 id: match number {
                     3 => "\u{ffee}-3".to_owned(),
                     4 => "\u{1f600}-4".to_owned(),

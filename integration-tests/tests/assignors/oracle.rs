@@ -119,7 +119,8 @@ struct Tally {
 }
 
 impl Tally {
-    /// Asserts that Java assigned most of the groups, since the comparison would otherwise prove little.
+    /// Asserts that Java assigned most of the groups, since the comparison would otherwise prove
+    /// little.
     fn check_enough(&self) {
         let compared = self.equal + self.more_even + self.more_rack_local + self.stickier;
         assert!(compared > 1_700, "too few groups compared: {self:?}");
@@ -210,7 +211,8 @@ fn cooperative_sticky_withholds_partitions_that_another_member_owns() -> Result<
     Ok(())
 }
 
-/// A cooperative assignment is complete only after the second rebalance, so the test compares the results of that one.
+/// A cooperative assignment is complete only after the second rebalance, so the test compares the
+/// results of that one.
 #[test]
 fn cooperative_sticky_is_no_worse_than_java_after_two_rebalances() -> Result<()> {
     let first = both(&CooperativeSticky)?;

@@ -9,8 +9,8 @@ use crate::assignors::cases::Case;
 /// The partitions of each member, by id.
 pub(crate) type Assigned = BTreeMap<String, Vec<TopicPartition>>;
 
-/// The score of an assignment; lower is better. Fields are compared in order, which is the sticky assignors' order of
-/// priority (KIP-881).
+/// The score of an assignment; lower is better. Fields are compared in order, which is the sticky
+/// assignors' order of priority (KIP-881).
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Cost {
     /// Java's balance score: the differences between the loads of all pairs of members.
@@ -51,7 +51,8 @@ impl Cost {
     }
 }
 
-/// Returns the previous owner of each claimed partition: the claimant with the highest generation, or `None` on a tie.
+/// Returns the previous owner of each claimed partition: the claimant with the highest generation,
+/// or `None` on a tie.
 pub(crate) fn owners(case: &Case) -> BTreeMap<&TopicPartition, Option<&str>> {
     let claimed: BTreeSet<&TopicPartition> = case
         .members
@@ -74,7 +75,8 @@ pub(crate) fn owners(case: &Case) -> BTreeMap<&TopicPartition, Option<&str>> {
         .collect()
 }
 
-/// Asserts that every partition of a subscribed topic is assigned exactly once, and to a subscriber.
+/// Asserts that every partition of a subscribed topic is assigned exactly once, and to a
+/// subscriber.
 pub(crate) fn check_complete(case: &Case, assigned: &Assigned) {
     let mut seen = BTreeSet::new();
     for member in &case.members {
@@ -111,7 +113,8 @@ pub(crate) fn is_possible(case: &Case, assigned: &Assigned) -> bool {
     })
 }
 
-/// Asserts Java's `isBalanced`: no member could take a partition from a member that has at least two more.
+/// Asserts Java's `isBalanced`: no member could take a partition from a member that has at least
+/// two more.
 pub(crate) fn check_balanced(case: &Case, assigned: &Assigned) {
     for member in &case.members {
         for other in &case.members {
@@ -133,8 +136,8 @@ fn index(partition: &TopicPartition) -> usize {
     usize::try_from(partition.partition()).expect("it was assigned")
 }
 
-/// Whether racks affect the assignment (KIP-881): some member shares a rack with a replica, and some partition lacks a
-/// replica in some rack.
+/// Whether racks affect the assignment (KIP-881): some member shares a rack with a replica, and
+/// some partition lacks a replica in some rack.
 fn racks_matter(case: &Case) -> bool {
     let subscribed = case.topics.iter().filter(|(topic, _)| {
         case.members

@@ -72,7 +72,8 @@ pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
             Two,
             transaction_coordinator::run,
         ),
-        // These two are ignored by default: one starts its own broker, and the other sends 98,000 requests.
+        // These two are ignored by default: one starts its own broker, and the other sends 98,000
+        // requests.
         subject(
             totals,
             "transaction_version_0",
@@ -136,7 +137,8 @@ pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
     ]
 }
 
-/// All versions of an API that the protocol crate knows; `api_versions` compares whether both brokers offer them.
+/// All versions of an API that the protocol crate knows; `api_versions` compares whether both
+/// brokers offer them.
 fn versions<R: Request + Message>() -> RangeInclusive<i16> {
     R::VERSIONS.min..=R::VERSIONS.max
 }

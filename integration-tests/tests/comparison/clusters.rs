@@ -14,13 +14,14 @@ pub(crate) const SLOTS: usize = 16;
 /// `connections.max.idle.ms` of [`SMALL`].
 pub(crate) const MAX_IDLE: Duration = Duration::from_secs(2);
 
-/// The racks of the two nodes. With `RACK_AWARE`, a leader directs consumers to the follower in their rack (KIP-392).
+/// The racks of the two nodes. With `RACK_AWARE`, a leader directs consumers to the follower in
+/// their rack (KIP-392).
 const RACKS: [(i32, &str); 2] = [(1, "a"), (2, "b")];
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// Settings that make Kafka's coordinators assign at once, as the test broker does, and that forbid mixing the group
-/// protocols. The offsets topic has an odd partition count: with an even one, every group might have a different
-/// coordinator than in the test broker, which has 50 partitions.
+/// Settings that make Kafka's coordinators assign at once, as the test broker does, and that forbid
+/// mixing the group protocols. The offsets topic has an odd partition count: with an even one,
+/// every group might have a different coordinator than in the test broker, which has 50 partitions.
 const GROUPS: [(&str, &str); 7] = [
     ("offsets.topic.num.partitions", "5"),
     ("group.consumer.assignment.interval.ms", "0"),
@@ -37,7 +38,8 @@ const TIMEOUT_CHECK: (&str, &str) = (
     "200",
 );
 
-/// A cluster of two nodes. It starts on first use and ends with the process; each subject uses its own topics.
+/// A cluster of two nodes. It starts on first use and ends with the process; each subject uses its
+/// own topics.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     let mut kafka = Cluster::builder().nodes(2).short_share_timeouts();
     for (node, rack) in RACKS {
@@ -59,8 +61,9 @@ pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
         .unwrap_or_else(|error| panic!("{error}"))
 });
 
-/// A single node with few session slots and a short idle timeout. An automatically created topic can only be placed on
-/// that node, so its metadata is predictable. Only one subject may open sessions on it.
+/// A single node with few session slots and a short idle timeout. An automatically created topic
+/// can only be placed on that node, so its metadata is predictable. Only one subject may open
+/// sessions on it.
 static SMALL: LazyLock<Cluster> = LazyLock::new(|| {
     Cluster::builder()
         .property("auto.create.topics.enable", "true")
@@ -103,7 +106,8 @@ static OLDER: LazyLock<Cluster> = LazyLock::new(|| {
     kafka.start().unwrap_or_else(|error| panic!("{error}"))
 });
 
-/// The clusters that a subject runs on. Subjects share Kafka's clusters, but each has its own test broker.
+/// The clusters that a subject runs on. Subjects share Kafka's clusters, but each has its own test
+/// broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Clusters {
     Two,

@@ -1,4 +1,5 @@
-//! Sends the same request to Kafka and to the test broker, and reports the differences between the responses.
+//! Sends the same request to Kafka and to the test broker, and reports the differences between the
+//! responses.
 
 mod compared;
 mod connection;

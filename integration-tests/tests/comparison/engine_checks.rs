@@ -1,4 +1,5 @@
-//! Tests the comparison engine itself, because an engine that misses differences would pass every case.
+//! Tests the comparison engine itself, because an engine that misses differences would pass every
+//! case.
 
 use std::ops::RangeInclusive;
 

@@ -1,8 +1,8 @@
 //! Compares the test broker with Apache Kafka, request by request.
 //!
-//! A subject is a set of related cases. It sends its requests to both brokers and compares every field of the
-//! responses. It fails on any difference that `known_differences.rs` does not list, and also if a listed difference no
-//! longer occurs.
+//! A subject is a set of related cases. It sends its requests to both brokers and compares every
+//! field of the responses. It fails on any difference that `known_differences.rs` does not list,
+//! and also if a listed difference no longer occurs.
 
 mod cases;
 mod clusters;
@@ -22,7 +22,8 @@ use clusters::Clusters;
 use engine::{Pair, Report, Totals};
 use known_differences::KNOWN_DIFFERENCES;
 
-/// Subjects spend most of their time in long polls, so more of them run at a time than there are cores.
+/// Subjects spend most of their time in long polls, so more of them run at a time than there are
+/// cores.
 const SUBJECTS_AT_A_TIME: usize = 6;
 
 fn main() -> ExitCode {
@@ -62,7 +63,8 @@ where
         let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
         totals.merge(pair.report().totals());
         drop(totals);
-        // A difference is reported in preference to the error that stopped the subject, because it explains more.
+        // A difference is reported in preference to the error that stopped the subject, because it
+        // explains more.
         let verdict = pair.report().verdict();
         verdict
             .and(outcome)

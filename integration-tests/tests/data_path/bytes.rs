@@ -1,5 +1,5 @@
-//! Checks that the consumer receives no more bytes than the log holds, plus the partial batches that the broker sends
-//! at a request's size limits.
+//! Checks that the consumer receives no more bytes than the log holds, plus the partial batches
+//! that the broker sends at a request's size limits.
 
 use std::fs;
 use std::thread;
@@ -12,13 +12,16 @@ use integration_tests::{Reading, read_to};
 
 use super::shared::{KAFKA, consumer};
 
-/// The value of `max.partition.fetch.bytes`. Without one, the size of a fetch depends on the broker's latency.
+/// The value of `max.partition.fetch.bytes`. Without one, the size of a fetch depends on the
+/// broker's latency.
 const PARTITION_LIMIT: u64 = 1 << 20;
 
-/// An allowance for the header of a response, and for each partition's fields other than its records.
+/// An allowance for the header of a response, and for each partition's fields other than its
+/// records.
 const FRAME: u64 = 128;
 
-/// Writes 1,000-byte records in batches of about `batch_size` bytes. Returns the batch lengths of each partition.
+/// Writes 1,000-byte records in batches of about `batch_size` bytes. Returns the batch lengths of
+/// each partition.
 fn fill(topic: &str, partitions: i32, records: u64, batch_size: u32) -> Result<Vec<Vec<u64>>> {
     let limit = [("max.message.bytes", "4000000")];
     KAFKA.create_topic(topic, partitions, 1, &limit)?;
@@ -38,8 +41,8 @@ fn fill(topic: &str, partitions: i32, records: u64, batch_size: u32) -> Result<V
         .collect()
 }
 
-/// Reads the batch lengths from a partition's only segment. Each batch starts with its base offset and the length of
-/// its remainder.
+/// Reads the batch lengths from a partition's only segment. Each batch starts with its base offset
+/// and the length of its remainder.
 fn batches(topic: &str, partition: i32) -> Result<Vec<u64>> {
     let folder = KAFKA.data(1)?.join(format!("{topic}-{partition}"));
     let log = fs::read(folder.join("00000000000000000000.log"))?;
@@ -54,8 +57,8 @@ fn batches(topic: &str, partition: i32) -> Result<Vec<u64>> {
     Ok(lengths)
 }
 
-/// Returns the bytes that a broker sends for these batches if each request starts after the last complete batch. A
-/// response is cut off at `limit`, but always includes its first batch.
+/// Returns the bytes that a broker sends for these batches if each request starts after the last
+/// complete batch. A response is cut off at `limit`, but always includes its first batch.
 fn sent(batches: &[u64], limit: u64) -> u64 {
     let mut sent = 0;
     let mut rest = batches;
@@ -83,8 +86,8 @@ fn expected_bytes_include_truncated_batches() {
     assert_eq!(sent(&[300, 40], 100), 300 + 40);
 }
 
-/// Reads a whole topic, and checks the received bytes against the bound that its batches imply. Returns the ratio of
-/// received bytes to log bytes.
+/// Reads a whole topic, and checks the received bytes against the bound that its batches imply.
+/// Returns the ratio of received bytes to log bytes.
 async fn check(
     what: &str,
     topic: &str,
@@ -129,7 +132,8 @@ async fn check(
     Ok(ratio)
 }
 
-/// Reads 105 MB in 64 KiB batches with a fast application, a slow one, and four that poll one record at a time.
+/// Reads 105 MB in 64 KiB batches with a fast application, a slow one, and four that poll one
+/// record at a time.
 #[tokio::test]
 async fn batches_of_64_kib_add_at_most_3_percent_of_traffic() -> Result<()> {
     let topic = "bytes-64-kib";
@@ -166,7 +170,8 @@ async fn only_truncated_batches_are_refetched_at_any_batch_size() -> Result<()> 
     Ok(())
 }
 
-/// A slow application repeatedly pauses half of the partitions. Their prefetched records must not be fetched again.
+/// A slow application repeatedly pauses half of the partitions. Their prefetched records must not
+/// be fetched again.
 #[tokio::test]
 async fn only_truncated_batches_are_refetched_with_several_partitions_and_pauses() -> Result<()> {
     let topic = "bytes-partitions";

@@ -12,7 +12,8 @@ use super::shared::{KAFKA, consumer};
 
 const PARTITIONS: i32 = 8;
 
-/// Returns the difference between the most and the fewest delivered records of any partition, in multiples of `unit`.
+/// Returns the difference between the most and the fewest delivered records of any partition, in
+/// multiples of `unit`.
 fn spread(delivered: &BTreeMap<i32, u64>, unit: u64) -> u64 {
     let most = delivered.values().max().copied().unwrap_or(0);
     let least = delivered.values().min().copied().unwrap_or(0);
@@ -44,9 +45,9 @@ async fn fetches_rotate_among_partitions() -> Result<()> {
     let one_batch = (std::fs::metadata(log)?.len() / BATCHES as u64 + 100).to_string();
     let ends = kafka.end_offsets(topic)?;
 
-    // Each response has room for one batch. In the first two runs no partition reaches its prefetch limit, so only the
-    // session fetches, in the broker's rotation. In the last run partitions often reach it, and the second connection
-    // fetches what the session cannot.
+    // Each response has room for one batch. In the first two runs no partition reaches its prefetch
+    // limit, so only the session fetches, in the broker's rotation. In the last run partitions
+    // often reach it, and the second connection fetches what the session cannot.
     let mebibyte = "1048576";
     for (name, partition_limit, pause) in [
         ("quick", mebibyte, Duration::ZERO),
@@ -236,7 +237,8 @@ async fn a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
     Ok(())
 }
 
-/// Polls once, and waits until the consumer has filled its prefetch buffer and stopped sending requests.
+/// Polls once, and waits until the consumer has filled its prefetch buffer and stopped sending
+/// requests.
 async fn fill_buffer(consumer: &mut Consumer) -> Result<()> {
     consumer.poll(Duration::from_secs(10)).await?;
     let mut former = consumer.metrics().await?;
@@ -253,7 +255,8 @@ async fn fill_buffer(consumer: &mut Consumer) -> Result<()> {
     anyhow::bail!("the hot partition did not reach its prefetch limit")
 }
 
-/// Waits without polling until the buffer has a record of `partition`; returns how many requests had been sent then.
+/// Waits without polling until the buffer has a record of `partition`; returns how many requests
+/// had been sent then.
 ///
 /// The number of responses would not do, because it rises before the buffer receives their records.
 async fn await_buffered(consumer: &Consumer, partition: i32) -> Result<u64> {

@@ -1,4 +1,5 @@
-//! Shows how `max.poll.records` and `max.partition.fetch.bytes` divide records among polls and fetches.
+//! Shows how `max.poll.records` and `max.partition.fetch.bytes` divide records among polls and
+//! fetches.
 
 use anyhow::Result;
 use consumer_app::TopicPartition;

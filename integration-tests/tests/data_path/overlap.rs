@@ -65,8 +65,8 @@ async fn cancelled_polls_neither_stall_nor_repeat_fetches() -> Result<()> {
     Ok(())
 }
 
-/// Reads `records` records. If `impatient`, a tick cancels each pending poll. Returns the tally and the number of
-/// cancelled polls.
+/// Reads `records` records. If `impatient`, a tick cancels each pending poll. Returns the tally and
+/// the number of cancelled polls.
 async fn read(consumer: &mut Consumer, records: u64, impatient: bool) -> Result<(Tally, u32)> {
     let mut tally = Tally::default();
     let mut ticks = 0;

@@ -18,12 +18,14 @@ fn exit_at_end_prints_every_record_under_a_default_quota() -> Result<()> {
         program.display()
     );
 
-    // A window of 4 s in place of 10 s: one response of 400 kB passes, and the next is throttled for about 4 s.
+    // A window of 4 s in place of 10 s: one response of 400 kB passes, and the next is throttled
+    // for about 4 s.
     let kafka = Cluster::builder()
         .property("quota.window.num", "5")
         .start()?;
     let servers = kafka.bootstrap_servers();
-    // A default quota applies only to clients that have an id, so this also covers the generated one.
+    // A default quota applies only to clients that have an id, so this also covers the generated
+    // one.
     let quota = format!(
         "--bootstrap-server {servers} --alter --entity-type clients --entity-default --add-config consumer_byte_rate=100000"
     );

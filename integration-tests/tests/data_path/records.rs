@@ -35,8 +35,8 @@ async fn log_append_time() -> Result<()> {
     Ok(())
 }
 
-/// Returns, for two partitions, every combination of null, empty and binary keys and values, of timestamps, and of
-/// headers with repeated names.
+/// Returns, for two partitions, every combination of null, empty and binary keys and values, of
+/// timestamps, and of headers with repeated names.
 fn odd_records() -> Vec<ExplicitRecord> {
     let bytes = [None, Some(Vec::new()), Some(vec![0, 0xff, b'x'])];
     let headers = [
@@ -90,7 +90,8 @@ async fn transactions_under_both_isolation_levels() -> Result<()> {
         }),
         ..ProduceSpec::default()
     };
-    // The producers run in sequence, and the second one's open transaction holds back the last stable offset.
+    // The producers run in sequence, and the second one's open transaction holds back the last
+    // stable offset.
     let closed = KAFKA.produce(spec("closed", 3_000, false))?;
     let open = KAFKA.produce(spec("open", 2_960 + LEFT_OPEN, true))?;
     let expected = closed.all.records + open.all.records;
@@ -104,8 +105,8 @@ async fn transactions_under_both_isolation_levels() -> Result<()> {
     assert_equal_to_java("transacted", Isolation::ReadCommitted, stable as usize).await
 }
 
-/// Waits until `records` committed records are readable. Kafka writes a transaction's markers after it acknowledges the
-/// commit.
+/// Waits until `records` committed records are readable. Kafka writes a transaction's markers after
+/// it acknowledges the commit.
 fn await_committed(topic: &str, records: u64) -> Result<()> {
     for _ in 0..100 {
         let consumed = KAFKA.java_consume(ConsumeSpec {
@@ -138,8 +139,8 @@ async fn records_of_900_kb() -> Result<()> {
     })?;
     assert_equal_to_java("large-two", Isolation::ReadUncommitted, 2).await?;
 
-    // Neither fetch limits below the record size (KIP-74) nor a small buffer may stall the consumer or make it discard
-    // a response.
+    // Neither fetch limits below the record size (KIP-74) nor a small buffer may stall the consumer
+    // or make it discard a response.
     let java = KAFKA.java_consume("large")?;
     let ends = KAFKA.end_offsets("large")?;
     for (key, value) in [

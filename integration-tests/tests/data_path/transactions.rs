@@ -74,8 +74,8 @@ async fn interleaved_transactions_match_java_under_both_isolation_levels() -> Re
     Ok(())
 }
 
-/// Waits until all transaction markers are written, which Kafka does after it acknowledges a transaction's end. Returns
-/// the end offsets.
+/// Waits until all transaction markers are written, which Kafka does after it acknowledges a
+/// transaction's end. Returns the end offsets.
 fn await_stable() -> Result<BTreeMap<i32, i64>> {
     for _ in 0..100 {
         let stable = KAFKA.list_offsets(TOPIC, Offset::LatestStable)?;

@@ -57,7 +57,8 @@ fn in_the_middle_of_a_read() -> Result<(Cluster, ReaderProcess)> {
     Ok((kafka, reader))
 }
 
-/// Waits for the length of the outage. Returns the share of a core that the consumer used after its buffer had drained.
+/// Waits for the length of the outage. Returns the share of a core that the consumer used after its
+/// buffer had drained.
 fn idle_share(reader: &ReaderProcess, outage: Duration) -> Result<f64> {
     let end = Instant::now() + outage;
     let drained = outage / 3;

@@ -1,4 +1,5 @@
-//! Reads through leader elections, reassignments and log truncation, and from a follower in the consumer's rack.
+//! Reads through leader elections, reassignments and log truncation, and from a follower in the
+//! consumer's rack.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +30,8 @@ fn end(kafka: &Cluster, spec: ProduceSpec) -> Result<i64> {
     Ok(partition.last_offset + 1)
 }
 
-/// Each move is a preferred leader election. The new leader has the whole log, so validating the position finds no
-/// truncation.
+/// Each move is a preferred leader election. The new leader has the whole log, so validating the
+/// position finds no truncation.
 #[test]
 fn repeated_leader_elections_lose_and_duplicate_nothing() -> Result<()> {
     const TOPIC: &str = "to-and-fro";
@@ -68,8 +69,9 @@ fn repeated_leader_elections_lose_and_duplicate_nothing() -> Result<()> {
     Ok(())
 }
 
-/// Each move is a reassignment, as by `kafka-reassign-partitions`. The only replica moves to the other broker, which
-/// leads as soon as it has the whole log, without a preferred leader election. The old log is deleted.
+/// Each move is a reassignment, as by `kafka-reassign-partitions`. The only replica moves to the
+/// other broker, which leads as soon as it has the whole log, without a preferred leader election.
+/// The old log is deleted.
 #[test]
 fn repeated_reassignments_lose_and_duplicate_nothing() -> Result<()> {
     const TOPIC: &str = "reassigned";
@@ -106,7 +108,8 @@ fn repeated_reassignments_lose_and_duplicate_nothing() -> Result<()> {
     Ok(())
 }
 
-/// A follower that was down becomes the leader without the records that the consumer read meanwhile (KIP-320).
+/// A follower that was down becomes the leader without the records that the consumer read meanwhile
+/// (KIP-320).
 #[test]
 fn an_unclean_election_is_logged_and_reading_resumes_at_the_divergence_offset() -> Result<()> {
     const TOPIC: &str = "unclean";
@@ -129,8 +132,8 @@ fn an_unclean_election_is_logged_and_reading_resumes_at_the_divergence_offset() 
     kafka.kill(2)?;
     kafka.start_node(3)?;
 
-    // These are fewer than the lost records, so the old position is out of range. With more, it would point at
-    // different records.
+    // These are fewer than the lost records, so the old position is out of range. With more, it
+    // would point at different records.
     let replaced = end(&kafka, spec(TOPIC, 100))?;
     ensure!(replaced == common + 100, "node 3 had {}", replaced - 100);
     reader.wait("what took their place", |seen| {
@@ -160,8 +163,8 @@ fn an_unclean_election_is_logged_and_reading_resumes_at_the_divergence_offset() 
     Ok(())
 }
 
-/// A consumer with `client.rack` reads from the follower in its rack (KIP-392), according to the brokers' byte
-/// counters.
+/// A consumer with `client.rack` reads from the follower in its rack (KIP-392), according to the
+/// brokers' byte counters.
 #[test]
 fn a_consumer_reads_from_the_follower_in_its_rack() -> Result<()> {
     const TOPIC: &str = "racks";

@@ -11,7 +11,8 @@ use super::reader_process::ReaderProcess;
 
 const TOPIC: &str = "moving";
 const PARTITIONS: i32 = 3;
-/// The longest time until a record is delivered, once it is written and the consumer knows the new leader.
+/// The longest time until a record is delivered, once it is written and the consumer knows the new
+/// leader.
 const LIMIT: Duration = Duration::from_secs(1);
 
 /// Node 1 is the controller, so it is never frozen or killed.
@@ -137,16 +138,16 @@ fn leaders_are_moved(
     Ok(())
 }
 
-/// Produces, and updates `ends` from the acknowledgements, because a thawed leader may report stale end offsets for a
-/// while.
+/// Produces, and updates `ends` from the acknowledgements, because a thawed leader may report stale
+/// end offsets for a while.
 fn produce(
     kafka: &Cluster,
     records: u64,
     partitioning: Partitioning,
     ends: &mut BTreeMap<i32, i64>,
 ) -> Result<()> {
-    // The producer bootstraps from the controller's node, which never fails, and gives up quickly on an unresponsive
-    // node.
+    // The producer bootstraps from the controller's node, which never fails, and gives up quickly
+    // on an unresponsive node.
     let servers = kafka.address(1)?.to_string();
     let properties = [
         ("bootstrap.servers", servers.as_str()),

@@ -137,7 +137,8 @@ impl ReaderProcess {
         }
     }
 
-    /// Waits until the process has read up to `ends`, and checks that it read each offset once and in order.
+    /// Waits until the process has read up to `ends`, and checks that it read each offset once and
+    /// in order.
     pub(crate) fn wait_for_ends(&mut self, ends: &BTreeMap<i32, i64>) -> Result<()> {
         self.wait(&format!("reading to {ends:?}"), |seen| {
             let at = |partition| seen.next.get(partition).copied().unwrap_or(0);

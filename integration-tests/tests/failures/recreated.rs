@@ -6,7 +6,8 @@ use anyhow::{Result, ensure};
 use consumer_app::{Consumer, OffsetReset, TopicPartition};
 use integration_tests::kafka::{Cluster, ProduceSpec};
 
-/// A new topic id means a new topic, so the consumer starts where the reset policy says, and not at its old position.
+/// A new topic id means a new topic, so the consumer starts where the reset policy says, and not at
+/// its old position.
 #[tokio::test]
 async fn a_recreated_topic_is_read_from_its_beginning() -> Result<()> {
     let kafka = Cluster::builder().start()?;

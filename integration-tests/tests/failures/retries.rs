@@ -29,7 +29,8 @@ async fn an_offset_out_of_range_causes_few_requests() -> Result<()> {
     })
     .await?;
     cost.check("out of range")?;
-    // Each response with the error is reported once, so the remaining fetches are the other partitions' long polls.
+    // Each response with the error is reported once, so the remaining fetches are the other
+    // partitions' long polls.
     let long_polls = cost.fetches.saturating_sub(cost.errors);
     ensure!(
         long_polls <= WINDOW.as_secs() / LONG_POLL + 3,
@@ -116,16 +117,16 @@ impl Cost {
     }
 }
 
-/// Waits for the first error, and then counts requests while it polls for [`WINDOW`]. Every error must be `expected`,
-/// and no record may arrive.
+/// Waits for the first error, and then counts requests while it polls for [`WINDOW`]. Every error
+/// must be `expected`, and no record may arrive.
 async fn count(
     kafka: &Cluster,
     consumer: &mut Consumer,
     expected: impl Fn(&Error) -> bool,
 ) -> Result<Cost> {
     while consumer.poll(Duration::from_secs(1)).await.is_ok() {}
-    // The broker's counters are read at both ends of the window. Reading them takes a kind of request that is not
-    // counted.
+    // The broker's counters are read at both ends of the window. Reading them takes a kind of
+    // request that is not counted.
     let (fetches, others) = requests(kafka)?;
     let before = consumer.metrics().await?.fetch_requests;
     let begin = Instant::now();

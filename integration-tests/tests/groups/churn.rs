@@ -1,5 +1,5 @@
-//! Members join and leave gracefully, several at a time, while records are produced. No record may be lost or
-//! duplicated.
+//! Members join and leave gracefully, several at a time, while records are produced. No record may
+//! be lost or duplicated.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -35,8 +35,9 @@ fn graceful_churn_loses_and_duplicates_nothing_with_cooperative_sticky() -> Resu
     churn(name, [Client::Ours; 6], &classic(COOPERATIVE))?.ensure_each_once()
 }
 
-/// Java's consumer keeps reading while it rejoins, and commits nothing if it is closed then. Its log says "Failing
-/// OffsetCommit request since the consumer is not part of an active group". Its last records are therefore redelivered.
+/// Java's consumer keeps reading while it rejoins, and commits nothing if it is closed then. Its
+/// log says "Failing OffsetCommit request since the consumer is not part of an active group". Its
+/// last records are therefore redelivered.
 #[test]
 fn graceful_churn_beside_java_loses_nothing_with_cooperative_sticky() -> Result<()> {
     let name = "churn-cooperative-mixed";

@@ -1,4 +1,5 @@
-//! Loops with manual commits: after each poll while a second member joins and leaves, and after each record.
+//! Loops with manual commits: after each poll while a second member joins and leaves, and after
+//! each record.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashSet;

@@ -1,5 +1,5 @@
-//! The coordinator moves, and then is down for 30 s. Members must keep reading their partitions, and their commits must
-//! succeed afterwards.
+//! The coordinator moves, and then is down for 30 s. Members must keep reading their partitions,
+//! and their commits must succeed afterwards.
 
 use std::time::{Duration, Instant};
 

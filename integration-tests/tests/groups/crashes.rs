@@ -1,5 +1,5 @@
-//! Members are killed, frozen beyond their session timeout, closed and added in quick succession. No record may be
-//! lost.
+//! Members are killed, frozen beyond their session timeout, closed and added in quick succession.
+//! No record may be lost.
 
 use std::sync::LazyLock;
 use std::thread;
@@ -23,7 +23,8 @@ const SESSION_MS: &str = "3000";
 /// The length of a freeze, which always exceeds the session timeout.
 const FROZEN_MS: std::ops::Range<u64> = 3_500..6_000;
 const FROZEN_AT_MOST: Duration = Duration::from_millis(FROZEN_MS.end);
-/// An occasional interval that lets the group settle, so that the next disturbed members own partitions.
+/// An occasional interval that lets the group settle, so that the next disturbed members own
+/// partitions.
 const CALM: Duration = Duration::from_secs(4);
 /// The usual interval between two changes, unless they follow each other immediately.
 const PAUSE_MS: std::ops::Range<u64> = 0..1_500;

@@ -1,4 +1,5 @@
-//! Dead letters as the Java consumer reads them. The suites `older_brokers` and `other_brokers` run this check too.
+//! Dead letters as the Java consumer reads them. The suites `older_brokers` and `other_brokers` run
+//! this check too.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -25,7 +26,8 @@ fn original(offset: usize, timestamp: i64) -> ExplicitRecord {
     }
 }
 
-/// Every record fails. The last is too large for the dead-letter topic, which must stop the processor at its offset.
+/// Every record fails. The last is too large for the dead-letter topic, which must stop the
+/// processor at its offset.
 pub(crate) async fn check(kafka: &Cluster) -> Result<()> {
     kafka.create_topic("poison", 4, 1, &[])?;
     kafka.create_topic("letters", 2, 1, &[("max.message.bytes", "5000")])?;

@@ -1,4 +1,5 @@
-//! Runs a group whose members join and leave while records are produced, and tallies the deliveries.
+//! Runs a group whose members join and leave while records are produced, and tallies the
+//! deliveries.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -52,7 +53,8 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
-    /// Checks a run with only graceful changes: no record was repeated, and no member printed a fault.
+    /// Checks a run with only graceful changes: no record was repeated, and no member printed a
+    /// fault.
     pub(crate) fn ensure_each_once(self) -> Result<()> {
         ensure!(
             self.twice == 0,
@@ -63,7 +65,8 @@ impl Outcome {
         self.ensure_each_once_to_ours()
     }
 
-    /// Like [`ensure_each_once`](Self::ensure_each_once), but allows repeats that involve a Java member.
+    /// Like [`ensure_each_once`](Self::ensure_each_once), but allows repeats that involve a Java
+    /// member.
     pub(crate) fn ensure_each_once_to_ours(mut self) -> Result<()> {
         ensure!(self.faults.is_empty(), "{:#?}", self.faults);
         let twice = self.twice_to_ours;
@@ -76,8 +79,8 @@ impl Outcome {
         Ok(())
     }
 
-    /// Checks a run with kills and freezes. Failed commits and lost partitions are allowed, but no poll or close may
-    /// have failed.
+    /// Checks a run with kills and freezes. Failed commits and lost partitions are allowed, but no
+    /// poll or close may have failed.
     pub(crate) fn ensure_none_failed(mut self) -> Result<()> {
         let failed = |fault: &&String| fault.contains(": poll: ") || fault.contains(": close: ");
         let failed: Vec<&String> = self.faults.iter().filter(failed).collect();
@@ -162,8 +165,8 @@ impl Group {
         Ok(())
     }
 
-    /// Waits until the group is stable with exactly the running members, each member has partitions, all partitions are
-    /// assigned, and `more` holds.
+    /// Waits until the group is stable with exactly the running members, each member has
+    /// partitions, all partitions are assigned, and `more` holds.
     pub(crate) fn await_settled(
         &self,
         what: &str,

@@ -1,4 +1,5 @@
-//! A consumer that cannot join its group must report the cause in time, without flooding the broker with requests.
+//! A consumer that cannot join its group must report the cause in time, without flooding the broker
+//! with requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -77,7 +78,8 @@ fn requests(kafka: &Cluster) -> Result<f64> {
     )
 }
 
-/// Polls until an error occurs, checks that further polls cause few requests, and returns the error's text.
+/// Polls until an error occurs, checks that further polls cause few requests, and returns the
+/// error's text.
 async fn first_error(kafka: &Cluster, consumer: &mut Consumer) -> Result<String> {
     let begin = Instant::now();
     let message = loop {

@@ -25,8 +25,8 @@ async fn start(kafka: &Cluster, group: &str, protocol: &str) -> Result<Consumer>
     Ok(consumer)
 }
 
-/// In each round one member leaves while the other polls every 50 ms. The test prints how long the moved partitions
-/// went unread.
+/// In each round one member leaves while the other polls every 50 ms. The test prints how long the
+/// moved partitions went unread.
 #[tokio::test]
 async fn the_remaining_member_takes_over_after_a_graceful_leave() -> Result<()> {
     let kafka = Arc::new(

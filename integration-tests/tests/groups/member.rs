@@ -41,8 +41,8 @@ pub(crate) async fn poll_until(
     Ok(())
 }
 
-/// A listener that commits on revocation. It records failed commits and lost partitions, which graceful changes must
-/// not cause.
+/// A listener that commits on revocation. It records failed commits and lost partitions, which
+/// graceful changes must not cause.
 #[derive(Clone, Default)]
 pub(crate) struct CommitOnRevoke(Arc<Mutex<Vec<String>>>);
 

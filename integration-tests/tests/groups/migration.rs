@@ -1,5 +1,5 @@
-//! A running group changes its protocol or its assignor while records are produced. No record may be lost, and our
-//! members may repeat none among themselves.
+//! A running group changes its protocol or its assignor while records are produced. No record may
+//! be lost, and our members may repeat none among themselves.
 
 use anyhow::{Result, ensure};
 use integration_tests::Client;
@@ -8,10 +8,12 @@ use integration_tests::kafka::GroupDescription;
 use super::group::{Group, Outcome};
 use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer};
 
-/// The clients alternate, so that each is at some time the first and the last member of its protocol.
+/// The clients alternate, so that each is at some time the first and the last member of its
+/// protocol.
 const MIXED: [Client; 4] = [Client::Ours, Client::Java, Client::Ours, Client::Java];
 
-/// Replaces every member with one that has the new settings. Each new member joins before the old one leaves.
+/// Replaces every member with one that has the new settings. Each new member joins before the old
+/// one leaves.
 fn replace(group: &mut Group, settings: &Settings<'_>) -> Result<()> {
     for client in MIXED {
         group.join(client, settings)?;
@@ -40,8 +42,8 @@ fn conclude(name: &str, group: Group) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// Follows KIP-848, "Online migration": the first member of the new protocol converts the group, and the last one
-/// converts it back when it leaves.
+/// Follows KIP-848, "Online migration": the first member of the new protocol converts the group,
+/// and the last one converts it back when it leaves.
 fn to_the_consumer_protocol_and_back(name: &str, strategy: &str) -> Result<Outcome> {
     let mut group = Group::start(&KAFKA, name, 12)?;
     join_all(&mut group, &classic(strategy))?;
@@ -67,15 +69,16 @@ fn a_range_group_migrates_to_the_consumer_protocol_and_back() -> Result<()> {
     to_the_consumer_protocol_and_back("migrate-range", RANGE)?.ensure_each_once()
 }
 
-/// Java's consumer commits when it begins to rejoin, and a cooperative one keeps reading meanwhile. If the rebalance
-/// revokes a partition, the records read since that commit are redelivered.
+/// Java's consumer commits when it begins to rejoin, and a cooperative one keeps reading meanwhile.
+/// If the rebalance revokes a partition, the records read since that commit are redelivered.
 #[test]
 fn a_cooperative_sticky_group_migrates_to_the_consumer_protocol_and_back() -> Result<()> {
     let name = "migrate-cooperative";
     to_the_consumer_protocol_and_back(name, COOPERATIVE)?.ensure_each_once_to_ours()
 }
 
-/// KIP-429, "Compatibility and upgrade path": one rolling restart adds the cooperative assignor, a second one removes the eager one.
+/// KIP-429, "Compatibility and upgrade path": one rolling restart adds the cooperative assignor, a
+/// second one removes the eager one.
 #[test]
 fn a_range_group_becomes_cooperative_in_two_rolling_restarts() -> Result<()> {
     let name = "rolling";

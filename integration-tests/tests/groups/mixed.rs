@@ -20,8 +20,8 @@ fn produce(kafka: &Cluster, topic: &str) -> Result<()> {
     Ok(())
 }
 
-/// Our member leaves gracefully and rejoins, and then the Java member leaves. Each time, the remaining member must
-/// continue at the other's position.
+/// Our member leaves gracefully and rejoins, and then the Java member leaves. Each time, the
+/// remaining member must continue at the other's position.
 async fn share(
     kafka: &Cluster,
     group: &str,

@@ -1,4 +1,5 @@
-//! Delayed handling by Kafka's timestamps, and adaptive concurrency against an HTTP server that responds with 429.
+//! Delayed handling by Kafka's timestamps, and adaptive concurrency against an HTTP server that
+//! responds with 429.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -40,14 +41,16 @@ impl Counts {
         self.served.fetch_add(1, Relaxed);
     }
 
-    /// The slots in use, averaged over time. Requests arrive in waves, so a mean over their starts would be about half of that.
+    /// The slots in use, averaged over time. Requests arrive in waves, so a mean over their starts
+    /// would be about half of that.
     fn mean_load(&self) -> f64 {
         let (first, last) = self.period.lock().unwrap().unwrap();
         self.busy_micros.load(Relaxed) as f64 / (last - first).as_micros() as f64
     }
 }
 
-/// Serves up to [`CAPACITY`] requests at once. It has a thread of its own, so that its slots do not wait for the client's work.
+/// Serves up to [`CAPACITY`] requests at once. It has a thread of its own, so that its slots do not
+/// wait for the client's work.
 fn serve(counts: Arc<Counts>, stop: oneshot::Receiver<()>) -> Result<SocketAddr> {
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
     listener.set_nonblocking(true)?;
@@ -116,7 +119,8 @@ async fn few_calls_are_rejected_by_a_server_with_limited_capacity() -> Result<()
         server: serve(Arc::clone(&counts), stopped)?,
         idle: Mutex::default(),
     });
-    // No call misses this target on a busy machine, so only the rejections lower the limit. A spent attempt would stop the job.
+    // No call misses this target on a busy machine, so only the rejections lower the limit. A spent
+    // attempt would stop the job.
     let job = builder(&KAFKA, topic, &[])
         .processor([topic])
         .order(Order::Unordered)

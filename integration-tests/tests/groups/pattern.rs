@@ -156,8 +156,9 @@ fn metadata_requests(kafka: &Cluster) -> Result<f64> {
     Ok(kafka.metric_sum(1, bean, "Count")?)
 }
 
-/// Each record is delivered once, including those of partitions that are added during the read. The number of Metadata
-/// requests depends on the elapsed time, and not on the number of topics or partitions.
+/// Each record is delivered once, including those of partitions that are added during the read. The
+/// number of Metadata requests depends on the elapsed time, and not on the number of topics or
+/// partitions.
 #[tokio::test]
 async fn a_pattern_over_300_topics_finds_200_new_partitions_with_few_metadata_requests()
 -> Result<()> {
@@ -197,7 +198,8 @@ async fn a_pattern_over_300_topics_finds_200_new_partitions_with_few_metadata_re
         let settings = [
             ("group.protocol", protocol),
             ("metadata.max.age.ms", "1000"),
-            // An eager rebalance revokes all partitions and resumes them at their committed offsets.
+            // An eager rebalance revokes all partitions and resumes them at their committed
+            // offsets.
             ("enable.auto.commit", "true"),
         ];
         let mut consumer = builder(&kafka, protocol, &settings).build().await?;
@@ -265,8 +267,8 @@ async fn a_pattern_over_300_topics_finds_200_new_partitions_with_few_metadata_re
             "{protocol}: {} records of {} partitions; {requests} metadata requests in {grown:?} of growing",
             delivered.records, partitions
         );
-        // The bound allows one request per second from our consumer, plus those of the two producers and of the wait
-        // for new leaders.
+        // The bound allows one request per second from our consumer, plus those of the two
+        // producers and of the wait for new leaders.
         ensure!(
             requests <= grown.as_secs_f64() + 40.0,
             "{requests} while growing"

@@ -1,4 +1,5 @@
-//! A job with routes reads transactional topics to their end, and a redrive then handles its dead letters.
+//! A job with routes reads transactional topics to their end, and a redrive then handles its dead
+//! letters.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{Sender, channel};
@@ -90,7 +91,8 @@ async fn replay(protocol: &str) -> Result<()> {
     assert_eq!(letters(&order_letters)?.len(), bad_orders);
     assert_eq!(letters(&click_letters)?.len(), records.len() - bad_orders);
 
-    // The letters that fail again return to a topic that the redrive reads, and wait for its next run.
+    // The letters that fail again return to a topic that the redrive reads, and wait for its next
+    // run.
     let runs: [fn(i64) -> bool; 2] = [|offset| offset % 2 == 0, |_| false];
     for is_bad in runs {
         assert!(!records.is_empty());
@@ -109,7 +111,8 @@ async fn replay(protocol: &str) -> Result<()> {
     Ok(())
 }
 
-/// Produces transactions of 20 records, and aborts every second. Returns the records that Java reads under `read_committed`.
+/// Produces transactions of 20 records, and aborts every second. Returns the records that Java
+/// reads under `read_committed`.
 async fn produce(topic: &str, records: u64) -> Result<Vec<Place>> {
     KAFKA.produce(ProduceSpec {
         partitioning: Partitioning::RoundRobin,

@@ -1,7 +1,8 @@
-//! The README's processor loses no record when it restarts after a change to its offsets or topics. Java takes the same steps beside it.
+//! The README's processor loses no record when it restarts after a change to its offsets or topics.
+//! Java takes the same steps beside it.
 //!
-//! Each test runs under both group protocols, and prints the records that either client lost. The processor must also
-//! stop without an error. Java runs a poll loop with automatic commits.
+//! Each test runs under both group protocols, and prints the records that either client lost. The
+//! processor must also stop without an error. Java runs a poll loop with automatic commits.
 //!
 //! | change | Java |
 //! |---|---|
@@ -21,7 +22,8 @@ use integration_tests::kafka::{Cluster, Key, ProduceSpec, Value};
 use super::service::Service;
 use super::shared::{COOPERATIVE, RANGE};
 
-/// The time that a service gets for a step that a faulty one never takes. The loss after the restart then decides the test.
+/// The time that a service gets for a step that a faulty one never takes. The loss after the
+/// restart then decides the test.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 static KAFKA: LazyLock<Cluster> = LazyLock::new(|| start(&[]));
@@ -115,7 +117,8 @@ fn commit_first(service: &mut Service, records: u64) -> Result<()> {
     service.wait_for("the first commit", Service::is_caught_up)
 }
 
-/// Runs the service to the end of its topic, and returns how many of the `records` with this label no run has handled.
+/// Runs the service to the end of its topic, and returns how many of the `records` with this label
+/// no run has handled.
 fn restart(service: &mut Service, reset: &str, label: &str, records: u64) -> Result<u64> {
     service.start(reset, Duration::ZERO)?;
     service.within(PATIENCE, |service| {

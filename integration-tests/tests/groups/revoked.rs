@@ -103,8 +103,9 @@ async fn retained_partitions_are_not_fetched_again() -> Result<()> {
     Ok(())
 }
 
-/// A second member also subscribes to a topic so large that it takes only one partition from the first. Records are
-/// produced throughout. The 499 retained partitions must continue without a gap or a duplicate.
+/// A second member also subscribes to a topic so large that it takes only one partition from the
+/// first. Records are produced throughout. The 499 retained partitions must continue without a gap
+/// or a duplicate.
 #[tokio::test]
 async fn revoking_one_of_500_partitions_does_not_disturb_the_others() -> Result<()> {
     let kafka = Arc::new(

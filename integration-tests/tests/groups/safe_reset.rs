@@ -1,5 +1,5 @@
-//! `auto.offset.reset.safe` with `latest`. Other clients skip records here: KAFKA-12478, KAFKA-20539, Sarama's issue 1739
-//! and Spring Kafka's issue 1493.
+//! `auto.offset.reset.safe` with `latest`. Other clients skip records here: KAFKA-12478,
+//! KAFKA-20539, Sarama's issue 1739 and Spring Kafka's issue 1493.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -58,7 +58,8 @@ async fn only_the_records_before_the_groups_start_are_skipped() -> Result<()> {
         poll_until(&mut second, note, |member| is_at_end_of(member, 2)).await?;
         second.commit().await?;
 
-        // No member polls while the new partitions get their records, and the third never sees the smaller topic.
+        // No member polls while the new partitions get their records, and the third never sees the
+        // smaller topic.
         kafka.create_partitions(topic, 6)?;
         for partition in 2..6 {
             kafka.produce(ProduceSpec {

@@ -1,4 +1,5 @@
-//! A service that is started, stopped and killed, with a tally of the records that it handled in all its runs.
+//! A service that is started, stopped and killed, with a tally of the records that it handled in
+//! all its runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
@@ -62,7 +63,8 @@ impl Service {
         Ok(())
     }
 
-    /// Starts a run with this `auto.offset.reset` and time per record, and waits for its assignment.
+    /// Starts a run with this `auto.offset.reset` and time per record, and waits for its
+    /// assignment.
     pub(crate) fn start(&mut self, reset: &str, delay: Duration) -> Result<()> {
         self.wait_for_empty_group()?;
         let (servers, topics) = (self.kafka.bootstrap_servers(), self.topics.join(","));

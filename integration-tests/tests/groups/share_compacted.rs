@@ -1,4 +1,5 @@
-//! A share group crosses a range that compaction has removed, unless Kafka reloads its state there. See `docs/compatibility.md`.
+//! A share group crosses a range that compaction has removed, unless Kafka reloads its state there.
+//! See `docs/compatibility.md`.
 
 use std::time::Duration;
 
@@ -104,7 +105,8 @@ async fn poll(member: &mut ShareConsumer) -> Result<Vec<i64>> {
     Ok(records.iter().map(|record| record.offset()).collect())
 }
 
-/// Accepts exactly the offsets from `first` to `last`, apart from the record that the compaction has appended.
+/// Accepts exactly the offsets from `first` to `last`, apart from the record that the compaction
+/// has appended.
 async fn read(member: &mut ShareConsumer, first: i64, last: i64) -> Result<()> {
     let mut offsets = Vec::new();
     while offsets.last() < Some(&last) {

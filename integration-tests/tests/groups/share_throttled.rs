@@ -1,4 +1,5 @@
-//! A share group under a fetch quota. Kafka discards the records of a throttled ShareFetch, and drops them at the delivery limit.
+//! A share group under a fetch quota. Kafka discards the records of a throttled ShareFetch, and
+//! drops them at the delivery limit.
 //!
 //! Each test reads 8,000 records of 1 kB from eight partitions under `consumer_byte_rate=100000`,
 //! and prints their delivery counts. On Kafka 4.4, every record is delivered by its second attempt.

@@ -7,7 +7,8 @@ use anyhow::{Context, Result};
 use fastrand::Rng;
 use integration_tests::kafka::Cluster;
 
-/// A cluster with frequent heartbeats and the default session timeouts. Each test uses its own group and topic.
+/// A cluster with frequent heartbeats and the default session timeouts. Each test uses its own
+/// group and topic.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     crate::cluster()
         .property("group.consumer.min.heartbeat.interval.ms", "300")

@@ -60,7 +60,8 @@ fn kafka() -> Result<Cluster> {
     Ok(kafka)
 }
 
-/// Returns the only member of a new group, after it has delivered one record. Its buffer is small enough to fill up.
+/// Returns the only member of a new group, after it has delivered one record. Its buffer is small
+/// enough to fill up.
 async fn busy(
     kafka: &Cluster,
     protocol: &str,

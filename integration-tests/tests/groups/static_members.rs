@@ -1,4 +1,5 @@
-//! Static members (KIP-345): a restart causes no rebalance, and a duplicate instance id causes an error.
+//! Static members (KIP-345): a restart causes no rebalance, and a duplicate instance id causes an
+//! error.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -49,7 +50,8 @@ async fn restarting_a_static_member_causes_no_rebalance() -> Result<()> {
     for protocol in PROTOCOLS {
         let group = format!("static-{protocol}");
         let mut one = start(&kafka, &group, protocol, "one").await?;
-        // The member that restarts must join only once, because kfake rebalances if any byte of its subscription differs.
+        // The member that restarts must join only once, because kfake rebalances if any byte of its
+        // subscription differs.
         poll_until(&mut one, |_, _| (), |one| one.assignment().len() == 6).await?;
         let mut two = start(&kafka, &group, protocol, "two").await?;
         divide(&mut one, &mut two).await?;

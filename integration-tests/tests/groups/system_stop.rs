@@ -1,7 +1,7 @@
 //! An actix service that exits through `System::stop()` while calls are running.
 //!
-//! No finished record may be repeated, and none may be lost. The group must be empty at each exit, so that the successor waits for no
-//! session timeout.
+//! No finished record may be repeated, and none may be lost. The group must be empty at each exit,
+//! so that the successor waits for no session timeout.
 
 use std::collections::BTreeSet;
 use std::process::Command;

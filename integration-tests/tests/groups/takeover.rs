@@ -51,7 +51,8 @@ async fn java_takes_over_at_the_first_unfinished_record_and_hands_back() -> Resu
     Ok(())
 }
 
-/// Runs a processor that never finishes the `stuck` offsets, until `count` others have succeeded. Returns the delivered offsets.
+/// Runs a processor that never finishes the `stuck` offsets, until `count` others have succeeded.
+/// Returns the delivered offsets.
 async fn process(
     name: &str,
     settings: &[(&str, &str)],

@@ -134,7 +134,8 @@ async fn the_plugin_receives_our_metrics_in_the_form_of_the_java_client() -> Res
     })
     .await?;
 
-    // A second subscription changes the subscription id, and selects this consumer by its instance id.
+    // A second subscription changes the subscription id, and selects this consumer by its instance
+    // id.
     let id = consumer
         .client_instance_id()
         .context("no instance id")?

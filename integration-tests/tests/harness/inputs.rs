@@ -1,5 +1,6 @@
-//! The Java producer writes the records that a test specifies. The other suites compare our consumer with Java's, so they
-//! would also pass on records that had lost their codec, their size or their null fields.
+//! The Java producer writes the records that a test specifies. The other suites compare our
+//! consumer with Java's, so they would also pass on records that had lost their codec, their size
+//! or their null fields.
 
 use integration_tests::Tally;
 use integration_tests::kafka::{

@@ -1,4 +1,5 @@
-//! GSSAPI against an MIT KDC and Apache Kafka. The scenarios share the KDC and stop it, so they run in sequence.
+//! GSSAPI against an MIT KDC and Apache Kafka. The scenarios share the KDC and stop it, so they run
+//! in sequence.
 
 mod kdc;
 
@@ -19,7 +20,8 @@ const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
 const LIMIT: Duration = Duration::from_secs(90);
 const RECORDS: u64 = 100;
 
-/// The Kerberos library is configured through the environment, so the program runs itself again in a temporary directory.
+/// The Kerberos library is configured through the environment, so the program runs itself again in
+/// a temporary directory.
 fn main() -> Result<()> {
     if env::args().any(|argument| argument == "--in-realm") {
         return scenarios();

@@ -1,4 +1,5 @@
-//! Ten minutes of consumption with 60 s tokens, a certificate rotation and an outage of the identity provider.
+//! Ten minutes of consumption with 60 s tokens, a certificate rotation and an outage of the
+//! identity provider.
 
 use std::fs;
 use std::path::Path;

@@ -67,7 +67,8 @@ async fn a_deleted_topic_is_recreated_on_kafka_3_9_with_zookeeper() -> Result<()
     Clients::new(&kafka)?.recreation().await
 }
 
-/// Each broker in turn freezes and dies during the calls, so the controller and the coordinator do so at least once.
+/// Each broker in turn freezes and dies during the calls, so the controller and the coordinator do
+/// so at least once.
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_follow_the_controller_and_the_coordinator_on_kafka_2_8() -> Result<()> {
     let kafka = Cluster::builder().nodes(2).older(OlderRelease::V2_8);

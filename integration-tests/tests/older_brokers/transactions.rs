@@ -1,5 +1,6 @@
-//! Transactions whose Produce requests are late or lost. Before Kafka 3.6, a leader accepts such a request after the
-//! end of its transaction. Java's `read_committed` consumer shows what has committed.
+//! Transactions whose Produce requests are late or lost. Before Kafka 3.6, a leader accepts such a
+//! request after the end of its transaction. Java's `read_committed` consumer shows what has
+//! committed.
 #![expect(
     clippy::disallowed_methods,
     reason = "faults last by the wall clock, and each producer has its own thread"
@@ -129,7 +130,8 @@ impl Relayed {
         sleep(ARRIVAL);
     }
 
-    /// Requires that no transaction hangs in the topic, and that it has only `kept` committed records.
+    /// Requires that no transaction hangs in the topic, and that it has only `kept` committed
+    /// records.
     fn check(&self, topic: &str, kept: usize) -> Result<()> {
         wait_until(&format!("{topic} has no open transaction"), || {
             let stable = self.kafka.list_offsets(topic, Offset::LatestStable)?[&0];
@@ -235,7 +237,8 @@ async fn aborted_records_stay_aborted(builder: Builder) -> Result<()> {
     relayed.replace_during_a_transaction().await
 }
 
-/// These brokers report a timed-out transaction like a takeover of its id, so the frozen member must not stop as fenced.
+/// These brokers report a timed-out transaction like a takeover of its id, so the frozen member
+/// must not stop as fenced.
 fn pipeline_is_exactly_once(release: OlderRelease) -> Result<()> {
     let relayed = Relayed::start(Cluster::builder().older(release))?;
     let folder = tempfile::tempdir()?;
@@ -247,7 +250,8 @@ fn pipeline_is_exactly_once(release: OlderRelease) -> Result<()> {
         folder: folder.path(),
     };
     let outcome = pipeline.run(|members| {
-        // The open transaction can only be that of the first member, whose partitions the second then takes over.
+        // The open transaction can only be that of the first member, whose partitions the second
+        // then takes over.
         members.start(1)?;
         members.await_commit(&[1])?;
         members.freeze_in_transaction(1)?;

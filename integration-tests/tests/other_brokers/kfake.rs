@@ -1,6 +1,7 @@
 //! Seeks, fetch sessions, leader moves, processors and exactly-once pipelines on kfake.
 //!
-//! A test named `limit_` shows a fault of kfake with the Java client as the control. It fails once kfake is corrected.
+//! A test named `limit_` shows a fault of kfake with the Java client as the control. It fails once
+//! kfake is corrected.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -40,7 +41,8 @@ async fn next_offset(consumer: &mut Consumer) -> Result<i64> {
     Ok(records.iter().next().context("no record")?.offset())
 }
 
-/// kfake omits the remaining partitions from a response that has reached its byte limit, even in a session's first response.
+/// kfake omits the remaining partitions from a response that has reached its byte limit, even in a
+/// session's first response.
 #[tokio::test]
 async fn backlogs_beyond_the_first_responses_limit_are_read() -> Result<()> {
     let kafka = cluster().start()?;
@@ -87,7 +89,8 @@ async fn seeks_land_inside_batches_and_at_both_ends() -> Result<()> {
     Ok(consumer.close(LIMIT).await?)
 }
 
-/// Produces to each partition of `t`, and requires exactly those records, in order. `next` holds the positions.
+/// Produces to each partition of `t`, and requires exactly those records, in order. `next` holds
+/// the positions.
 async fn round(
     kafka: &Cluster,
     consumer: &mut Consumer,
@@ -145,7 +148,8 @@ async fn one_fetch_session_per_broker_lasts_through_pauses() -> Result<()> {
     Ok(consumer.close(LIMIT).await?)
 }
 
-/// Starts a member of the group `t` with a new topic `t` of one partition, whose leader is broker 0.
+/// Starts a member of the group `t` with a new topic `t` of one partition, whose leader is
+/// broker 0.
 fn member(kafka: &Cluster, client: Client, folder: &Path) -> Result<Member> {
     kafka.create_topic("t", 1, 3, &[])?;
     kafka.move_leader("t", 0, 0)?;
@@ -180,7 +184,8 @@ fn leader_moves_lose_and_repeat_nothing() -> Result<()> {
     Ok(())
 }
 
-/// Until a new leader has a record, kfake's OffsetForLeaderEpoch does not know the previous epoch. Kafka returns the log end.
+/// Until a new leader has a record, kfake's OffsetForLeaderEpoch does not know the previous epoch.
+/// Kafka returns the log end.
 #[test]
 fn limit_a_leader_move_without_new_records_resets_java_and_us() -> Result<()> {
     for client in [Client::Java, Client::Ours] {
@@ -194,7 +199,8 @@ fn limit_a_leader_move_without_new_records_resets_java_and_us() -> Result<()> {
     Ok(())
 }
 
-/// kfake omits the aborted transactions of the partition at which a response reaches the request's size limit.
+/// kfake omits the aborted transactions of the partition at which a response reaches the request's
+/// size limit.
 #[tokio::test]
 async fn limit_a_full_response_shows_aborted_records_to_java_and_us() -> Result<()> {
     let kafka = cluster().start()?;
@@ -242,7 +248,8 @@ fn with_short_timeouts() -> Builder {
         .property("group.consumer.heartbeat.interval.ms", "700")
 }
 
-/// Members are killed only in a stable group, because kfake never expires one that dies while its JoinGroup is pending.
+/// Members are killed only in a stable group, because kfake never expires one that dies while its
+/// JoinGroup is pending.
 #[test]
 fn processors_lose_nothing_through_kills_and_graceful_leaves() -> Result<()> {
     static KFAKE: LazyLock<Cluster> = LazyLock::new(|| {
@@ -277,7 +284,8 @@ fn pipeline_is_exactly_once_under_the_consumer_protocol() -> Result<()> {
     pipeline_is_exactly_once("consumer")
 }
 
-/// One member freezes in a transaction beyond its timeouts, and then members are killed while the leaders of outputs move.
+/// One member freezes in a transaction beyond its timeouts, and then members are killed while the
+/// leaders of outputs move.
 fn pipeline_is_exactly_once(protocol: &str) -> Result<()> {
     let kafka = with_short_timeouts().start()?;
     let folder = tempfile::tempdir()?;
@@ -322,7 +330,8 @@ async fn telemetry_registers_and_ends_with_a_terminating_push() -> Result<()> {
     }
     consumer.close(LIMIT).await?;
     let log = kafka.kfake_log().context("no log")?;
-    // The payload is logged in Base64, and a `MetricsData` that is not empty begins with the byte 0x0a.
+    // The payload is logged in Base64, and a `MetricsData` that is not empty begins with the byte
+    // 0x0a.
     let is_last_push =
         |line: &str| line.contains(r#""Terminating":true"#) && line.contains(r#""Metrics":"C"#);
     while !fs::read_to_string(log)?.lines().any(is_last_push) {

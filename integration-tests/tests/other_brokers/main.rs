@@ -1,6 +1,8 @@
-//! Runs the consumer against two brokers that share no code with Apache Kafka: franz-go's kfake and librdkafka's mock cluster.
+//! Runs the consumer against two brokers that share no code with Apache Kafka: franz-go's kfake and
+//! librdkafka's mock cluster.
 //!
-//! The modules `data_path` and `groups` are tests of the suites of those names, unchanged, on kfake.
+//! The modules `data_path` and `groups` are tests of the suites of those names, unchanged, on
+//! kfake.
 
 #![expect(
     clippy::disallowed_methods,

@@ -210,7 +210,8 @@ async fn a_share_group_redelivers_only_released_records() -> Result<()> {
         .build_share()
         .await?;
     consumer.subscribe(["t"]).await?;
-    // The group starts at the log end of its first fetch, so records are produced until one has been redelivered.
+    // The group starts at the log end of its first fetch, so records are produced until one has
+    // been redelivered.
     let (mut counts, deadline) = (BTreeMap::<_, Vec<u16>>::new(), Instant::now() + LIMIT);
     let is_released = |offset: i64| offset % 3 == 0;
     loop {
@@ -247,7 +248,8 @@ async fn a_share_group_redelivers_only_released_records() -> Result<()> {
     Ok(consumer.close(LIMIT).await?)
 }
 
-/// The mock acknowledges TxnOffsetCommit without storing the offsets, so it cannot show that a pipeline is exactly-once.
+/// The mock acknowledges TxnOffsetCommit without storing the offsets, so it cannot show that a
+/// pipeline is exactly-once.
 #[tokio::test]
 async fn a_pipeline_writes_its_outputs_but_the_mock_drops_its_offsets() -> Result<()> {
     let mock = MockCluster::start(CURRENT)?;

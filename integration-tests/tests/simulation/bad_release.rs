@@ -1,8 +1,10 @@
-//! With `give_up_when_full`, a processor outlasts a release that fails for a fifth of the keys, at the sizes of a deployment.
+//! With `give_up_when_full`, a processor outlasts a release that fails for a fifth of the keys, at
+//! the sizes of a deployment.
 //!
 //! - In each minute, at least 90 % of the good records that were written have their effect.
 //! - No good record becomes a dead letter.
-//! - The bad release restarts once, and is then rolled back. In the end each record has exactly one effect or one letter.
+//! - The bad release restarts once, and is then rolled back. In the end each record has exactly one
+//!   effect or one letter.
 //!
 //! A run takes two simulated hours, or `MINUTES`.
 
@@ -192,7 +194,8 @@ impl Incident {
         }
     }
 
-    /// Counts the new outputs and letters. It deletes those and the committed inputs, which would take 25 GB.
+    /// Counts the new outputs and letters. It deletes those and the committed inputs, which would
+    /// take 25 GB.
     fn collect(&self) {
         let mut ledger = self.ledger.lock().unwrap();
         self.take("out", |id| ledger.add_effect(id));

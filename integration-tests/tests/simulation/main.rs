@@ -1,5 +1,5 @@
-//! Runs the real actors and the test broker with faults. Most runs use one thread and simulated time, so that their
-//! scenario or seed determines them. See the README of this crate.
+//! Runs the real actors and the test broker with faults. Most runs use one thread and simulated
+//! time, so that their scenario or seed determines them. See the README of this crate.
 
 mod bad_release;
 mod matrix;

@@ -1,4 +1,5 @@
-//! Every way of consuming keeps the same eight promises, which `docs/limits.md` states. This test checks them in combinations.
+//! Every way of consuming keeps the same eight promises, which `docs/limits.md` states. This test
+//! checks them in combinations.
 //!
 //! | file | job |
 //! |---|---|
@@ -52,7 +53,8 @@ use self::promises::{Breach, Finding};
 use crate::seeds;
 
 sweep!(every_pair_of_values_keeps_the_promises);
-/// With `SCENARIO=line`, runs only that scenario and prints its events, or its twin's with `TWIN=1`.
+/// With `SCENARIO=line`, runs only that scenario and prints its events, or its twin's with
+/// `TWIN=1`.
 fn every_pair_of_values_keeps_the_promises(sweep: &Sweep) {
     match std::env::var("SCENARIO") {
         Ok(line) => {
@@ -194,8 +196,9 @@ fn shrink(mut scenario: Scenario, mut finding: Finding) -> (Scenario, Finding) {
     (scenario, finding)
 }
 
-/// Prints the simplest scenario of each unexpected finding, and how often each exception has occurred.
-/// `WITHIN=line` selects the scenarios that have those values, and `NO_SHRINK=1` saves the search for simpler ones.
+/// Prints the simplest scenario of each unexpected finding, and how often each exception has
+/// occurred. `WITHIN=line` selects the scenarios that have those values, and `NO_SHRINK=1` saves
+/// the search for simpler ones.
 fn check_all(scenarios: &[Scenario]) {
     let within: Option<Scenario> = (std::env::var("WITHIN").ok()).map(|line| {
         line.parse()
@@ -213,7 +216,8 @@ fn check_all(scenarios: &[Scenario]) {
                 *tolerated.lock().unwrap().entry(id).or_default() += 1;
                 continue;
             }
-            // Only the listed scenario itself is tolerated, with its seed, and not when it runs alone.
+            // Only the listed scenario itself is tolerated, with its seed, and not when it runs
+            // alone.
             let is_known = known_failures().any(|line| line == scenario.to_string());
             if is_known && is_minor(&finding) && scenarios.len() > 1 {
                 *tolerated

@@ -55,7 +55,8 @@ pub(crate) const WORKER_THREAD: &str = "kafka-application";
 
 static BACKGROUND_PANICS: AtomicU64 = AtomicU64::new(0);
 
-/// The panics on the threads of clients and runtimes so far, which no caller of [`catching_panics`] sees.
+/// The panics on the threads of clients and runtimes so far, which no caller of [`catching_panics`]
+/// sees.
 pub(crate) fn panics_in_background() -> u64 {
     BACKGROUND_PANICS.load(Ordering::Relaxed)
 }
@@ -75,7 +76,8 @@ fn count_panics() {
     });
 }
 
-/// Returns the result of `work` unless it panics, and a description of any panic on this thread, even one that was caught.
+/// Returns the result of `work` unless it panics, and a description of any panic on this thread,
+/// even one that was caught.
 pub(crate) fn catching_panics<T>(work: impl FnOnce() -> T) -> (Option<T>, Option<String>) {
     count_panics();
     PANICS.set(0);

@@ -1,4 +1,5 @@
-//! Notices a run that never yields. It would stop the paused clock, so no timeout within the run could end it.
+//! Notices a run that never yields. It would stop the paused clock, so no timeout within the run
+//! could end it.
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -7,7 +8,8 @@ use std::thread;
 use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-/// A deadlock uses no CPU time, and some systems do not report that time. No busy machine delays a run for this long.
+/// A deadlock uses no CPU time, and some systems do not report that time. No busy machine delays a
+/// run for this long.
 const WALL_LIMIT: Duration = Duration::from_secs(1_200);
 
 /// The work has not ended, and its thread was left behind.

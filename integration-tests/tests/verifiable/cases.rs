@@ -1,4 +1,5 @@
-//! The matrix of tests: each scenario with its variants, and the broken clients that it must detect.
+//! The matrix of tests: each scenario with its variants, and the broken clients that it must
+//! detect.
 
 use std::convert::identity;
 use std::fmt::Debug;
@@ -17,7 +18,8 @@ use crate::run::Run;
 use crate::run::Shutdown::{Clean, Hard};
 use crate::share_scenarios::*;
 
-/// A `--fault` of our program, the variant that it runs in, and a part of the error that the scenario must return.
+/// A `--fault` of our program, the variant that it runs in, and a part of the error that the
+/// scenario must return.
 type Broken<V> = (&'static str, V, &'static str);
 
 struct Matrix {
@@ -26,8 +28,8 @@ struct Matrix {
     brokers: i32,
 }
 
-/// Adds a scenario under the name of its function. One that stops brokers ends with `outage`, a function that returns
-/// the part of a variant that decides how they stop.
+/// Adds a scenario under the name of its function. One that stops brokers ends with `outage`, a
+/// function that returns the part of a variant that decides how they stop.
 macro_rules! add {
     ($matrix:ident, $scenario:ident, $variants:expr, $broken:expr $(,)?) => {
         $matrix.add(stringify!($scenario), $scenario, $variants, $broken, |_| {
@@ -131,7 +133,8 @@ fn add_consumer_scenarios(matrix: &mut Matrix) {
             )
         }),
     );
-    // Java's KIP-848 member may automatically commit records that its poll has yet to return, so a kill can lose them.
+    // Java's KIP-848 member may automatically commit records that its poll has yet to return, so a
+    // kill can lose them.
     let failures = triples(protocols, [Manual, Automatic], shutdowns);
     add!(
         matrix,

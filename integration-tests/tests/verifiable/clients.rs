@@ -79,8 +79,8 @@ fn java(tool: Tool, archive_option: &str) -> Result<Command> {
     Ok(java)
 }
 
-/// The file with the classes of the Java tools in the JVM's own format, which makes their hundreds of starts cheaper. A
-/// JVM ignores an archive that is missing or stale.
+/// The file with the classes of the Java tools in the JVM's own format, which makes their hundreds
+/// of starts cheaper. A JVM ignores an archive that is missing or stale.
 fn archive() -> Result<PathBuf> {
     Ok(Jars::fetch()?.folder().with_extension("jsa"))
 }

@@ -17,7 +17,8 @@ const SHARE_STATE: &str = "__share_group_state";
 /// The clusters of two and of three brokers, each started on first use.
 static CLUSTERS: [RwLock<Option<Brokers>>; 2] = [RwLock::new(None), RwLock::new(None)];
 
-/// A cluster whose controller is a separate node that never fails, as in Kafka's `isolated_kraft` mode.
+/// A cluster whose controller is a separate node that never fails, as in Kafka's `isolated_kraft`
+/// mode.
 pub(crate) struct Brokers {
     pub(crate) kafka: Arc<Cluster>,
     count: i32,
@@ -118,8 +119,8 @@ impl Brokers {
         Ok([leader].into_iter().chain(others).collect())
     }
 
-    /// Waits until every partition of `topic` and of the internal topics has a leader, and has exactly the running
-    /// brokers in sync.
+    /// Waits until every partition of `topic` and of the internal topics has a leader, and has
+    /// exactly the running brokers in sync.
     pub(crate) fn await_in_sync(&self, topic: &str) -> Result<()> {
         let mut running = Vec::new();
         for node in self.nodes() {

@@ -1,5 +1,6 @@
-//! Schedules the tests. Those that stop brokers in the same way form a cohort: they run at the same time, each with its
-//! own topic and group, and share each outage. Any other test is a cohort of one.
+//! Schedules the tests. Those that stop brokers in the same way form a cohort: they run at the same
+//! time, each with its own topic and group, and share each outage. Any other test is a cohort of
+//! one.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -25,7 +26,8 @@ pub(crate) struct Case {
     pub(crate) test: Test,
 }
 
-/// Turns the cases that `arguments` select into trials. A cohort's first trial runs all of its cases.
+/// Turns the cases that `arguments` select into trials. A cohort's first trial runs all of its
+/// cases.
 pub(crate) fn trials(cases: Vec<Case>, arguments: &Arguments) -> Vec<Trial> {
     let mut cohorts = BTreeMap::<_, Vec<Case>>::new();
     for (index, case) in cases.into_iter().enumerate() {

@@ -1,7 +1,8 @@
-//! The assignments, positions and commits that the events of consumers imply, and the rules that every event must keep.
+//! The assignments, positions and commits that the events of consumers imply, and the rules that
+//! every event must keep.
 //!
-//! A consumer must read only its own partitions, without a gap or a repeat and never before the committed offset, and
-//! must not commit past its position.
+//! A consumer must read only its own partitions, without a gap or a repeat and never before the
+//! committed offset, and must not commit past its position.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +20,8 @@ pub(crate) enum Protocol {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberLedger {
-    /// Whether it has received an assignment, and no classic rebalance has revoked partitions since.
+    /// Whether it has received an assignment, and no classic rebalance has revoked partitions
+    /// since.
     pub(crate) is_joined: bool,
     /// The number of `partitions_assigned` events of all its processes.
     pub(crate) assignments: u32,
@@ -82,7 +84,8 @@ impl ConsumerLedger {
         owned.into_iter().eq(0..partitions)
     }
 
-    /// Checks that some member has received each offset from 0 on. This finds a gap between two owners of a partition.
+    /// Checks that some member has received each offset from 0 on. This finds a gap between two
+    /// owners of a partition.
     pub(crate) fn ensure_no_gap(&self) -> Result<()> {
         for (partition, polls) in &self.polls {
             let mut position = 0;
@@ -179,7 +182,8 @@ impl Ledger for ConsumerLedger {
             }
             ConsumerEvent::PartitionsRevoked { partitions } => {
                 member.revocations += 1;
-                // A KIP-848 member continues with its other partitions, and may receive no further assignment.
+                // A KIP-848 member continues with its other partitions, and may receive no further
+                // assignment.
                 member.is_joined &= self.protocol == Protocol::Consumer;
                 for revoked in partitions {
                     self.revoke(index, revoked.partition)?;

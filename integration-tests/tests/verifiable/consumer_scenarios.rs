@@ -1,7 +1,8 @@
-//! The nine scenarios of `consumer_test.py`, under their original names. Each runs on two brokers, and the
-//! [ledger](crate::consumer_ledger) checks every event.
+//! The nine scenarios of `consumer_test.py`, under their original names. Each runs on two brokers,
+//! and the [ledger](crate::consumer_ledger) checks every event.
 //!
-//! The scenarios have three members and run under both group protocols, except the one for eager assignors.
+//! The scenarios have three members and run under both group protocols, except the one for eager
+//! assignors.
 //!
 //! | scenario | variants | must also hold | broken client |
 //! |---|---|---|---|
@@ -58,7 +59,8 @@ pub(crate) fn consumer_bounce(
     group.ensure_delivery(shutdown)
 }
 
-/// Under an eager assignor, restarts of the other members revoke the first member's partition only if they are dynamic.
+/// Under an eager assignor, restarts of the other members revoke the first member's partition only
+/// if they are dynamic.
 pub(crate) fn static_consumer_bounce_with_eager_assignment(
     run: &Run,
     (membership, bounce): (Membership, Bounce),
@@ -95,7 +97,8 @@ pub(crate) fn static_consumer_bounce_with_eager_assignment(
     group.ensure_delivery(Shutdown::Clean)
 }
 
-/// Static members that have restarted, and so have new member ids, survive a move of the coordinator.
+/// Static members that have restarted, and so have new member ids, survive a move of the
+/// coordinator.
 pub(crate) fn static_consumer_persisted_after_rejoin(
     run: &Run,
     (protocol, bounce): (Protocol, Bounce),
@@ -123,7 +126,8 @@ pub(crate) enum Stage {
     All,
 }
 
-/// Of two members with the same instance id, one survives: the newer under the classic protocol, and else the older.
+/// Of two members with the same instance id, one survives: the newer under the classic protocol,
+/// and else the older.
 pub(crate) fn fencing_static_consumer(
     run: &Run,
     (protocol, stage, conflicts): (Protocol, Stage, usize),
@@ -248,7 +252,8 @@ pub(crate) fn broker_failure(
     group.ensure_committed(commits)
 }
 
-/// The group consumes each record once while its members start one by one, and then stop one by one.
+/// The group consumes each record once while its members start one by one, and then stop one by
+/// one.
 pub(crate) fn group_consumption(run: &Run, protocol: Protocol) -> Result<()> {
     run.create_topic(1)?;
     let _producer = run.start_producer();

@@ -54,8 +54,8 @@ impl Setup {
         self.members(run, "member", MEMBERS)
     }
 
-    /// Prepares `count` members. Their client ids and instance ids sort by index, so the classic range assignor prefers
-    /// the first member.
+    /// Prepares `count` members. Their client ids and instance ids sort by index, so the classic
+    /// range assignor prefers the first member.
     pub(crate) fn members(self, run: &Run, prefix: &str, count: usize) -> Result<Consumers> {
         let class = format!("org.apache.kafka.clients.consumer.{}", self.assignor);
         let mut options = vec!["--reset-policy", "earliest"];
@@ -116,7 +116,8 @@ impl Consumers {
         })
     }
 
-    /// Waits until the group has consumed `count` records that are produced from now on, which a backlog cannot satisfy.
+    /// Waits until the group has consumed `count` records that are produced from now on, which a
+    /// backlog cannot satisfy.
     pub(crate) fn await_new_records(&mut self, producer: &Production, count: u64) -> Result<()> {
         let target = i64::try_from(producer.records() + ROUND + count)?;
         self.wait(format_args!("the position {target}"), |group| {
@@ -124,7 +125,8 @@ impl Consumers {
         })
     }
 
-    /// Starts the member that follows the running ones, and waits until all have printed the result of its rebalance.
+    /// Starts the member that follows the running ones, and waits until all have printed the result
+    /// of its rebalance.
     pub(crate) fn grow(&mut self, run: &Run, index: usize, partitions: i32) -> Result<()> {
         let before = self.ledger.members.clone();
         self.start(index)?;
@@ -134,7 +136,8 @@ impl Consumers {
             Ok(group
                 .is_some_and(|group| group.state == "Stable" && group.members.len() == index + 1))
         })?;
-        // A KIP-848 member calls its listener before the group is stable, and a classic one in every generation.
+        // A KIP-848 member calls its listener before the group is stable, and a classic one in
+        // every generation.
         let is_classic = self.ledger.protocol == Protocol::Classic;
         self.wait("a valid assignment", |group| {
             let ledger = &group.ledger;
@@ -157,7 +160,8 @@ impl Consumers {
         (0..MEMBERS).try_for_each(|index| self.grow(run, index, 1))
     }
 
-    /// Restarts the members from `first` on. After each step, all must join and the group must consume.
+    /// Restarts the members from `first` on. After each step, all must join and the group must
+    /// consume.
     pub(crate) fn bounce(
         &mut self,
         first: usize,

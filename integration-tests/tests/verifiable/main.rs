@@ -1,21 +1,24 @@
-//! A port of the consumer and share consumer scenarios of Apache Kafka's system tests (`consumer_test.py` and
-//! `share_consumer_test.py`).
+//! A port of the consumer and share consumer scenarios of Apache Kafka's system tests
+//! (`consumer_test.py` and `share_consumer_test.py`).
 //!
-//! A test's name begins with its client: `ours::`, `java::` for the control, or `broken::` for ours with a deliberate bug.
-//! The `protocol::` tests compare our program with the Java tools, and the `gaps::` tests check the ledger itself.
+//! A test's name begins with its client: `ours::`, `java::` for the control, or `broken::` for ours
+//! with a deliberate bug. The `protocol::` tests compare our program with the Java tools, and the
+//! `gaps::` tests check the ledger itself.
 //!
 //! The port differs from the original in these ways:
 //!
-//! - It is smaller. Members and brokers restart twice unless `BOUNCES=5` is set, and the two share scenarios without
-//!   failures read about 5,000 records instead of 100,000 and 1,000,000. Heartbeats are more frequent, and sessions
-//!   last 10 s where a member must expire and four minutes elsewhere.
+//! - It is smaller. Members and brokers restart twice unless `BOUNCES=5` is set, and the two share
+//!   scenarios without failures read about 5,000 records instead of 100,000 and 1,000,000.
+//!   Heartbeats are more frequent, and sessions last 10 s where a member must expire and four
+//!   minutes elsewhere.
 //! - Every wait may last five minutes, so the original's time limits are not checked.
-//! - The controller is always a separate node. Scenarios that stop brokers in the same way run at the same time, and a
-//!   broker restarts only when the others are in sync.
-//! - The failing broker is always the group coordinator, and a partition must not have two owners even briefly during
-//!   `valid_assignment`.
-//! - It adds killed consumers, which the original's code has but its matrix omits, except with automatic commits under
-//!   KIP-848. It also runs `share_broker_failure`, which Kafka has marked as ignored in some versions.
+//! - The controller is always a separate node. Scenarios that stop brokers in the same way run at
+//!   the same time, and a broker restarts only when the others are in sync.
+//! - The failing broker is always the group coordinator, and a partition must not have two owners
+//!   even briefly during `valid_assignment`.
+//! - It adds killed consumers, which the original's code has but its matrix omits, except with
+//!   automatic commits under KIP-848. It also runs `share_broker_failure`, which Kafka has marked
+//!   as ignored in some versions.
 
 #![expect(
     clippy::disallowed_methods,

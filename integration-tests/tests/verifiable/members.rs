@@ -1,4 +1,5 @@
-//! Starts and stops the processes of a group's members, and passes their events to a ledger in causal order.
+//! Starts and stops the processes of a group's members, and passes their events to a ledger in
+//! causal order.
 
 use std::fmt::Display;
 use std::fs;
@@ -149,7 +150,8 @@ impl<L: Ledger> Members<L> {
         (0..self.members.len()).try_for_each(|index| self.stop(index, Shutdown::Clean))
     }
 
-    /// Applies events until `is_done` holds. An invalid event or an unexpected exit ends the wait with an error.
+    /// Applies events until `is_done` holds. An invalid event or an unexpected exit ends the wait
+    /// with an error.
     pub(crate) fn wait(
         &mut self,
         what: impl Display,
@@ -180,8 +182,9 @@ impl<L: Ledger> Members<L> {
         Ok(())
     }
 
-    /// Returns the new events with their timestamps and members, oldest first. It reads until a pass over all files finds
-    /// nothing, so that no event is returned without an earlier one of another member.
+    /// Returns the new events with their timestamps and members, oldest first. It reads until a
+    /// pass over all files finds nothing, so that no event is returned without an earlier one of
+    /// another member.
     fn read(&mut self) -> Result<Vec<(u64, usize, Value)>> {
         let mut events = Vec::new();
         loop {

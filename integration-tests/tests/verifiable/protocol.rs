@@ -100,7 +100,8 @@ pub(crate) const COMPARISONS: [Comparison; 9] = [
     ),
 ];
 
-/// Both programs read one batch of five records, and print the same events apart from their timestamps.
+/// Both programs read one batch of five records, and print the same events apart from their
+/// timestamps.
 pub(crate) fn events(run: &Run, comparison: Comparison) -> Result<()> {
     run.create_topic(1)?;
     let record = |key: Option<&[u8]>, value: Option<&[u8]>| ExplicitRecord {
@@ -171,7 +172,8 @@ fn events_of(run: &Run, client: Client, comparison: Comparison) -> Result<Vec<Va
         }
         let is_last = event["name"] == "shutdown_complete";
         events.push(event.into());
-        // Java's shutdown hook also prints `shutdown_requested` when the tool has ended without a signal.
+        // Java's shutdown hook also prints `shutdown_requested` when the tool has ended without a
+        // signal.
         if is_last {
             break;
         }

@@ -81,7 +81,8 @@ impl<'a> Run<'a> {
         &self.brokers.kafka
     }
 
-    /// Creates the topic on all brokers. The group coordinator leads partition 0, so that one failure hits both.
+    /// Creates the topic on all brokers. The group coordinator leads partition 0, so that one
+    /// failure hits both.
     pub(crate) fn create_topic(&self, partitions: usize) -> Result<()> {
         let mut order = self.brokers.coordinator_first()?;
         let mut replicas = Vec::new();
@@ -121,7 +122,8 @@ impl<'a> Run<'a> {
             .together(|| self.stop_broker(self.brokers.coordinator_first()?[0], shutdown))
     }
 
-    /// Restarts a broker, once all runs of the cohort are ready for that, and waits until it is in sync.
+    /// Restarts a broker, once all runs of the cohort are ready for that, and waits until it is in
+    /// sync.
     pub(crate) fn restart_broker(&self, node: i32, shutdown: Shutdown) -> Result<()> {
         self.rendezvous.together(|| {
             self.stop_broker(node, shutdown)?;
@@ -139,7 +141,8 @@ impl<'a> Run<'a> {
     }
 }
 
-/// The number of times that a scenario restarts each member or broker: `BOUNCES`, or else 2. The original uses 5.
+/// The number of times that a scenario restarts each member or broker: `BOUNCES`, or else 2. The
+/// original uses 5.
 pub(crate) fn bounces() -> Result<u32> {
     Ok(std::env::var("BOUNCES").map_or(Ok(2), |text| text.parse())?)
 }

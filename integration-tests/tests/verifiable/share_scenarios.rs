@@ -1,4 +1,5 @@
-//! The six scenarios of `share_consumer_test.py`, under their original names. Each runs on three brokers.
+//! The six scenarios of `share_consumer_test.py`, under their original names. Each runs on three
+//! brokers.
 //!
 //! | scenario | variants | must also hold | broken client |
 //! |---|---|---|---|
@@ -112,7 +113,8 @@ pub(crate) fn share_consumer_failure(
     })
 }
 
-/// Runs `disrupt` while the group consumes, and checks that every record is delivered at least once.
+/// Runs `disrupt` while the group consumes, and checks that every record is delivered at least
+/// once.
 fn consume_all(run: &Run, disrupt: impl FnOnce(&mut ShareGroup) -> Result<()>) -> Result<()> {
     run.create_topic(PARTITIONS)?;
     let producer = run.start_producer_with_backlog()?;
@@ -191,8 +193,8 @@ impl ShareGroup {
         })
     }
 
-    /// Waits until `is_complete` holds or the brokers have nothing left to deliver, and stops the members. The second
-    /// condition turns a lost record into a wrong count instead of a timeout.
+    /// Waits until `is_complete` holds or the brokers have nothing left to deliver, and stops the
+    /// members. The second condition turns a lost record into a wrong count instead of a timeout.
     fn drain(
         &mut self,
         run: &Run,

@@ -1,4 +1,5 @@
-//! Separates outages of AWS's credential services from wrong settings. The SDK returns the same variants for both.
+//! Separates outages of AWS's credential services from wrong settings. The SDK returns the same
+//! variants for both.
 
 use std::error::Error;
 
@@ -19,7 +20,8 @@ pub(super) fn is_transient(error: &CredentialsError) -> bool {
 
 fn is_transient_cause(cause: &(dyn Error + 'static)) -> bool {
     if let Some(chain) = cause.downcast_ref::<ProviderChainError<CredentialsError>>() {
-        // The chain treats an unreachable instance metadata service as a provider that is not configured.
+        // The chain treats an unreachable instance metadata service as a provider that is not
+        // configured.
         return chain
             .attempts()
             .iter()

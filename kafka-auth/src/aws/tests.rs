@@ -1,4 +1,5 @@
-//! These tests use fixed credentials and loopback servers. The SDK's default chains would contact metadata addresses.
+//! These tests use fixed credentials and loopback servers. The SDK's default chains would contact
+//! metadata addresses.
 
 use std::collections::BTreeSet;
 use std::time::UNIX_EPOCH;
@@ -64,7 +65,8 @@ fn closed_port() -> (ClosedPort, String) {
     (port, url)
 }
 
-/// The failure of a signer with these credentials, which assumes a role if `sts` is the URL of a server.
+/// The failure of a signer with these credentials, which assumes a role if `sts` is the URL of a
+/// server.
 async fn failure(provider: impl ProvideCredentials + 'static, sts: Option<&str>) -> String {
     let mut iam = fixed(credentials(None, None));
     let mut sdk = sdk(&iam)
@@ -217,7 +219,8 @@ async fn only_an_outage_of_the_instance_metadata_service_is_retriable() {
     }
 }
 
-/// The provider takes its URL only from the environment, so the test runs itself in a process that has no other variables.
+/// The provider takes its URL only from the environment, so the test runs itself in a process that
+/// has no other variables.
 #[tokio::test]
 async fn only_an_outage_of_the_container_agent_is_retriable() {
     const NAME: &str = "aws::tests::only_an_outage_of_the_container_agent_is_retriable";

@@ -1,4 +1,5 @@
-//! These tests use fixed credentials and loopback servers. The SDK's default chain would contact a metadata address.
+//! These tests use fixed credentials and loopback servers. The SDK's default chain would contact a
+//! metadata address.
 
 use std::sync::mpsc::{Receiver, channel};
 

@@ -1,4 +1,5 @@
-//! Acquires credentials from a keytab or a ticket cache, without changing the process's environment.
+//! Acquires credentials from a keytab or a ticket cache, without changing the process's
+//! environment.
 //!
 //! Selecting a keytab through the environment would affect every consumer in the process.
 
@@ -45,7 +46,8 @@ pub(super) fn acquire(
         store.push((key, c_string(name)?));
     }
     if let TicketSource::Keytab(keytab) = source {
-        // Leaves the user's cache alone. A memory cache lasts as long as the process, so there is one per identity, not per consumer.
+        // Leaves the user's cache alone. A memory cache lasts as long as the process, so there is
+        // one per identity, not per consumer.
         store.push((
             c"ccache",
             c_string(&format!("MEMORY:kafka-auth {principal:?} {keytab:?}"))?,
@@ -108,11 +110,13 @@ fn acquire_from(store: &[(&CStr, CString)], principal: Option<&str>) -> Result<C
             length: principal.len(),
             value: principal.as_ptr().cast_mut().cast(),
         };
-        // SAFETY: `text` describes a live string, which the call only reads. A null name type selects Kerberos's own syntax.
+        // SAFETY: `text` describes a live string, which the call only reads. A null name type
+        // selects Kerberos's own syntax.
         let major = unsafe { sys::gss_import_name(&mut minor, &mut text, null_mut(), &mut name) };
         status(major, minor)?;
     }
-    // SAFETY: the inputs outlive the call, which only reads them. The name, the store and the last two outputs may be null.
+    // SAFETY: the inputs outlive the call, which only reads them. The name, the store and the last
+    // two outputs may be null.
     let major = unsafe {
         sys::gss_acquire_cred_from(
             &mut minor,

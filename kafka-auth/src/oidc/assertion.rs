@@ -1,7 +1,7 @@
 //! Signed JWT assertions (RFC 7523).
 //!
-//! Signing uses aws-lc-rs directly, as rustls does. `jsonwebtoken` selects its backend process-wide, so enabling one here could
-//! break an application that uses the other.
+//! Signing uses aws-lc-rs directly, as rustls does. `jsonwebtoken` selects its backend
+//! process-wide, so enabling one here could break an application that uses the other.
 
 use std::time::Duration;
 

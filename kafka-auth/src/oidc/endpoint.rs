@@ -20,7 +20,8 @@ use crate::{FetchError, FetchFuture, Issued, Provider};
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// A token endpoint. Requests use the proxy of `HTTPS_PROXY` or `HTTP_PROXY`, except for loopback and `NO_PROXY` hosts.
+/// A token endpoint. Requests use the proxy of `HTTPS_PROXY` or `HTTP_PROXY`, except for loopback
+/// and `NO_PROXY` hosts.
 #[derive(Clone)]
 pub struct Endpoint {
     url: Url,
@@ -35,7 +36,8 @@ pub struct Endpoint {
     pub max_lifetime: Duration,
     /// Whether requests accept only JSON, which is the default, or any type.
     pub accept_header: bool,
-    /// Whether a response's ID token is used if its access token is not a JWT with an expiry; false by default.
+    /// Whether a response's ID token is used if its access token is not a JWT with an expiry; false
+    /// by default.
     pub id_token_fallback: bool,
 }
 
@@ -158,7 +160,8 @@ impl Endpoint {
         let message = format!("{}: {}", self.name(), with_causes(&error));
         let phase = match &error {
             error if error.is_connect() => Phase::Opening,
-            // In TLS 1.3 a server's rejection of the client certificate arrives in place of the response.
+            // In TLS 1.3 a server's rejection of the client certificate arrives in place of the
+            // response.
             error if error.is_request() => Phase::Handshake,
             _ => Phase::Established,
         };

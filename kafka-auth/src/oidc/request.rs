@@ -37,7 +37,8 @@ pub enum ClientAuth {
         id: String,
         /// The client secret.
         secret: String,
-        /// Whether both are URL-encoded first. RFC 6749 requires it, but some providers do not decode them.
+        /// Whether both are URL-encoded first. RFC 6749 requires it, but some providers do not
+        /// decode them.
         url_encoded: bool,
     },
     /// A signed assertion (KIP-1258).

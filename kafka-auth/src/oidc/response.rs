@@ -12,7 +12,8 @@ use crate::FetchError;
 /// For an opaque token without `expires_in`.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
 const MAX_DETAIL_CHARS: usize = 300;
-/// JSON pointers to the reason of a failure: RFC 6749's fields, those of an error object, and Okta's.
+/// JSON pointers to the reason of a failure: RFC 6749's fields, those of an error object, and
+/// Okta's.
 const DETAILS: [&str; 6] = [
     "/error",
     "/error_description",
@@ -90,7 +91,8 @@ pub(super) fn parse(
     })
 }
 
-/// The lifetime is the shorter of `expires_in` and the time until the `exp` claim. Only the broker verifies the token.
+/// The lifetime is the shorter of `expires_in` and the time until the `exp` claim. Only the broker
+/// verifies the token.
 pub(super) fn lifetime(token: &str, expires_in: Option<Duration>, now: Duration) -> Duration {
     let remaining = expiry(token).map(|expiry| expiry.saturating_sub(now));
     match (expires_in, remaining) {

@@ -8,9 +8,9 @@ use super::SessionActor;
 use super::reading::Read;
 
 impl SessionActor {
-    /// Begins a re-authentication by sending the first SASL request. The lane always has a read pending on the socket,
-    /// so this method cannot read the response itself. `finish_authentication` continues the exchange when that pending
-    /// read completes.
+    /// Begins a re-authentication by sending the first SASL request. The lane always has a read
+    /// pending on the socket, so this method cannot read the response itself.
+    /// `finish_authentication` continues the exchange when that pending read completes.
     pub(super) fn authenticate(&mut self, ctx: &mut Context<Self>) {
         if let Some(link) = &mut self.link
             && let (Some(authenticator), Some(writer)) = (&link.authenticator, &mut link.writer)
@@ -25,8 +25,8 @@ impl SessionActor {
         self.link.as_ref().is_some_and(|link| link.authenticating)
     }
 
-    /// Runs the rest of a SASL re-authentication, once the length prefix of the broker's first response has been read.
-    /// This method sets no timeout, because the state machine has one.
+    /// Runs the rest of a SASL re-authentication, once the length prefix of the broker's first
+    /// response has been read. This method sets no timeout, because the state machine has one.
     pub(super) fn finish_authentication(&mut self, ctx: &mut Context<Self>) {
         let Some(link) = &mut self.link else {
             return;
@@ -36,9 +36,9 @@ impl SessionActor {
             link.reader.take(),
             link.writer.take(),
         ) else {
-            // The broker responded before the SASL request was fully written, so the pending write still owns the
-            // socket's write half. The exchange cannot continue, and the state machine's timeout will fail the
-            // connection.
+            // The broker responded before the SASL request was fully written, so the pending write
+            // still owns the socket's write half. The exchange cannot continue, and the state
+            // machine's timeout will fail the connection.
             return;
         };
         let finishing = async move {

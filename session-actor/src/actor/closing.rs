@@ -1,7 +1,8 @@
 //! Ends a lane's fetch session at the broker, so that it does not occupy the session cache.
 //!
-//! That request can wait behind a pending long poll. A closing consumer therefore sends it on a new connection too, and
-//! waits only briefly, because the broker ends the session whether or not the client reads the response.
+//! That request can wait behind a pending long poll. A closing consumer therefore sends it on a new
+//! connection too, and waits only briefly, because the broker ends the session whether or not the
+//! client reads the response.
 
 use std::time::{Duration, Instant};
 
@@ -14,17 +15,18 @@ use super::reading::Read;
 use crate::fetch_session::Plan;
 use crate::messages::CloseLane;
 
-/// How long a closing lane waits for the broker to confirm the end of the session. It is added to `fetch.max.wait.ms`, because
-/// the closing request may be queued behind a long poll.
+/// How long a closing lane waits for the broker to confirm the end of the session. It is added to
+/// `fetch.max.wait.ms`, because the closing request may be queued behind a long poll.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
 
-/// A consumer's close waits this long for the confirmation on a new connection. The broker ends the session in any case.
+/// A consumer's close waits this long for the confirmation on a new connection. The broker ends the
+/// session in any case.
 const CONFIRMATION: Duration = Duration::from_millis(200);
 
 /// The state of a closing lane that waits for the broker to confirm the end of the session.
 pub(super) struct Closing {
-    /// The number of responses to read before the connection closes: one for the request that ends the session, and one
-    /// more if a Fetch request was in flight.
+    /// The number of responses to read before the connection closes: one for the request that ends
+    /// the session, and one more if a Fetch request was in flight.
     responses: usize,
     /// Dropping this sender signals that the lane has closed.
     _done: oneshot::Sender<()>,
@@ -53,8 +55,8 @@ impl Handler<CloseLane> for SessionActor {
         let Some(plan) = plan else {
             return self.finish(ctx);
         };
-        // The lane waits for the response to the request that closes the fetch session, so that the broker has ended
-        // the session before the connection closes.
+        // The lane waits for the response to the request that closes the fetch session, so that the
+        // broker has ended the session before the connection closes.
         self.flush(ctx);
         let limit = self.options.config.fetch_max_wait + CLOSE_GRACE;
         ctx.run_later(limit, Self::finish);
@@ -65,8 +67,8 @@ impl Handler<CloseLane> for SessionActor {
 }
 
 impl SessionActor {
-    /// Repeats the closing request on a new connection, unless the long poll ends first. No caller waits for a lane that closes in a
-    /// rebalance, so that is not worth a connection.
+    /// Repeats the closing request on a new connection, unless the long poll ends first. No caller
+    /// waits for a lane that closes in a rebalance, so that is not worth a connection.
     fn overtake_long_poll(&self, plan: Plan, deadline: Instant, ctx: &mut Context<Self>) {
         let opening = wrap_future::<_, Self>(self.open());
         ctx.spawn(opening.map(move |opened, actor, ctx| {
@@ -86,7 +88,8 @@ impl SessionActor {
         }));
     }
 
-    /// Discards the responses that a closing lane still expects, and then stops the lane. `None` is a failed read.
+    /// Discards the responses that a closing lane still expects, and then stops the lane. `None` is
+    /// a failed read.
     pub(super) fn handle_read_while_closing(
         &mut self,
         read: Option<Read>,

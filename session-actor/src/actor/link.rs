@@ -26,8 +26,8 @@ use crate::fetch_session::Plan;
 use crate::machine::{Opened, Request};
 use crate::stats::ResponseFacts;
 
-/// An open connection to the broker. The `reader` or `writer` half of the socket is `None` while a re-authentication
-/// or a pending write owns it.
+/// An open connection to the broker. The `reader` or `writer` half of the socket is `None` while a
+/// re-authentication or a pending write owns it.
 pub(super) struct Link {
     pub(super) reader: Option<Reader>,
     pub(super) writer: Option<Writer>,
@@ -39,7 +39,8 @@ pub(super) struct Link {
     pub(super) sent_at: Instant,
     pub(super) next_correlation_id: i32,
     pub(super) awaits_response: bool,
-    /// The read in progress. It is `None` while the machine decides on a response's body, and during a re-authentication.
+    /// The read in progress. It is `None` while the machine decides on a response's body, and
+    /// during a re-authentication.
     pub(super) read: Option<Read>,
     /// The length of the response body that is being read.
     pub(super) length: usize,
@@ -61,8 +62,8 @@ impl SessionActor {
         async move {
             let connector = options.connector.as_ref();
             let limit = options.setup_timeout;
-            // The connection needs no limit on the frame size, because the lane checks the length of every response
-            // before it allocates memory for the body.
+            // The connection needs no limit on the frame size, because the lane checks the length
+            // of every response before it allocates memory for the body.
             let longest = i32::MAX as usize;
             Connection::open(connector, peer, &options.client_id, longest, limit).await
         }
@@ -206,8 +207,8 @@ impl SessionActor {
         match writer.poll_flush(&mut TaskContext::from_waker(Waker::noop())) {
             Poll::Ready(Ok(())) => {}
             Poll::Ready(Err(error)) => {
-                // The write error is handled in a later callback, because the state machine must not be re-entered
-                // while its effects are being performed.
+                // The write error is handled in a later callback, because the state machine must
+                // not be re-entered while its effects are being performed.
                 ctx.run_later(Duration::ZERO, move |actor, ctx| {
                     actor.failed(error, "connection lost", ctx);
                 });
@@ -270,8 +271,9 @@ impl SessionActor {
         drop(body);
         match decoded {
             Ok(mut response) => {
-                // The bytes of a Fetch response normally count against the budget through the request's ticket. A touch
-                // has no ticket, so the bytes of its response are charged to the budget directly.
+                // The bytes of a Fetch response normally count against the budget through the
+                // request's ticket. A touch has no ticket, so the bytes of its response are charged
+                // to the budget directly.
                 match &mut self.ticket {
                     Some(ticket) => ticket.set_truncated(truncated),
                     None => self.options.memory.charge(received),

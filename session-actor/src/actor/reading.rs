@@ -1,5 +1,5 @@
-//! Reads a lane's responses. One future serves a connection for as long as its reads follow each other, so a response
-//! costs no new future.
+//! Reads a lane's responses. One future serves a connection for as long as its reads follow each
+//! other, so a response costs no new future.
 
 use std::pin::{Pin, pin};
 use std::task::{Context as TaskContext, Poll};
@@ -12,8 +12,9 @@ use kafka_wire::connection::Reader;
 
 use super::SessionActor;
 
-/// The most bytes that are allocated for a response body before any of it has arrived. A larger body's allocation grows
-/// with the bytes that arrive, so that a false length prefix cannot cause a huge allocation.
+/// The most bytes that are allocated for a response body before any of it has arrived. A larger
+/// body's allocation grows with the bytes that arrive, so that a false length prefix cannot cause a
+/// huge allocation.
 const FIRST_CAPACITY: usize = 64 << 20;
 
 /// The part of a frame that a lane is reading.
@@ -27,8 +28,8 @@ pub(super) enum Read {
 }
 
 impl Read {
-    /// Continues the read. The reader's futures are cancel safe, so each call may create a new one. A complete
-    /// [`Length`](Self::Length) is stored in `length`.
+    /// Continues the read. The reader's futures are cancel safe, so each call may create a new one.
+    /// A complete [`Length`](Self::Length) is stored in `length`.
     fn poll(
         &mut self,
         reader: &mut Reader,
@@ -114,7 +115,8 @@ impl SessionActor {
         }
     }
 
-    /// Abandons a response that is too large for the link. Call it at each alarm, which rings every 5 s while a body is late.
+    /// Abandons a response that is too large for the link. Call it at each alarm, which rings every
+    /// 5 s while a body is late.
     pub(super) fn check_transfer(&mut self, ctx: &mut Context<Self>) {
         let arriving = self.link.as_ref().and_then(|link| link.arriving);
         let Some((since, body)) = arriving else {

@@ -1,7 +1,9 @@
-//! Replaces a connection that has fallen silent, as when a load balancer has dropped it, before `request.timeout.ms`.
+//! Replaces a connection that has fallen silent, as when a load balancer has dropped it, before
+//! `request.timeout.ms`.
 //!
-//! A late response alone may mean that the broker is slow or frozen, and another request would not help then. The lane therefore sends
-//! an empty Fetch request on a new connection, and gives up the old one only if the broker responds promptly there.
+//! A late response alone may mean that the broker is slow or frozen, and another request would not
+//! help then. The lane therefore sends an empty Fetch request on a new connection, and gives up the
+//! old one only if the broker responds promptly there.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,7 +21,8 @@ use super::SessionActor;
 /// A response is suspiciously late this long after its request's maximum wait.
 const PATIENCE: Duration = Duration::from_secs(10);
 const PROMPT: Duration = Duration::from_secs(2);
-/// The least time between two probes. A broker that is slow only at reading records costs one repeated request in this time.
+/// The least time between two probes. A broker that is slow only at reading records costs one
+/// repeated request in this time.
 const SPACING: Duration = Duration::from_secs(300);
 
 /// Decides when to probe.

@@ -1,5 +1,5 @@
-//! Builds the Fetch request that updates the broker's fetch session to hold exactly the partitions, offsets and limits
-//! of a grant.
+//! Builds the Fetch request that updates the broker's fetch session to hold exactly the partitions,
+//! offsets and limits of a grant.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,9 +11,9 @@ use super::{
     sent,
 };
 
-/// Identifies the grant from which the last request was built, and the mapping from `PartitionId` to topic that was
-/// used. A grant can list its differences from the previous grant. If that previous grant is this one, only the listed
-/// partitions need to be compared with the session.
+/// Identifies the grant from which the last request was built, and the mapping from `PartitionId`
+/// to topic that was used. A grant can list its differences from the previous grant. If that
+/// previous grant is this one, only the listed partitions need to be compared with the session.
 #[derive(Debug, Clone)]
 pub(super) struct Base {
     grant: TicketId,
@@ -30,8 +30,8 @@ struct Difference {
 }
 
 impl FetchSession {
-    /// Builds the Fetch request for a grant. `ids_allowed` is true if the broker supports Fetch v13, which identifies
-    /// topics by id.
+    /// Builds the Fetch request for a grant. `ids_allowed` is true if the broker supports Fetch
+    /// v13, which identifies topics by id.
     pub fn build(
         &mut self,
         now: Instant,
@@ -47,8 +47,9 @@ impl FetchSession {
             grant: grant.ticket,
             table: Arc::clone(table),
         });
-        // A new `PartitionTable` may have new topic ids. The shortcut of comparing only the partitions that changed
-        // since the previous grant is therefore taken only if the table is the same.
+        // A new `PartitionTable` may have new topic ids. The shortcut of comparing only the
+        // partitions that changed since the previous grant is therefore taken only if the table is
+        // the same.
         let base = base.filter(|base| Arc::ptr_eq(&base.table, table));
         if let NextFetch::Incremental { id, epoch } = self.next
             && let Some(changes) = &*grant.changes
@@ -90,9 +91,9 @@ impl FetchSession {
         self.creates_session =
             self.wants_session && self.retry_session_at.is_none_or(|at| at <= now);
         let mut order: Vec<&Ask> = asks.iter().collect();
-        // The partition that has gone longest without records is listed first, so that none starves. A broker serves a
-        // full request in the order listed (KAFKA-12330), and only the first partition with records may exceed the byte
-        // limits with an oversized batch.
+        // The partition that has gone longest without records is listed first, so that none
+        // starves. A broker serves a full request in the order listed (KAFKA-12330), and only the
+        // first partition with records may exceed the byte limits with an oversized batch.
         order.sort_by_key(|ask| ask.served);
         let mut named = Vec::with_capacity(asks.len());
         for ask in order {
@@ -113,8 +114,8 @@ impl FetchSession {
         }
     }
 
-    /// Compares the session's partitions with every partition of the grant, updates the session and returns the changes
-    /// that the request must carry.
+    /// Compares the session's partitions with every partition of the grant, updates the session and
+    /// returns the changes that the request must carry.
     fn difference(&mut self, asks: &[Ask], table: &PartitionTable) -> Difference {
         let mut difference = Difference::default();
         self.misparked.clear();
@@ -128,8 +129,9 @@ impl FetchSession {
         difference
     }
 
-    /// Like [`difference`](Self::difference), returns the changes that an incremental request must carry. It compares
-    /// only the partitions that changed since the previous grant, and the parked partitions whose log end has moved.
+    /// Like [`difference`](Self::difference), returns the changes that an incremental request must
+    /// carry. It compares only the partitions that changed since the previous grant, and the parked
+    /// partitions whose log end has moved.
     fn difference_of(&mut self, changes: &Changes, table: &PartitionTable) -> Difference {
         if changes.asks.is_empty() && changes.gone.is_empty() && self.misparked.is_empty() {
             return Difference::default();
@@ -178,8 +180,8 @@ impl FetchSession {
                 }
             }
             Some(entry) => {
-                // The topic was recreated with a new id (KIP-516). The partition is removed from the broker's session
-                // under the old id, and added under the new one.
+                // The topic was recreated with a new id (KIP-516). The partition is removed from
+                // the broker's session under the old id, and added under the new one.
                 difference.forgotten.push(entry.forgotten());
                 self.remove(ask.partition);
                 difference.added.push(self.enter(ask, located));
@@ -207,9 +209,9 @@ impl FetchSession {
             renewed,
         } = difference;
         self.renewed.extend(renewed);
-        // A partition that was unassigned and assigned again has a new `PartitionId`, so the request would both add it
-        // to the session and remove it. The broker applies removals last and would lose the partition, so the removal
-        // is omitted.
+        // A partition that was unassigned and assigned again has a new `PartitionId`, so the
+        // request would both add it to the session and remove it. The broker applies removals last
+        // and would lose the partition, so the removal is omitted.
         forgotten.retain(|gone| {
             let indices = self.names.get(&self.key(&gone.topic));
             indices.is_none_or(|indices| !indices.contains_key(&gone.index))
@@ -227,8 +229,9 @@ impl FetchSession {
         }
     }
 
-    /// Whether the session's partitions, offsets and limits equal those of the grant. Debug builds check this after
-    /// building a request from only the partitions that changed since the previous grant.
+    /// Whether the session's partitions, offsets and limits equal those of the grant. Debug builds
+    /// check this after building a request from only the partitions that changed since the previous
+    /// grant.
     fn matches_grant(&self, asks: &[Ask], table: &Arc<PartitionTable>) -> bool {
         let mut whole = self.clone();
         whole.requests += 1;

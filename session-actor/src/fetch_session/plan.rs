@@ -1,18 +1,21 @@
-//! The types that a fetch session exchanges with the code that encodes its requests and decodes its responses.
+//! The types that a fetch session exchanges with the code that encodes its requests and decodes its
+//! responses.
 
 use std::sync::Arc;
 
 use kafka_types::Topic;
 
-/// The contents of a Fetch request that the session determines: the session id and epoch, the partitions to add or
-/// update, and the partitions to remove from the session.
+/// The contents of a Fetch request that the session determines: the session id and epoch, the
+/// partitions to add or update, and the partitions to remove from the session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Plan {
     /// The session id, or 0 for none.
     pub session_id: i32,
-    /// The session epoch: 0 creates a session, -1 closes it or uses none, and any other value numbers the request within it.
+    /// The session epoch: 0 creates a session, -1 closes it or uses none, and any other value
+    /// numbers the request within it.
     pub session_epoch: i32,
-    /// Whether topics are identified by id, which needs Fetch v13. Up to v12 they are identified by name.
+    /// Whether topics are identified by id, which needs Fetch v13. Up to v12 they are identified by
+    /// name.
     pub topic_ids: bool,
     /// The partitions that the Fetch request lists, in the order in which they are sent.
     pub named: Vec<Named>,
@@ -71,8 +74,8 @@ pub enum SessionState {
     None,
     /// There is a session, which the broker may evict if it stays unused.
     Live,
-    /// The broker refused to create a session, because its session cache was full. The lane retries after a backoff,
-    /// and sends full requests until then.
+    /// The broker refused to create a session, because its session cache was full. The lane retries
+    /// after a backoff, and sends full requests until then.
     Refused,
 }
 
@@ -85,12 +88,14 @@ pub enum Verdict {
     Rejected {
         /// Why the response was rejected, as text for the log.
         reason: &'static str,
-        /// Whether a metadata refresh is needed, because the error indicates that a topic id has changed.
+        /// Whether a metadata refresh is needed, because the error indicates that a topic id has
+        /// changed.
         refresh_metadata: bool,
     },
 }
 
-/// A partition's high watermark, last stable offset and log start offset, as a Fetch response returned them.
+/// A partition's high watermark, last stable offset and log start offset, as a Fetch response
+/// returned them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Watermarks {
     /// The high watermark, or -1 if unknown.

@@ -1,5 +1,5 @@
-//! Tests of the fetch session: the cases of the Java client's `FetchSessionHandlerTest`, plus partitions that
-//! are unassigned and assigned again.
+//! Tests of the fetch session: the cases of the Java client's `FetchSessionHandlerTest`, plus
+//! partitions that are unassigned and assigned again.
 
 mod changes;
 mod parked;
@@ -69,7 +69,8 @@ impl World {
         world
     }
 
-    /// Creates a live session with [`SESSION_ID`], which has the first `partitions` partitions at offset 0.
+    /// Creates a live session with [`SESSION_ID`], which has the first `partitions` partitions at
+    /// offset 0.
     fn live(partitions: i32) -> Self {
         let mut world = Self::new(FetchSession::incremental());
         let asks: Vec<Ask> = (0..partitions).map(|partition| ask(partition, 0)).collect();
@@ -151,8 +152,8 @@ fn creating_a_fetch_session_is_retried_with_exponential_backoff_after_the_broker
     let mut world = World::new(FetchSession::incremental());
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, 0));
     assert_eq!(world.respond_in_full(0, 1), Verdict::Accepted);
-    // The broker refused to create a session. Until the backoff ends, requests are sessionless (epoch -1), whereas the
-    // Java client would try to create a session with each of them.
+    // The broker refused to create a session. Until the backoff ends, requests are sessionless
+    // (epoch -1), whereas the Java client would try to create a session with each of them.
     for _ in 0..3 {
         let plan = world.build(&[ask(0, 5)]);
         assert_eq!((session(&plan), named(&plan)), ((0, -1), vec![(0, 5)]));
@@ -193,8 +194,8 @@ fn partitions_missing_from_the_grant_are_removed_from_the_fetch_session() {
     let plan = world.build(&[ask(1, 0)]);
     assert_eq!((session(&plan), named(&plan)), ((123, 1), vec![]));
     assert_eq!(forgotten(&plan), [0, 2]);
-    // Partitions 0 and 2 have also left the client's own record of the session, so they would not be recognized in a
-    // response.
+    // Partitions 0 and 2 have also left the client's own record of the session, so they would not
+    // be recognized in a response.
     assert_eq!(world.session.asked(id(0)), None);
     let key = TopicKey::Id(Uuid::from_bytes(T));
     assert_eq!(
@@ -227,8 +228,8 @@ fn recreated_topic_joins_the_session_under_its_new_id_and_the_old_id_is_forgotte
             .is_none()
     );
 
-    // The request that removes a partition from the session must use the topic id under which it was added, even if the
-    // client's current metadata no longer has that id.
+    // The request that removes a partition from the session must use the topic id under which it
+    // was added, even if the client's current metadata no longer has that id.
     let mut world = World::live(1);
     world.locate(PartitionId::new(0, 2), 0, 0);
     let plan = world.build(&[ask(1, 0)]);
@@ -314,8 +315,9 @@ fn buffer_receives_the_last_known_watermarks_if_the_fetch_response_after_a_seek_
     world.build(&[ask(0, 10), ask(1, 10)]);
     world.respond(head(123), &[]);
     assert_eq!(world.session.untold(), []);
-    // A seek gives partition 0 a new fetch epoch, and the next response omits the partition. Its cached watermarks must
-    // be reported again, because the buffer received them only under the old epoch.
+    // A seek gives partition 0 a new fetch epoch, and the next response omits the partition. Its
+    // cached watermarks must be reported again, because the buffer received them only under the old
+    // epoch.
     let sought = |partition| Ask {
         epoch: FetchEpoch(9),
         ..ask(partition, 20)
@@ -329,8 +331,8 @@ fn buffer_receives_the_last_known_watermarks_if_the_fetch_response_after_a_seek_
     world.build(&[sought(0), ask(1, 10)]);
     world.respond(head(123), &[]);
     assert_eq!(world.session.untold(), []);
-    // Partition 1 gets a new fetch epoch too, but the response includes it, so its cached watermarks need no separate
-    // report.
+    // Partition 1 gets a new fetch epoch too, but the response includes it, so its cached
+    // watermarks need no separate report.
     world.build(&[sought(0), sought(1)]);
     world.respond(head(123), &[1]);
     assert_eq!(world.session.untold(), []);
@@ -339,8 +341,9 @@ fn buffer_receives_the_last_known_watermarks_if_the_fetch_response_after_a_seek_
 #[test]
 fn partition_that_is_unassigned_and_reassigned_between_two_requests_stays_in_the_fetch_session() {
     let mut world = World::live(1);
-    // Partition 0 is unassigned, and the newly assigned partition 5 takes over its position in the session's array of
-    // partitions. Partition 0 is then assigned again, with a different `PartitionId`.
+    // Partition 0 is unassigned, and the newly assigned partition 5 takes over its position in the
+    // session's array of partitions. Partition 0 is then assigned again, with a different
+    // `PartitionId`.
     let (other, back) = (PartitionId::new(0, 2), PartitionId::new(1, 2));
     world.locate(other, T[0], 5);
     world.locate(back, T[0], 0);

@@ -41,7 +41,8 @@ pub struct Answer<D> {
     pub throttle: Duration,
     /// The result for each partition.
     pub partitions: Vec<AnswerPartition<D>>,
-    /// The new leaders of the partitions that have a leader error, if the broker named them (KIP-951).
+    /// The new leaders of the partitions that have a leader error, if the broker named them
+    /// (KIP-951).
     pub leaders: Vec<NewLeader>,
 }
 
@@ -60,7 +61,8 @@ pub struct AnswerPartition<D> {
     pub log_start_offset: i64,
     /// The replica that the broker redirects the consumer to, if any (KIP-392).
     pub preferred_replica: Option<NodeId>,
-    /// The epoch and offset at which the broker's log diverges from the records already read, if the response reports one.
+    /// The epoch and offset at which the broker's log diverges from the records already read, if
+    /// the response reports one.
     pub diverging: Option<EpochEnd>,
     /// The partition's records, if any.
     pub fetched: Option<Fetched<D>>,
@@ -81,10 +83,11 @@ pub enum Effect<D> {
     Skip,
     /// Drop the connection.
     Disconnect,
-    /// Request more memory from the buffer, because a response is larger than the memory reserved for it. The values
-    /// are the request's ticket and the number of extra bytes needed.
+    /// Request more memory from the buffer, because a response is larger than the memory reserved
+    /// for it. The values are the request's ticket and the number of extra bytes needed.
     NeedMore(TicketId, u64),
-    /// Send the buffer the outcome of a granted request and the bytes received. This always precedes [`Effect::Idle`] (I7).
+    /// Send the buffer the outcome of a granted request and the bytes received. This always
+    /// precedes [`Effect::Idle`] (I7).
     Done(TicketId, Outcome<D>, u64),
     /// Notify the planner that the lane can take a request, and report the state of its session.
     Idle(SessionState),
@@ -104,7 +107,7 @@ pub enum Effect<D> {
 pub struct Opened {
     /// Whether the broker supports Fetch v13 or later, which identifies topics by id.
     pub ids_allowed: bool,
-    /// When the connection's SASL session is due for renewal. From then on, the lane must re-authenticate before it
-    /// sends a request.
+    /// When the connection's SASL session is due for renewal. From then on, the lane must
+    /// re-authenticate before it sends a request.
     pub authenticate_at: Option<Instant>,
 }

@@ -22,8 +22,9 @@ impl SessionMachine {
         self.receive(now, &mut response, received, spares, effects);
     }
 
-    /// Like [`answer`](Self::answer), but leaves the response's vector to the caller. The outcome uses `replies`, and the
-    /// grant's list goes to `changes`. Returns the reason if the response was rejected.
+    /// Like [`answer`](Self::answer), but leaves the response's vector to the caller. The outcome
+    /// uses `replies`, and the grant's list goes to `changes`. Returns the reason if the response
+    /// was rejected.
     pub(crate) fn receive<D>(
         &mut self,
         now: Instant,
@@ -55,14 +56,15 @@ impl SessionMachine {
         let outcome = match verdict {
             Verdict::Accepted => {
                 self.rejections = 0;
-                // The metadata actor gets the new leaders before the buffer gets the response. The buffer reacts to
-                // leader errors by requesting a metadata refresh, and the new leaders should be known by then.
+                // The metadata actor gets the new leaders before the buffer gets the response. The
+                // buffer reacts to leader errors by requesting a metadata refresh, and the new
+                // leaders should be known by then.
                 if !response.leaders.is_empty() {
                     effects.push(Effect::LeadersTold(std::mem::take(&mut response.leaders)));
                 }
-                // A throttled response has no partitions (KIP-219). Normally an omitted partition has unchanged
-                // watermarks, and the cached ones may be sent to the buffer. That does not hold for a throttled
-                // response, so the buffer gets an empty result.
+                // A throttled response has no partitions (KIP-219). Normally an omitted partition
+                // has unchanged watermarks, and the cached ones may be sent to the buffer. That
+                // does not hold for a throttled response, so the buffer gets an empty result.
                 if response.partitions.is_empty() && !response.throttle.is_zero() {
                     Outcome::Reply(Vec::new())
                 } else {
@@ -73,8 +75,9 @@ impl SessionMachine {
                 reason,
                 refresh_metadata,
             } => {
-                // After the first unusable response, typically for a session that the broker evicted, the lane retries
-                // at once. Further unusable responses in a row cause a backoff, to avoid a tight loop.
+                // After the first unusable response, typically for a session that the broker
+                // evicted, the lane retries at once. Further unusable responses in a row cause a
+                // backoff, to avoid a tight loop.
                 if let Some(before) = self.rejections.checked_sub(1) {
                     let random = self.jitter.next();
                     delay = delay.max(self.config.reconnect.delay(before, random));
@@ -126,8 +129,8 @@ impl SessionMachine {
                 };
                 self.session.observe(partition, watermarks);
             }
-            // The other lane fetches a parked partition, so this lane does not pass that partition's result to the
-            // buffer.
+            // The other lane fetches a parked partition, so this lane does not pass that
+            // partition's result to the buffer.
             let Some(epoch) = self.session.asked(partition) else {
                 continue;
             };

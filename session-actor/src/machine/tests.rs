@@ -81,7 +81,8 @@ impl World {
         world
     }
 
-    /// Completes the request in flight with a successful response of 100 bytes, whose fetch session id is 9.
+    /// Completes the request in flight with a successful response of 100 bytes, whose fetch session
+    /// id is 9.
     fn respond(&mut self) -> Effects {
         assert_eq!(self.length(100), [Effect::Read]);
         self.run(|machine, now, effects| machine.answer(now, response(9, 0), 100, effects))
@@ -260,7 +261,8 @@ fn with_sasl_expiry() -> World {
     world
 }
 
-/// A lane renews its SASL session on the open connection (KIP-368), and only when it has a request to send.
+/// A lane renews its SASL session on the open connection (KIP-368), and only when it has a request
+/// to send.
 #[test]
 fn lane_reauthenticates_before_its_next_request_once_the_sasl_session_is_due_for_renewal() {
     let mut world = with_sasl_expiry();
@@ -275,7 +277,8 @@ fn lane_reauthenticates_before_its_next_request_once_the_sasl_session_is_due_for
     let [Effect::Send(request)] = &sent[..] else {
         panic!("{sent:?}");
     };
-    // Re-authentication keeps the fetch session: the request has the same session id and the next epoch.
+    // Re-authentication keeps the fetch session: the request has the same session id and the next
+    // epoch.
     assert_eq!(
         (request.plan.session_id, request.plan.session_epoch),
         (9, 2)
@@ -299,8 +302,8 @@ fn reauthentication_timeout_closes_the_connection_and_fails_the_unsent_fetch_req
             Effect::Unavailable
         ]
     );
-    // The re-authentication failed before the Fetch request was sent, so the fetch session is still valid and keeps its
-    // id.
+    // The re-authentication failed before the Fetch request was sent, so the fetch session is still
+    // valid and keeps its id.
     assert_eq!(world.machine.session().id(), Some(9));
 }
 
@@ -339,8 +342,8 @@ fn connection_lost_in_flight_fails_the_request_and_recreates_the_session() {
 fn fetch_fails_if_the_response_or_its_body_takes_longer_than_request_timeout_ms() {
     let mut world = World::busy();
     let begin = world.now;
-    // While the response is overdue, the lane requests a metadata refresh every second, because the leader may change
-    // at any time.
+    // While the response is overdue, the lane requests a metadata refresh every second, because the
+    // leader may change at any time.
     for late in 0..29 {
         assert_eq!(world.wait(), [Effect::RefreshMetadata]);
         assert_eq!(world.now - begin, Duration::from_millis(1500 + 1000 * late));
@@ -349,13 +352,14 @@ fn fetch_fails_if_the_response_or_its_body_takes_longer_than_request_timeout_ms(
     assert_eq!(world.now - begin, Duration::from_secs(30));
     assert!(effects.contains(&Effect::Unavailable));
 
-    // Once the length prefix has arrived, the response body gets a new `request.timeout.ms` of its own.
+    // Once the length prefix has arrived, the response body gets a new `request.timeout.ms` of its
+    // own.
     let mut world = World::busy();
     world.now += Duration::from_secs(29);
     world.length(100);
     let begin = world.now;
-    // A body that is still incomplete triggers a metadata refresh every five seconds, because the broker may have
-    // stopped while sending it.
+    // A body that is still incomplete triggers a metadata refresh every five seconds, because the
+    // broker may have stopped while sending it.
     for late in 1..6 {
         assert_eq!(world.wait(), [Effect::RefreshMetadata]);
         assert_eq!(world.now - begin, Duration::from_secs(5 * late));
@@ -379,8 +383,8 @@ fn first_fetch_session_error_is_retried_at_once_and_consecutive_ones_after_a_bac
         world.run(|machine, now, effects| machine.answer(now, response, 0, effects))
     };
     for _ in 0..2 {
-        // After the first `FETCH_SESSION_ID_NOT_FOUND`, the lane is idle at once, so that it can recreate the session
-        // without a backoff.
+        // After the first `FETCH_SESSION_ID_NOT_FOUND`, the lane is idle at once, so that it can
+        // recreate the session without a backoff.
         let effects = reject(&mut world, 1);
         assert_eq!(effects.last(), Some(&Effect::Idle(SessionState::None)));
         for backoff in [50, 100, 200] {
@@ -398,7 +402,8 @@ fn first_fetch_session_error_is_retried_at_once_and_consecutive_ones_after_a_bac
     }
 }
 
-/// The lane reads the response if the buffer allows the memory, and otherwise skips its bytes without decoding them.
+/// The lane reads the response if the buffer allows the memory, and otherwise skips its bytes
+/// without decoding them.
 #[test]
 fn lane_requests_more_memory_from_the_buffer_before_reading_a_response_larger_than_its_grant() {
     let mut world = World::busy();
@@ -516,9 +521,9 @@ fn lane_that_was_refused_a_fetch_session_uses_longer_long_polls_between_attempts
         waits.push(wait.as_millis());
         world.now += wait;
     }
-    // The list has the maximum wait of each Fetch request, in milliseconds. A request that tries to create a session
-    // waits the normal 500 ms. The sessionless requests in between wait until the next such attempt, whose backoff
-    // doubles, but at most 10 s each.
+    // The list has the maximum wait of each Fetch request, in milliseconds. A request that tries to
+    // create a session waits the normal 500 ms. The sessionless requests in between wait until the
+    // next such attempt, whose backoff doubles, but at most 10 s each.
     let expected = [
         1000, 500, 2000, 500, 4000, 500, 8000, 500, 10_000, 6000, 500,
     ];

@@ -12,11 +12,12 @@ fn stalls(lane: Lane) -> Stalls {
     Stalls::new(peer, lane, 4 * SECOND, SECOND)
 }
 
-/// Simulates one event of the string `events` per second, and returns the seconds at which failing Fetch requests are
-/// reported.
+/// Simulates one event of the string `events` per second, and returns the seconds at which failing
+/// Fetch requests are reported.
 ///
-/// The events are `x` for a disconnect, `e` for a retriable partition error, `o` for OFFSET_OUT_OF_RANGE, `r` for that error
-/// after an offset reset, `.` for a success, and a blank for no request.
+/// The events are `x` for a disconnect, `e` for a retriable partition error, `o` for
+/// OFFSET_OUT_OF_RANGE, `r` for that error after an offset reset, `.` for a success, and a blank
+/// for no request.
 fn reports(lane: Lane, events: &str) -> Vec<u32> {
     let (mut stalls, start) = (stalls(lane), actor_kit::now());
     let events = (0..).zip(events.chars()).filter(|(_, event)| *event != ' ');
@@ -56,8 +57,8 @@ fn reports(lane: Lane, events: &str) -> Vec<u32> {
     reported.collect()
 }
 
-/// Continuous failures are reported every four seconds. A successful fetch restarts that time, and so does a long
-/// interval without failures.
+/// Continuous failures are reported every four seconds. A successful fetch restarts that time, and
+/// so does a long interval without failures.
 #[test]
 fn fetch_failures_are_reported_only_after_several_seconds_without_a_successful_fetch() {
     for events in ["xxxxxxxxxx", "eeeeeeeeee", "rrrrrrrrrr"] {

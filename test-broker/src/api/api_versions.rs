@@ -69,7 +69,8 @@ fn with_features(
         .with_finalized_features(vec![finalized])
 }
 
-/// The UNSUPPORTED_VERSION response. It lists only ApiVersions, so that the client can retry with a supported version.
+/// The UNSUPPORTED_VERSION response. It lists only ApiVersions, so that the client can retry with a
+/// supported version.
 pub(super) fn unsupported(versions: &Versions) -> ApiVersionsResponse {
     let own = versions
         .offered()
@@ -89,7 +90,8 @@ fn entry(api: ApiKey, min: i16, max: i16) -> ApiVersion {
         .with_max_version(max)
 }
 
-/// Whether a client software name or version is valid: letters and digits, with dots and hyphens only inside (KIP-511).
+/// Whether a client software name or version is valid: letters and digits, with dots and hyphens
+/// only inside (KIP-511).
 fn is_software_text(text: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-');
     let outer = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);

@@ -10,7 +10,8 @@ use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse
 use super::{RequestContext, apply_unless, text};
 use crate::cluster::{Cluster, TopicError};
 
-/// Adds partitions to topics. Every node accepts the request, because KRaft brokers forward it to the controller.
+/// Adds partitions to topics. Every node accepts the request, because KRaft brokers forward it to
+/// the controller.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,

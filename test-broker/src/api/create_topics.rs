@@ -12,7 +12,8 @@ use super::{RequestContext, text};
 use crate::cluster::{Cluster, NewTopic, Topic, TopicError};
 use crate::topic_config::TopicConfig;
 
-/// Creates topics. Every node accepts the request, because KRaft brokers forward it to the controller.
+/// Creates topics. Every node accepts the request, because KRaft brokers forward it to the
+/// controller.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,

@@ -11,8 +11,8 @@ pub(crate) enum DelayedGroup {
 }
 
 impl DelayedGroup {
-    /// Waits for the response. A request that a newer one from the same member has replaced gets none, so its
-    /// connection is closed.
+    /// Waits for the response. A request that a newer one from the same member has replaced gets
+    /// none, so its connection is closed.
     pub(crate) async fn respond(self, context: &RequestContext) -> Step {
         match self {
             Self::Join(waiting) => match waiting.await {

@@ -63,7 +63,8 @@ fn find<'a>(
 
 fn describe(group: &ClassicGroup, described: DescribedGroup) -> DescribedGroup {
     let state = GroupState::from(group.state());
-    // During a rebalance, assignments belong to the previous generation and no protocol may be selected yet.
+    // During a rebalance, assignments belong to the previous generation and no protocol may be
+    // selected yet.
     let is_stable = state == GroupState::Stable;
     let protocol = group
         .protocol()

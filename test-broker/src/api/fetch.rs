@@ -58,7 +58,8 @@ struct RequestedPartition {
 enum PartitionStatus {
     /// The partition exists, so the request reads it and may wait for its data.
     Readable(PartitionId),
-    /// The partition fails with this error code, but the request may still wait for other partitions.
+    /// The partition fails with this error code, but the request may still wait for other
+    /// partitions.
     Failed(i16),
     /// An injected fault supplies the partition's result.
     Injected(Injected),
@@ -162,8 +163,8 @@ impl Fetch {
     }
 }
 
-/// Fails the whole request: at the top level if the version has that field, and before version 13 at each partition
-/// too.
+/// Fails the whole request: at the top level if the version has that field, and before version 13
+/// at each partition too.
 fn reject(context: &RequestContext, request: &FetchRequest, error: ResponseError) -> Payload {
     let by_name = context.version < TOPIC_IDS;
     let topics = request.topics.iter().filter(|_| by_name);

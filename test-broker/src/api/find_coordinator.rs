@@ -67,7 +67,8 @@ fn find(cluster: &Cluster, context: &RequestContext, key_type: i8, key: &StrByte
     }
 }
 
-/// Whether the key is `group:topic id:partition`, with the id in Kafka's format: URL-safe Base64 without padding.
+/// Whether the key is `group:topic id:partition`, with the id in Kafka's format: URL-safe Base64
+/// without padding.
 fn is_share_key(key: &str) -> bool {
     let mut parts = key.split(':');
     let (group, topic, partition) = (parts.next(), parts.next(), parts.next());

@@ -10,7 +10,8 @@ use super::{RequestContext, Step};
 use crate::cluster::Cluster;
 use crate::groups::classic::{Joining, join_error};
 
-/// The first version with a rebalance timeout (KIP-62). Earlier versions use the session timeout instead.
+/// The first version with a rebalance timeout (KIP-62). Earlier versions use the session timeout
+/// instead.
 const REBALANCE_TIMEOUT: i16 = 1;
 
 /// Adds a member to a classic group. The response waits until all members have joined.

@@ -9,7 +9,8 @@ use crate::cluster::Cluster;
 /// The first version that removes several members per request (KIP-345).
 const SEVERAL_MEMBERS: i16 = 3;
 
-/// Removes members. Classic members send this to leave; administrators also send it for KIP-848 groups.
+/// Removes members. Classic members send this to leave; administrators also send it for KIP-848
+/// groups.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,

@@ -149,8 +149,8 @@ fn find(
     }
 }
 
-/// Whether the latest offset may be returned. After an election, the high watermark must first reach the start of the
-/// new epoch (KIP-207).
+/// Whether the latest offset may be returned. After an election, the high watermark must first
+/// reach the start of the new epoch (KIP-207).
 fn latest_is_known(partition: &Partition) -> bool {
     let log = &partition.log;
     log.epochs()

@@ -11,11 +11,11 @@ use super::{RequestContext, text};
 use crate::cluster::{Cluster, NewTopic, Partition, Topic, check_name};
 use crate::topic_config::TopicConfig;
 
-/// The bit set of cluster operations allowed without an authorizer: CREATE, ALTER, DESCRIBE, CLUSTER_ACTION,
-/// DESCRIBE_CONFIGS, ALTER_CONFIGS and IDEMPOTENT_WRITE.
+/// The bit set of cluster operations allowed without an authorizer: CREATE, ALTER, DESCRIBE,
+/// CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS and IDEMPOTENT_WRITE.
 const CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
-/// The bit set of topic operations allowed without an authorizer: READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE,
-/// DESCRIBE_CONFIGS and ALTER_CONFIGS.
+/// The bit set of topic operations allowed without an authorizer: READ, WRITE, CREATE, DELETE,
+/// ALTER, DESCRIBE, DESCRIBE_CONFIGS and ALTER_CONFIGS.
 const TOPIC_OPERATIONS: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
 
 const fn bits(operations: &[u32]) -> i32 {
@@ -41,7 +41,8 @@ pub(super) fn handle(
         // Version 0 has no null array, so an empty one means all topics.
         Some(named) if named.is_empty() && context.version == 0 => all(cluster, context),
         Some(named) => {
-            // If any entry has a topic id, entries without one are ignored. A repeated topic is returned once.
+            // If any entry has a topic id, entries without one are ignored. A repeated topic is
+            // returned once.
             let by_id = named.iter().any(|topic| !topic.topic_id.is_nil());
             let requested = named.iter().filter(|t| !by_id || !t.topic_id.is_nil());
             let mut seen = HashSet::new();
@@ -85,7 +86,8 @@ pub(super) fn handle(
     response
 }
 
-/// Rejects topic ids (KIP-516) before version 12. Versions 10 and 11 have the field but must not use it.
+/// Rejects topic ids (KIP-516) before version 12. Versions 10 and 11 have the field but must not
+/// use it.
 fn reject_ids(context: &RequestContext, request: &MetadataRequest) -> Option<MetadataResponse> {
     let topics = request.topics.as_ref()?;
     let by_id = |topic: &MetadataRequestTopic| !topic.topic_id.is_nil() || topic.name.is_none();

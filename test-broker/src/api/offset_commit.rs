@@ -103,8 +103,8 @@ fn check_size(
     check_batch_size(cluster, &request.group_id, stored.into_iter())
 }
 
-/// Kafka appends a commit as one record batch. Version 4.4 rejects an oversized one with UNKNOWN_SERVER_ERROR. Each of
-/// `lengths` is the length of an offset's topic name and metadata.
+/// Kafka appends a commit as one record batch. Version 4.4 rejects an oversized one with
+/// UNKNOWN_SERVER_ERROR. Each of `lengths` is the length of an offset's topic name and metadata.
 pub(super) fn check_batch_size(
     cluster: &Cluster,
     group: &str,
@@ -118,8 +118,8 @@ pub(super) fn check_batch_size(
     Ok(())
 }
 
-/// Checks that the sender may commit. A negative generation means manual assignment, which is allowed only while the
-/// group has no members.
+/// Checks that the sender may commit. A negative generation means manual assignment, which is
+/// allowed only while the group has no members.
 fn accept(
     cluster: &mut Cluster,
     context: &RequestContext,

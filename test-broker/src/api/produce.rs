@@ -30,8 +30,8 @@ const TRANSACTIONS_V2: i16 = 12;
 /// `add.partitions.to.txn.retry.backoff.max.ms`.
 const MAX_HOLD: Duration = Duration::from_millis(100);
 
-/// Until when a leader holds this request back. In transaction version 2 it waits briefly for the markers of the previous
-/// transaction, which spares the client a CONCURRENT_TRANSACTIONS.
+/// Until when a leader holds this request back. In transaction version 2 it waits briefly for the
+/// markers of the previous transaction, which spares the client a CONCURRENT_TRANSACTIONS.
 pub(crate) fn held_until(
     cluster: &Cluster,
     request: &ProduceRequest,
@@ -83,8 +83,8 @@ pub(super) fn handle(
         .with_node_endpoints(endpoints(cluster, &leaders))
 }
 
-/// Merges repeated topics and partitions. As in Kafka, which builds a map from the request, a partition's last entry
-/// wins.
+/// Merges repeated topics and partitions. As in Kafka, which builds a map from the request, a
+/// partition's last entry wins.
 fn merged(topics: &[TopicProduceData]) -> Vec<TopicProduceData> {
     let mut merged: Vec<TopicProduceData> = Vec::with_capacity(topics.len());
     let mut topic_places = HashMap::new();
@@ -238,7 +238,8 @@ fn append(
     }
     let protocol = Protocol::of(context.version, TRANSACTIONS_V2);
     let header = BatchHeader::parse(records).ok();
-    // Only a transaction's first write to a partition is verified, so a late one can join the next transaction.
+    // Only a transaction's first write to a partition is verified, so a late one can join the next
+    // transaction.
     if let Some(header) = header
         .filter(|header| header.is_transactional() && !partition.log.continues_transaction(header))
     {
@@ -284,7 +285,8 @@ fn append(
     {
         node.counters.count_reused_sequence();
     }
-    // For a duplicate batch, Kafka returns its largest timestamp here, regardless of the timestamp type.
+    // For a duplicate batch, Kafka returns its largest timestamp here, regardless of the timestamp
+    // type.
     let log_append_time = appended.duplicate.or(limits.log_append_time);
     PartitionProduceResponse::default()
         .with_index(index)

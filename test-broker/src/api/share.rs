@@ -1,4 +1,5 @@
-//! The share group APIs (KIP-932), and the steps that ShareFetch and ShareAcknowledge have in common.
+//! The share group APIs (KIP-932), and the steps that ShareFetch and ShareAcknowledge have in
+//! common.
 
 pub(super) mod acknowledge;
 pub(super) mod describe;

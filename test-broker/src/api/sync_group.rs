@@ -7,10 +7,12 @@ use super::{RequestContext, Step};
 use crate::cluster::Cluster;
 use crate::groups::classic::{Caller, Syncing, sync_error};
 
-/// The first version in which a member sends the protocol that it expects the group to use (KIP-559).
+/// The first version in which a member sends the protocol that it expects the group to use
+/// (KIP-559).
 const NAMES_PROTOCOL: i16 = 5;
 
-/// Returns a classic member's assignment. The response waits until the leader has sent the assignments.
+/// Returns a classic member's assignment. The response waits until the leader has sent the
+/// assignments.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,

@@ -1,4 +1,5 @@
-//! GetTelemetrySubscriptions and PushTelemetry (KIP-714). Unlike Kafka, the broker accepts requests that are early.
+//! GetTelemetrySubscriptions and PushTelemetry (KIP-714). Unlike Kafka, the broker accepts requests
+//! that are early.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The requests to a transaction coordinator after InitProducerId: AddPartitionsToTxn, AddOffsetsToTxn and EndTxn.
+//! The requests to a transaction coordinator after InitProducerId: AddPartitionsToTxn,
+//! AddOffsetsToTxn and EndTxn.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::add_partitions_to_txn_response::{

@@ -23,7 +23,8 @@ const FLEXIBLE: i16 = 3;
 const ABORTABLE: i16 = 4;
 /// The first version that adds the group to the transaction (KIP-890).
 const TRANSACTIONS_V2: i16 = 5;
-/// The first version that reports GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH in place of ILLEGAL_GENERATION (KIP-1319).
+/// The first version that reports GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH in place of
+/// ILLEGAL_GENERATION (KIP-1319).
 const GROUP_ERRORS: i16 = 6;
 
 /// A requested offset that reaches the group coordinator.
@@ -80,7 +81,8 @@ pub(super) fn handle(
     frame(context.correlation_id, layout(context.version), &response)
 }
 
-/// The version of OffsetCommit whose response has the same layout. `kafka-protocol` lacks TxnOffsetCommit v6.
+/// The version of OffsetCommit whose response has the same layout. `kafka-protocol` lacks
+/// TxnOffsetCommit v6.
 const fn layout(version: i16) -> i16 {
     match version {
         ..FLEXIBLE => 7,
@@ -185,8 +187,8 @@ fn store(
     Ok(())
 }
 
-/// Fences members (KIP-447), but no more than Kafka does: a request that names no member always passes, and a current
-/// member may commit any partition, even during a rebalance.
+/// Fences members (KIP-447), but no more than Kafka does: a request that names no member always
+/// passes, and a current member may commit any partition, even during a rebalance.
 fn check_member(
     cluster: &Cluster,
     context: &RequestContext,

@@ -42,8 +42,8 @@ const SERVED: [(ApiKey, RangeInclusive<i16>); 35] = [
     (ApiKey::SaslAuthenticate, 0..=2),
 ];
 
-/// Kafka advertises Produce from version 0 without serving it, because older librdkafka would otherwise disable
-/// compression (KIP-896).
+/// Kafka advertises Produce from version 0 without serving it, because older librdkafka would
+/// otherwise disable compression (KIP-896).
 const PRODUCE_OFFERED_FROM: i16 = 0;
 
 /// The versions of each API that the broker offers.

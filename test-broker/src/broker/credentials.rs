@@ -1,8 +1,8 @@
 use super::TestBroker;
 
 impl TestBroker {
-    /// Adds a PLAIN and SCRAM user or changes its password; see [`Builder::sasl`](crate::Builder::sasl). Existing connections
-    /// stay open.
+    /// Adds a PLAIN and SCRAM user or changes its password; see
+    /// [`Builder::sasl`](crate::Builder::sasl). Existing connections stay open.
     pub fn set_user(&self, name: &str, password: &str) {
         let mut cluster = self.shared().cluster();
         let users = &mut cluster.credentials.users;

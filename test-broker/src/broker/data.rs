@@ -7,7 +7,8 @@ use crate::log::{AppendError, ProduceLimits};
 use crate::records::{BatchBuilder, ProducerRecord};
 
 impl TestBroker {
-    /// Appends one uncompressed batch and returns its base offset. Timestamps default to the broker's clock.
+    /// Appends one uncompressed batch and returns its base offset. Timestamps default to the
+    /// broker's clock.
     ///
     /// ```
     /// use test_broker::{ProducerRecord, TestBroker};
@@ -22,7 +23,8 @@ impl TestBroker {
     /// ```
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] if the batch is empty or too large.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] if the batch is
+    /// empty or too large.
     pub fn produce<R: Into<ProducerRecord>>(
         &self,
         topic: &str,
@@ -50,14 +52,16 @@ impl TestBroker {
         self.append(topic, partition, &batch.build())
     }
 
-    /// Validates and appends a batch as Produce does, assigning its offsets and leader epoch. Returns its base offset, or the
-    /// original one for an idempotent producer's duplicate.
+    /// Validates and appends a batch as Produce does, assigning its offsets and leader epoch.
+    /// Returns its base offset, or the original one for an idempotent producer's duplicate.
     ///
-    /// Unlike Produce, it accepts any key and timestamp, and ignores the topic's `compression.type` and `segment.bytes`. A test
-    /// can thus write what a log received before its configuration changed.
+    /// Unlike Produce, it accepts any key and timestamp, and ignores the topic's `compression.type`
+    /// and `segment.bytes`. A test can thus write what a log received before its configuration
+    /// changed.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] for a rejected batch.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] for a rejected
+    /// batch.
     pub fn append(&self, topic: &str, partition: i32, batch: &Bytes) -> Result<i64, Error> {
         let mut cluster = self.shared().cluster();
         find(&mut cluster, topic, partition)?;
@@ -76,9 +80,9 @@ impl TestBroker {
         })
     }
 
-    /// Appends entries with their offsets, epochs and checksums unchanged: compacted batches, transactions and markers, magic 0
-    /// and 1 messages, or batches with a bad CRC. For data that a log cannot hold, such as decreasing offsets, use
-    /// [`Fault::records`](crate::Fault::records).
+    /// Appends entries with their offsets, epochs and checksums unchanged: compacted batches,
+    /// transactions and markers, magic 0 and 1 messages, or batches with a bad CRC. For data that a
+    /// log cannot hold, such as decreasing offsets, use [`Fault::records`](crate::Fault::records).
     ///
     /// ```
     /// use test_broker::{BatchBuilder, TestBroker};
@@ -97,7 +101,8 @@ impl TestBroker {
     /// ```
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] for partial entries or non-increasing offsets.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] for partial entries
+    /// or non-increasing offsets.
     pub fn append_raw(&self, topic: &str, partition: i32, entries: &Bytes) -> Result<(), Error> {
         let mut cluster = self.shared().cluster();
         change(&mut cluster, topic, partition, |found, decoder| {
@@ -106,7 +111,8 @@ impl TestBroker {
         })
     }
 
-    /// Returns the records of a topic, by partition and then by offset, as a `read_committed` consumer would receive them.
+    /// Returns the records of a topic, by partition and then by offset, as a `read_committed`
+    /// consumer would receive them.
     ///
     /// ```
     /// use test_broker::TestBroker;
@@ -159,8 +165,8 @@ impl TestBroker {
         })
     }
 
-    /// Truncates a log to `offset`, as an unclean election does, including the batch that contains it. The leader and epoch are
-    /// unchanged; see [`move_leader`](Self::move_leader).
+    /// Truncates a log to `offset`, as an unclean election does, including the batch that contains
+    /// it. The leader and epoch are unchanged; see [`move_leader`](Self::move_leader).
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -180,7 +186,8 @@ impl TestBroker {
     /// Advances the log start to `offset`, as retention and DeleteRecords do.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::OffsetOutOfRange`] above the high watermark.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::OffsetOutOfRange`] above the
+    /// high watermark.
     pub fn delete_records(&self, topic: &str, partition: i32, offset: i64) -> Result<(), Error> {
         let mut cluster = self.shared().cluster();
         change(&mut cluster, topic, partition, |found, _| {
@@ -189,8 +196,9 @@ impl TestBroker {
         })
     }
 
-    /// Compacts a log and returns the number of records removed. Keeps each key's last record, keyless records and transactions.
-    /// Offsets are preserved, leaving gaps. Empty batches are removed, except an idempotent producer's last.
+    /// Compacts a log and returns the number of records removed. Keeps each key's last record,
+    /// keyless records and transactions. Offsets are preserved, leaving gaps. Empty batches are
+    /// removed, except an idempotent producer's last.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -201,8 +209,9 @@ impl TestBroker {
         })
     }
 
-    /// Forgets a partition's producers, as `producer.id.expiration.ms` does, and returns their number. The partition then
-    /// accepts any sequence number from them, and appends a retried batch again. A producer with an open transaction stays.
+    /// Forgets a partition's producers, as `producer.id.expiration.ms` does, and returns their
+    /// number. The partition then accepts any sequence number from them, and appends a retried
+    /// batch again. A producer with an open transaction stays.
     ///
     /// ```
     /// # fn example(broker: &test_broker::TestBroker) -> Result<(), test_broker::Error> {

@@ -90,13 +90,14 @@ impl TestBroker {
         Ok(())
     }
 
-    /// Makes the coordinators keep the offsets of topics that are deleted from now on. Kafka deletes such offsets in the
-    /// background, some time after the topic.
+    /// Makes the coordinators keep the offsets of topics that are deleted from now on. Kafka
+    /// deletes such offsets in the background, some time after the topic.
     pub fn keep_offsets_of_deleted_topics(&self) {
         self.shared().cluster().groups.orphans = Orphans::Kept;
     }
 
-    /// Deletes a committed offset, as its expiry or OffsetDelete does. Returns whether there was one.
+    /// Deletes a committed offset, as its expiry or OffsetDelete does. Returns whether there was
+    /// one.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -115,7 +116,8 @@ impl TestBroker {
         deleted.unwrap_or(false)
     }
 
-    /// Deletes a group and its offsets, as DeleteGroups does. Returns `false` if the group has members or does not exist.
+    /// Deletes a group and its offsets, as DeleteGroups does. Returns `false` if the group has
+    /// members or does not exist.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -133,14 +135,16 @@ impl TestBroker {
 
     /// The node that coordinates a group; `None` if no node is up.
     ///
-    /// By default, as in Kafka, the group id hashes to one of 50 `__consumer_offsets` partitions spread over the nodes. If that
-    /// node is killed, the next one takes over its groups and keeps them.
+    /// By default, as in Kafka, the group id hashes to one of 50 `__consumer_offsets` partitions
+    /// spread over the nodes. If that node is killed, the next one takes over its groups and keeps
+    /// them.
     pub fn coordinator(&self, group: &str) -> Option<i32> {
         self.shared().cluster().groups.coordinators.of(group)
     }
 
-    /// Moves the coordinator of this group and, as in Kafka, of all groups in its `__consumer_offsets` partition. The old
-    /// coordinator returns NOT_COORDINATOR, also to pending requests, and session timers restart.
+    /// Moves the coordinator of this group and, as in Kafka, of all groups in its
+    /// `__consumer_offsets` partition. The old coordinator returns NOT_COORDINATOR, also to pending
+    /// requests, and session timers restart.
     ///
     /// # Errors
     /// [`Error::UnknownNode`], [`Error::NodeDown`].
@@ -152,8 +156,8 @@ impl TestBroker {
         Ok(())
     }
 
-    /// Makes the coordinator return COORDINATOR_LOAD_IN_PROGRESS, as after a failover, until it is reset, moved or killed.
-    /// Affects all groups in the same `__consumer_offsets` partition.
+    /// Makes the coordinator return COORDINATOR_LOAD_IN_PROGRESS, as after a failover, until it is
+    /// reset, moved or killed. Affects all groups in the same `__consumer_offsets` partition.
     pub fn set_coordinator_loading(&self, group: &str, loading: bool) {
         let now = self.shared().now();
         let mut cluster = self.shared().cluster();
@@ -207,7 +211,8 @@ impl TestBroker {
         }
     }
 
-    /// Removes a member as if its session had expired; its next request fails. Returns whether it was a member.
+    /// Removes a member as if its session had expired; its next request fails. Returns whether it
+    /// was a member.
     #[doc(alias = "remove_member")]
     pub fn expel_member(&self, group: &str, member_id: &str) -> bool {
         let now = self.shared().now();

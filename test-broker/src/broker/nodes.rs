@@ -15,7 +15,8 @@ impl TestBroker {
     /// # }
     /// ```
     ///
-    /// A later call also changes the open connections. Only those that were opened before their node's first link stay direct.
+    /// A later call also changes the open connections. Only those that were opened before their
+    /// node's first link stay direct.
     pub fn set_link(&self, link: Link) {
         let nodes = Vec::from_iter(self.shared().cluster().settings.nodes.keys().copied());
         self.shared().links.set(nodes, link);
@@ -33,9 +34,9 @@ impl TestBroker {
         Ok(())
     }
 
-    /// Kills a node, dropping its listeners, connections and sessions. Partitions that it led get a new epoch and move to
-    /// an in-sync replica, or have no leader. Its groups and transactional ids move to another node.
-    /// Does nothing if the node is down.
+    /// Kills a node, dropping its listeners, connections and sessions. Partitions that it led get a
+    /// new epoch and move to an in-sync replica, or have no leader. Its groups and transactional
+    /// ids move to another node. Does nothing if the node is down.
     ///
     /// # Errors
     /// [`Error::UnknownNode`].
@@ -54,8 +55,9 @@ impl TestBroker {
         Ok(())
     }
 
-    /// Restarts a killed node on the same port. It leads its leaderless partitions again, with a new epoch. Pass custom listeners
-    /// to [`serve`](Self::serve) again. Does nothing if the node is up.
+    /// Restarts a killed node on the same port. It leads its leaderless partitions again, with a
+    /// new epoch. Pass custom listeners to [`serve`](Self::serve) again. Does nothing if the node
+    /// is up.
     ///
     /// # Errors
     /// [`Error::UnknownNode`]; [`Error::Bind`] if the port is in use.
@@ -79,8 +81,9 @@ impl TestBroker {
         Ok(())
     }
 
-    /// Changes a node's advertised address (`advertised.listeners`). Keeps existing connections and does not listen on the new
-    /// address; see [`serve`](Self::serve) and [`node_at`](Self::node_at). Nodes may share an address.
+    /// Changes a node's advertised address (`advertised.listeners`). Keeps existing connections and
+    /// does not listen on the new address; see [`serve`](Self::serve) and
+    /// [`node_at`](Self::node_at). Nodes may share an address.
     ///
     /// # Errors
     /// [`Error::UnknownNode`].
@@ -95,8 +98,8 @@ impl TestBroker {
         Err(self.unknown_node(node))
     }
 
-    /// Freezes a node, like SIGSTOP: it accepts connections and reads requests, but never responds. Its partitions do not fail
-    /// over.
+    /// Freezes a node, like SIGSTOP: it accepts connections and reads requests, but never responds.
+    /// Its partitions do not fail over.
     ///
     /// # Errors
     /// [`Error::UnknownNode`]; [`Error::NodeDown`].

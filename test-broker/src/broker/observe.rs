@@ -52,8 +52,9 @@ impl TestBroker {
         }
     }
 
-    /// Replaces the client metrics subscription (KIP-714): clients push the metrics whose names begin with one of
-    /// `prefixes`, or all for `*`. The pushes appear in [`requests`](Self::requests). Needs
+    /// Replaces the client metrics subscription (KIP-714): clients push the metrics whose names
+    /// begin with one of `prefixes`, or all for `*`. The pushes appear in
+    /// [`requests`](Self::requests). Needs
     /// [`Builder::telemetry_receiver`](crate::Builder::telemetry_receiver).
     pub fn request_client_metrics(&self, prefixes: &[&str], interval: Duration) {
         let subscription = &mut self.shared().cluster().metrics_subscription;

@@ -43,11 +43,13 @@ impl TestBroker {
         })
     }
 
-    /// Makes `node` the leader, with a new epoch even if it already leads. If it is a replica, the old leader becomes a follower
-    /// and can still serve fetches (KIP-392). Otherwise it replaces the old leader, which returns NOT_LEADER_OR_FOLLOWER.
+    /// Makes `node` the leader, with a new epoch even if it already leads. If it is a replica, the
+    /// old leader becomes a follower and can still serve fetches (KIP-392). Otherwise it replaces
+    /// the old leader, which returns NOT_LEADER_OR_FOLLOWER.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::UnknownNode`]; [`Error::NodeDown`].
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::UnknownNode`];
+    /// [`Error::NodeDown`].
     pub fn move_leader(&self, topic: &str, partition: i32, node: i32) -> Result<(), Error> {
         self.check_up(node)?;
         let mut cluster = self.current_cluster();
@@ -57,8 +59,8 @@ impl TestBroker {
         })
     }
 
-    /// Removes the leader until [`move_leader`](Self::move_leader). Metadata reports LEADER_NOT_AVAILABLE, and every node returns
-    /// NOT_LEADER_OR_FOLLOWER.
+    /// Removes the leader until [`move_leader`](Self::move_leader). Metadata reports
+    /// LEADER_NOT_AVAILABLE, and every node returns NOT_LEADER_OR_FOLLOWER.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -82,8 +84,8 @@ impl TestBroker {
         })
     }
 
-    /// Holds the high watermark during appends, as lagging followers would. Releasing it moves it to the log end. Producers do
-    /// not wait for it.
+    /// Holds the high watermark during appends, as lagging followers would. Releasing it moves it
+    /// to the log end. Producers do not wait for it.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -103,7 +105,8 @@ impl TestBroker {
     /// Holds a follower's log end at `end`. It catches up on `None` or when it becomes the leader.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::OffsetOutOfRange`] if `end` is outside the log.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::OffsetOutOfRange`] if `end`
+    /// is outside the log.
     pub fn hold_follower(
         &self,
         topic: &str,

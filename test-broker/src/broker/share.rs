@@ -46,9 +46,11 @@ impl ShareProgress {
 }
 
 impl TestBroker {
-    /// Replaces the settings of a share group (KIP-932), which need not exist yet. Existing locks keep their expiry.
+    /// Replaces the settings of a share group (KIP-932), which need not exist yet. Existing locks
+    /// keep their expiry.
     ///
-    /// As in Kafka, a group starts at the end of each partition by default. [`group`](Self::group) lists its members.
+    /// As in Kafka, a group starts at the end of each partition by default. [`group`](Self::group)
+    /// lists its members.
     ///
     /// ```
     /// use test_broker::{ShareGroupConfig, ShareOffsetReset, ShareRecordState, TestBroker};
@@ -74,10 +76,11 @@ impl TestBroker {
         self.current_cluster().shares.configure(group, config);
     }
 
-    /// Limits the ShareFetch responses of each node, for all clients together, like Kafka's `consumer_byte_rate`; 0 removes the limit.
+    /// Limits the ShareFetch responses of each node, for all clients together, like Kafka's
+    /// `consumer_byte_rate`; 0 removes the limit.
     ///
-    /// As in Kafka, the rate is averaged over 10 s, and a response that exceeds it is emptied after its records were acquired.
-    /// Unlike Kafka, the node does not mute the connection.
+    /// As in Kafka, the rate is averaged over 10 s, and a response that exceeds it is emptied after
+    /// its records were acquired. Unlike Kafka, the node does not mute the connection.
     pub fn set_share_fetch_quota(&self, bytes_per_second: u64) {
         self.current_cluster().shares.quota.bytes_per_second = NonZeroU64::new(bytes_per_second);
     }

@@ -25,7 +25,8 @@ impl TestBroker {
     /// | `message.timestamp.after.max.ms`, `message.timestamp.before.max.ms` | INVALID_TIMESTAMP for a batch that has a record further from the broker's time; by default, over an hour ahead |
     /// | `message.timestamp.type` | with `LogAppendTime`, the broker's time replaces the timestamps |
     ///
-    /// From Produce version 8, the response names each record with an invalid key or timestamp (KIP-467).
+    /// From Produce version 8, the response names each record with an invalid key or timestamp
+    /// (KIP-467).
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -121,10 +122,12 @@ impl TestBroker {
 
     /// Adds an ACL that denies every client all operations on a topic, which need not exist.
     ///
-    /// Requests for the topic fail with TOPIC_AUTHORIZATION_FAILED, and listings of all topics or offsets omit it. A group
-    /// heartbeat fails only if it lists the topic. A KIP-848 pattern stops matching it when the group next resolves its
-    /// patterns: for a new pattern, after any topic is created, or after ten minutes. The methods of `TestBroker`,
-    /// CreateTopics and DeleteTopics ignore the ACL. In Kafka, the last two do so for a principal with those rights on the cluster.
+    /// Requests for the topic fail with TOPIC_AUTHORIZATION_FAILED, and listings of all topics or
+    /// offsets omit it. A group heartbeat fails only if it lists the topic. A KIP-848 pattern stops
+    /// matching it when the group next resolves its patterns: for a new pattern, after any topic is
+    /// created, or after ten minutes. The methods of `TestBroker`, CreateTopics and DeleteTopics
+    /// ignore the ACL. In Kafka, the last two do so for a principal with those rights on the
+    /// cluster.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

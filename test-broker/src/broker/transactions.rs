@@ -19,8 +19,8 @@ impl TestBroker {
 
     /// The node that coordinates a transactional id; `None` if no node is up.
     ///
-    /// The id hashes to one of 50 `__transaction_state` partitions spread over the nodes. If that node is killed, the
-    /// next one takes over, and open transactions continue.
+    /// The id hashes to one of 50 `__transaction_state` partitions spread over the nodes. If that
+    /// node is killed, the next one takes over, and open transactions continue.
     ///
     /// ```
     /// # async fn example(broker: &test_broker::TestBroker) -> Result<(), test_broker::Error> {
@@ -35,8 +35,8 @@ impl TestBroker {
         cluster.transactions.coordinators.of(transactional_id)
     }
 
-    /// Moves the coordinator of this transactional id, and of all ids in its `__transaction_state` partition. The old
-    /// coordinator returns NOT_COORDINATOR.
+    /// Moves the coordinator of this transactional id, and of all ids in its `__transaction_state`
+    /// partition. The old coordinator returns NOT_COORDINATOR.
     ///
     /// ```
     /// # fn example(broker: &test_broker::TestBroker) -> Result<(), test_broker::Error> {
@@ -61,7 +61,8 @@ impl TestBroker {
     }
 
     /// Forgets a transactional id, as `transactional.id.expiration.ms` does. Its producer then gets
-    /// INVALID_PRODUCER_ID_MAPPING. Returns `false` if the id is unknown or its transaction is open.
+    /// INVALID_PRODUCER_ID_MAPPING. Returns `false` if the id is unknown or its transaction is
+    /// open.
     ///
     /// ```
     /// # fn example(broker: &test_broker::TestBroker) {

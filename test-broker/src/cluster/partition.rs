@@ -41,7 +41,8 @@ impl Partition {
         }
     }
 
-    /// Makes `node` the leader. If it holds no replica, it replaces the old leader, which stops hosting the partition.
+    /// Makes `node` the leader. If it holds no replica, it replaces the old leader, which stops
+    /// hosting the partition.
     pub(crate) fn move_to(&mut self, node: i32) {
         if !self.replicas.contains(&node) {
             let old = self.leader.or(self.replicas.first().copied());
@@ -88,13 +89,14 @@ impl Partition {
         true
     }
 
-    /// Whether `node` holds a replica. A leaderless partition counts as hosted nowhere, as if its node were down.
+    /// Whether `node` holds a replica. A leaderless partition counts as hosted nowhere, as if its
+    /// node were down.
     pub(crate) fn is_hosted_by(&self, node: i32) -> bool {
         self.leader.is_some() && self.replicas.contains(&node)
     }
 
-    /// Checks that `node` may serve the partition. The client's leader epoch must match or be -1 (KIP-320), and the
-    /// node must be the leader or, unless `leader_only`, a follower.
+    /// Checks that `node` may serve the partition. The client's leader epoch must match or be -1
+    /// (KIP-320), and the node must be the leader or, unless `leader_only`, a follower.
     pub(crate) fn check_access(
         &self,
         node: i32,

@@ -94,7 +94,8 @@ impl Topics {
         &self.denied
     }
 
-    /// Checks a client's access. It precedes the check for existence, so that an error does not reveal a topic.
+    /// Checks a client's access. It precedes the check for existence, so that an error does not
+    /// reveal a topic.
     pub(crate) fn authorize(&self, name: &str) -> Result<(), ResponseError> {
         match self.denied.contains(name) {
             true => Err(ResponseError::TopicAuthorizationFailed),
@@ -102,12 +103,14 @@ impl Topics {
         }
     }
 
-    /// Like [`authorize`](Self::authorize). An unknown id passes, because it has no name that an ACL could match.
+    /// Like [`authorize`](Self::authorize). An unknown id passes, because it has no name that an
+    /// ACL could match.
     pub(crate) fn authorize_id(&self, id: Uuid) -> Result<(), ResponseError> {
         self.name_of(id).map_or(Ok(()), |name| self.authorize(name))
     }
 
-    /// Checks the topics that a heartbeat lists. A heartbeat that omits its unchanged subscription passes.
+    /// Checks the topics that a heartbeat lists. A heartbeat that omits its unchanged subscription
+    /// passes.
     pub(crate) fn authorize_subscription(
         &self,
         names: Option<&[TopicName]>,
@@ -233,8 +236,8 @@ impl Topics {
         Ok(self.by_name.entry(name).or_insert(created))
     }
 
-    /// Validates a topic's growth to `total` partitions, and returns the replicas of the new ones. Without an `assignment`, they
-    /// are placed as if the topic had been created with that count.
+    /// Validates a topic's growth to `total` partitions, and returns the replicas of the new ones.
+    /// Without an `assignment`, they are placed as if the topic had been created with that count.
     pub(crate) fn plan_growth(
         &self,
         name: &str,
@@ -325,7 +328,8 @@ fn check_assignment(assignment: &[Vec<i32>], live: &[i32]) -> Result<Vec<Vec<i32
     Ok(assignment.to_vec())
 }
 
-/// Places leaders round-robin over the live nodes, and each partition's followers on the next nodes.
+/// Places leaders round-robin over the live nodes, and each partition's followers on the next
+/// nodes.
 fn assign(topic: &NewTopic, live: &[i32]) -> Result<Vec<Vec<i32>>, TopicError> {
     if !(1..=MAX_PARTITIONS).contains(&topic.partitions) {
         let message = format!("Number of partitions must be 1 to {MAX_PARTITIONS}.");

@@ -65,8 +65,8 @@ impl Faults {
         self.armed.get(&id).map_or(0, |armed| armed.hits)
     }
 
-    /// Selects the faults for a request. `concerns` returns whether the request involves a topic or one of its
-    /// partitions.
+    /// Selects the faults for a request. `concerns` returns whether the request involves a topic or
+    /// one of its partitions.
     pub(crate) fn plan(
         &mut self,
         node: i32,
@@ -181,8 +181,8 @@ impl Faults {
         }
     }
 
-    /// Truncates a response or flips its bytes. Returns the bytes to send and whether to close the connection
-    /// afterwards.
+    /// Truncates a response or flips its bytes. Returns the bytes to send and whether to close the
+    /// connection afterwards.
     pub(crate) fn corrupt_bytes(
         &mut self,
         faults: &[FaultId],

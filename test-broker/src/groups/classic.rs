@@ -1,5 +1,5 @@
-//! Groups of the classic protocol: members join, the leader assigns, and all members sync (KIP-62, KIP-134, KIP-345,
-//! KIP-394).
+//! Groups of the classic protocol: members join, the leader assigns, and all members sync (KIP-62,
+//! KIP-134, KIP-345, KIP-394).
 
 mod join;
 mod leave;
@@ -205,7 +205,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Checks that a member may commit offsets in a transaction, which does not keep its session alive.
+    /// Checks that a member may commit offsets in a transaction, which does not keep its session
+    /// alive.
     pub(crate) fn check_transactional_commit(
         &self,
         caller: Caller<'_>,
@@ -263,8 +264,8 @@ impl ClassicGroup {
         self.timers.clear();
     }
 
-    /// Reloads the group, as after a coordinator change. Pending requests fail with NOT_COORDINATOR, session timers
-    /// restart, and state that was not persisted is lost.
+    /// Reloads the group, as after a coordinator change. Pending requests fail with
+    /// NOT_COORDINATOR, session timers restart, and state that was not persisted is lost.
     pub(super) fn reload(&mut self, now: Duration) {
         for member in &mut self.members {
             let id = Arc::clone(&member.id);

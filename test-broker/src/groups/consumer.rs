@@ -102,8 +102,8 @@ impl ConsumerGroup {
         members.find(|member| member.instance.as_deref() == Some(instance))
     }
 
-    /// Checks that a member may commit a partition. An older epoch is accepted if the member already owned the
-    /// partition then (KIP-1251).
+    /// Checks that a member may commit a partition. An older epoch is accepted if the member
+    /// already owned the partition then (KIP-1251).
     pub(crate) fn check_commit(
         &self,
         id: &str,
@@ -125,7 +125,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Checks the member id and epoch of an OffsetFetch. Requests from non-members are always allowed.
+    /// Checks the member id and epoch of an OffsetFetch. Requests from non-members are always
+    /// allowed.
     pub(crate) fn check_fetch(&self, id: Option<&str>, epoch: i32) -> Result<(), ResponseError> {
         let id = match id {
             None if epoch < 0 => return Ok(()),
@@ -138,7 +139,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Removes a member and returns whether it was in the group. The others are reassigned at their next heartbeats.
+    /// Removes a member and returns whether it was in the group. The others are reassigned at their
+    /// next heartbeats.
     pub(super) fn fence(&mut self, id: &str) -> bool {
         let was_member = self.member(id).is_some();
         if was_member {
@@ -175,7 +177,8 @@ impl ConsumerGroup {
         self.timers.clear();
     }
 
-    /// Restarts the timers, as a new coordinator does. All other state is persisted and survives the change.
+    /// Restarts the timers, as a new coordinator does. All other state is persisted and survives
+    /// the change.
     pub(super) fn reload(&mut self, now: Duration) {
         self.timers.clear();
         for member in &self.members {

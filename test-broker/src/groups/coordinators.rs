@@ -1,11 +1,11 @@
 use kafka_protocol::ResponseError;
 
-/// `offsets.topic.num.partitions`. Groups are spread over the partitions of `__consumer_offsets`, and each partition's
-/// leader coordinates its groups.
+/// `offsets.topic.num.partitions`. Groups are spread over the partitions of `__consumer_offsets`,
+/// and each partition's leader coordinates its groups.
 const PARTITIONS: usize = 50;
 
-/// The mapping from groups to their coordinator nodes. Transactional ids have their own instance, because Kafka spreads
-/// them over `__transaction_state` in the same way.
+/// The mapping from groups to their coordinator nodes. Transactional ids have their own instance,
+/// because Kafka spreads them over `__transaction_state` in the same way.
 #[derive(Debug)]
 pub(crate) struct Coordinators {
     partitions: Vec<Placement>,
@@ -77,8 +77,8 @@ impl Coordinators {
         }
     }
 
-    /// Moves a dead node's `__consumer_offsets` partitions to the next live node and returns them. `live` must be
-    /// sorted.
+    /// Moves a dead node's `__consumer_offsets` partitions to the next live node and returns them.
+    /// `live` must be sorted.
     pub(crate) fn node_died(&mut self, node: i32, live: &[i32]) -> Vec<usize> {
         let mut moved = Vec::new();
         for (index, place) in self.partitions.iter_mut().enumerate() {
@@ -105,14 +105,15 @@ impl Coordinators {
     }
 }
 
-/// The `__consumer_offsets` partition that stores a group. Kafka's `Utils.abs` is the absolute value, or 0 for the lowest integer;
-/// the producer's partitioner clears the sign bit instead.
+/// The `__consumer_offsets` partition that stores a group. Kafka's `Utils.abs` is the absolute
+/// value, or 0 for the lowest integer; the producer's partitioner clears the sign bit instead.
 pub(crate) fn partition_of(group: &str) -> usize {
     let hash = java_hash(group).cast_signed();
     hash.checked_abs().unwrap_or(0) as usize % PARTITIONS
 }
 
-/// `String.hashCode` of Java, by which Kafka spreads groups over partitions and orders its hash tables.
+/// `String.hashCode` of Java, by which Kafka spreads groups over partitions and orders its hash
+/// tables.
 pub(super) fn java_hash(text: &str) -> u32 {
     text.encode_utf16().fold(0, |hash: u32, unit| {
         hash.wrapping_mul(31).wrapping_add(u32::from(unit))
@@ -125,7 +126,8 @@ mod tests {
 
     #[test]
     fn group_id_hash_matches_java_string_hash_code() {
-        // The expected values are from jshell: "orders".hashCode(); "".hashCode(); "größe".hashCode()
+        // The expected values are from jshell: "orders".hashCode(); "".hashCode();
+        // "größe".hashCode()
         assert_eq!(java_hash("orders") as i32, -1_008_770_331);
         assert_eq!(java_hash(""), 0);
         assert_eq!(java_hash("gr\u{f6}\u{df}e") as i32, 98_762_257);

@@ -40,7 +40,8 @@ pub struct GroupMember {
     pub client_id: String,
     /// Its member epoch (KIP-848); the generation in a classic group.
     pub epoch: i32,
-    /// The assigned partitions, sorted. Omits classic assignments that are not in the consumer protocol's format.
+    /// The assigned partitions, sorted. Omits classic assignments that are not in the consumer
+    /// protocol's format.
     pub assignment: Vec<TopicPartition>,
 }
 
@@ -198,8 +199,8 @@ fn describe_consumer(group: &ConsumerGroup, topics: &Topics) -> GroupDescription
     }
 }
 
-/// Parses the partitions of a `ConsumerProtocolAssignment`: a version, then topics with their partitions. A client
-/// wrote these bytes, so their counts are not trusted.
+/// Parses the partitions of a `ConsumerProtocolAssignment`: a version, then topics with their
+/// partitions. A client wrote these bytes, so their counts are not trusted.
 fn partitions(mut assignment: Bytes) -> Option<Vec<TopicPartition>> {
     assignment.try_get_i16().ok()?;
     let mut found = Vec::new();

@@ -29,7 +29,8 @@ pub(crate) enum Orphans {
 #[derive(Clone, Debug)]
 struct Pending {
     producer_id: i64,
-    /// `None` once a later write has taken effect: the order of the writes decides, not that of the markers.
+    /// `None` once a later write has taken effect: the order of the writes decides, not that of the
+    /// markers.
     committed: Option<Committed>,
 }
 

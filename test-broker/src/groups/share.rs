@@ -28,7 +28,8 @@ pub(crate) struct Member {
     pub(crate) rack: Option<String>,
     pub(crate) epoch: i32,
     pub(crate) assigned: BTreeSet<PartitionId>,
-    /// The previous epoch is still accepted, because the response with the current one may have been lost.
+    /// The previous epoch is still accepted, because the response with the current one may have
+    /// been lost.
     previous_epoch: i32,
     pub(crate) topics: BTreeSet<String>,
 }

@@ -111,8 +111,8 @@ impl AppendError {
         }
     }
 
-    /// The error message for the Produce response. Of these errors, Kafka sends one only for an unknown magic byte
-    /// and for invalid records.
+    /// The error message for the Produce response. Of these errors, Kafka sends one only for an
+    /// unknown magic byte and for invalid records.
     pub(crate) fn message(&self) -> Option<String> {
         match self {
             Self::Batch(error) if matches!(error.kind(), BatchErrorKind::UnknownMagic { .. }) => {
@@ -131,7 +131,8 @@ impl AppendError {
         }
     }
 
-    /// Whether the error response includes the log start offset, as Kafka's does for errors found late in the append.
+    /// Whether the error response includes the log start offset, as Kafka's does for errors found
+    /// late in the append.
     pub(crate) fn reports_log_start(&self) -> bool {
         match self {
             Self::NotOneBatch
@@ -166,8 +167,8 @@ impl PartitionLog {
         self.producers.is_fenced(header)
     }
 
-    /// As [`append_produced`](Self::append_produced), but accepts a transactional batch that the caller has `verified`
-    /// with the coordinator.
+    /// As [`append_produced`](Self::append_produced), but accepts a transactional batch that the
+    /// caller has `verified` with the coordinator.
     pub(crate) fn append_verified(
         &mut self,
         batch: &Bytes,
@@ -201,8 +202,8 @@ impl PartitionLog {
         })
     }
 
-    /// Appends all entries or none, with their offsets and epochs unchanged. They may have any magic, be compacted,
-    /// transactional or control batches, or have a wrong CRC.
+    /// Appends all entries or none, with their offsets and epochs unchanged. They may have any
+    /// magic, be compacted, transactional or control batches, or have a wrong CRC.
     pub(crate) fn append_as_is(
         &mut self,
         bytes: &Bytes,
@@ -288,8 +289,8 @@ impl PartitionLog {
     }
 }
 
-/// Runs Kafka's checks on a produced batch, in Kafka's order. A partial batch after it is ignored. Returns the batch
-/// in the topic's codec.
+/// Runs Kafka's checks on a produced batch, in Kafka's order. A partial batch after it is ignored.
+/// Returns the batch in the topic's codec.
 fn check_produced(
     records: &Bytes,
     limits: &ProduceLimits,

@@ -7,9 +7,9 @@ use super::PartitionLog;
 use crate::records::BatchBuilder;
 
 impl PartitionLog {
-    /// Compacts the log like Kafka's cleaner, keeping each key's last record and all keyless records. Batches keep
-    /// their offsets. An emptied batch is removed unless it is its producer's last, which preserves the sequence
-    /// numbers. Transactional and control batches are unchanged.
+    /// Compacts the log like Kafka's cleaner, keeping each key's last record and all keyless
+    /// records. Batches keep their offsets. An emptied batch is removed unless it is its producer's
+    /// last, which preserves the sequence numbers. Transactional and control batches are unchanged.
     ///
     /// Returns the number of records removed.
     pub(crate) fn compact(&mut self, decoder: &mut Decoder) -> usize {

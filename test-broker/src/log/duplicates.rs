@@ -1,4 +1,5 @@
-//! Compares a batch that counts as a duplicate with its original. Kafka compares only their sequence numbers.
+//! Compares a batch that counts as a duplicate with its original. Kafka compares only their
+//! sequence numbers.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,8 @@ use record_batch::{DecodedBatch, Decoder, FreshBuffers, Record, entries};
 use super::PartitionLog;
 
 impl PartitionLog {
-    /// Whether the batch at `base_offset` has other records than `duplicate`. Those that the log has deleted do not count.
+    /// Whether the batch at `base_offset` has other records than `duplicate`. Those that the log
+    /// has deleted do not count.
     pub(crate) fn differs_from(
         &self,
         base_offset: i64,

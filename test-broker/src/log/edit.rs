@@ -7,7 +7,8 @@ use super::producers::Producers;
 use super::{OutOfRange, PartitionLog};
 
 impl PartitionLog {
-    /// Truncates the log to `offset`, as an unclean election does. A batch that contains the offset is removed too.
+    /// Truncates the log to `offset`, as an unclean election does. A batch that contains the offset
+    /// is removed too.
     pub(crate) fn truncate(&mut self, offset: i64, decoder: &mut Decoder) {
         if offset >= self.log_end_offset {
             return;
@@ -51,7 +52,8 @@ impl PartitionLog {
         before - self.batches.len()
     }
 
-    /// Recomputes the byte positions, index, producer state and aborted transactions from the batches.
+    /// Recomputes the byte positions, index, producer state and aborted transactions from the
+    /// batches.
     pub(super) fn rebuild(&mut self, decoder: &mut Decoder) {
         self.producers = Producers::default();
         self.index = OffsetIndex::default();

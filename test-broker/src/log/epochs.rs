@@ -60,8 +60,8 @@ impl LeaderEpochs {
         }
     }
 
-    /// The end of `epoch`. Returns `None`, sent as (-1, -1), for an epoch above the latest or for -1. Like Kafka, it
-    /// treats smaller numbers as ordinary epochs.
+    /// The end of `epoch`. Returns `None`, sent as (-1, -1), for an epoch above the latest or for
+    /// -1. Like Kafka, it treats smaller numbers as ordinary epochs.
     pub(super) fn end_offset_for(&self, epoch: i32, log_end: i64) -> Option<EpochEndOffset> {
         let end = |epoch, end_offset| Some(EpochEndOffset { epoch, end_offset });
         if self.latest() == Some(epoch) {

@@ -1,8 +1,9 @@
 /// Bytes between two entries of the index: `log.index.interval.bytes`.
 const INTERVAL: u64 = 4096;
 
-/// The sparse offset index of a log. Kafka lists aborted transactions up to the next *index entry* after the returned
-/// bytes, so a Fetch response may list transactions beyond its records. The index reproduces that.
+/// The sparse offset index of a log. Kafka lists aborted transactions up to the next *index entry*
+/// after the returned bytes, so a Fetch response may list transactions beyond its records. The
+/// index reproduces that.
 #[derive(Debug, Default)]
 pub(super) struct OffsetIndex {
     /// Last offset and position of a batch.

@@ -28,7 +28,8 @@ fn decode(bytes: &Bytes, decoder: &mut Decoder) -> Option<DecodedBatch> {
 }
 
 impl PartitionLog {
-    /// The first record with a timestamp at or after `timestamp`. Batches that cannot be decoded are skipped.
+    /// The first record with a timestamp at or after `timestamp`. Batches that cannot be decoded
+    /// are skipped.
     pub(crate) fn find_by_timestamp(
         &self,
         timestamp: i64,

@@ -5,7 +5,8 @@ use record_batch::BatchHeader;
 
 use crate::transactions::Protocol;
 
-/// The number of batches kept per producer to detect duplicates, which is an idempotent producer's in-flight limit.
+/// The number of batches kept per producer to detect duplicates, which is an idempotent producer's
+/// in-flight limit.
 const RETAINED_BATCHES: usize = 5;
 
 /// The state of idempotent and transactional producers in one partition (KIP-98).
@@ -14,8 +15,8 @@ pub(super) struct Producers {
     states: HashMap<i64, ProducerState>,
     /// The producer id of each open transaction, by first offset.
     open: BTreeMap<i64, i64>,
-    /// The marker offset, by first offset, of each ended transaction whose marker may not be below the high watermark
-    /// yet.
+    /// The marker offset, by first offset, of each ended transaction whose marker may not be below
+    /// the high watermark yet.
     ended: BTreeMap<i64, i64>,
 }
 
@@ -63,15 +64,16 @@ impl Producers {
             .is_some_and(|state| header.producer_epoch() < state.epoch)
     }
 
-    /// Checks the sequence numbers of a produced batch. Returns the original if the batch is a duplicate.
+    /// Checks the sequence numbers of a produced batch. Returns the original if the batch is a
+    /// duplicate.
     pub(super) fn check(
         &self,
         header: &BatchHeader,
         protocol: Option<Protocol>,
     ) -> Result<Option<Sequences>, ResponseError> {
         let Some(state) = self.of(header) else {
-            // An unknown producer may start at any sequence number, because its records may have been deleted. In
-            // transaction version 2, every transaction starts at 0.
+            // An unknown producer may start at any sequence number, because its records may have
+            // been deleted. In transaction version 2, every transaction starts at 0.
             let starts_at_zero = header.is_transactional() && protocol == Some(Protocol::V2);
             return match starts_at_zero && header.base_sequence() != 0 {
                 true => Err(ResponseError::OutOfOrderSequenceNumber),
@@ -159,7 +161,8 @@ impl Producers {
         before - self.states.len()
     }
 
-    /// First offset of the earliest transaction that is open, or whose marker is not below the high watermark.
+    /// First offset of the earliest transaction that is open, or whose marker is not below the high
+    /// watermark.
     pub(super) fn first_unstable_offset(&self, high_watermark: i64) -> Option<i64> {
         let open = self.open.keys().next();
         let mut ended = self.ended.iter();
@@ -172,8 +175,8 @@ impl Producers {
         self.ended.retain(|_, marker| *marker >= high_watermark);
     }
 
-    /// Forgets ended transactions whose markers were deleted. An open transaction stays open even if its records were
-    /// deleted.
+    /// Forgets ended transactions whose markers were deleted. An open transaction stays open even
+    /// if its records were deleted.
     pub(super) fn start_at(&mut self, log_start: i64) {
         self.ended.retain(|_, marker| *marker >= log_start);
     }

@@ -71,8 +71,8 @@ impl PartitionLog {
         end.min(replica_end.unwrap_or(end))
     }
 
-    /// Reads from the batch that contains or follows `offset`, so the data may start before it. The last batch is
-    /// truncated at the size limit.
+    /// Reads from the batch that contains or follows `offset`, so the data may start before it. The
+    /// last batch is truncated at the size limit.
     pub(crate) fn read(&self, offset: i64, limits: ReadLimits) -> Result<ReadData, OutOfRange> {
         let end = limits.replica_end.unwrap_or(self.log_end_offset);
         if offset < self.log_start_offset || offset > end {
@@ -166,7 +166,8 @@ impl PartitionLog {
             })
     }
 
-    /// Lists the aborted transactions that overlap a range, ordered by marker rather than by first offset.
+    /// Lists the aborted transactions that overlap a range, ordered by marker rather than by first
+    /// offset.
     fn list_aborted(&self, offset: i64, upper: i64, list: &mut Vec<AbortedTransaction>) {
         for range in &self.aborted {
             if range.last_offset >= offset && range.transaction.first_offset < upper {

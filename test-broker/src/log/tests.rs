@@ -49,7 +49,8 @@ fn batch(base: i64, values: &[&str]) -> BatchBuilder {
         .fold(batch, |batch, value| batch.record(*value))
 }
 
-/// Reads the log. Returns the offset ranges of the whole batches and the size of a trailing partial one.
+/// Reads the log. Returns the offset ranges of the whole batches and the size of a trailing partial
+/// one.
 fn read(log: &PartitionLog, offset: i64, limits: ReadLimits) -> (Vec<(i64, i64)>, usize) {
     let data = log.read(offset, limits).expect("in range");
     let bytes: Bytes = data.records.concat().into();
@@ -516,7 +517,8 @@ fn compaction_keeps_the_last_record_of_a_key_and_the_offsets_of_batches() {
     ]);
     assert_eq!(log.compact(&mut decoder()), 6);
     assert_eq!(offsets(&log), [2, 5, 8, 9]);
-    // The first batch keeps its offset range, the second is removed, and the idempotent producer's remains empty.
+    // The first batch keeps its offset range, the second is removed, and the idempotent producer's
+    // remains empty.
     assert_eq!(read(&log, 0, READ).0, [(0, 2), (5, 5), (6, 7), (8, 9)]);
     assert_eq!(log.batches[2].header.record_count(), Some(0));
     assert_eq!(log.compact(&mut decoder()), 0);

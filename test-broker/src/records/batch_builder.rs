@@ -65,7 +65,8 @@ impl BatchBuilder {
         Self::default()
     }
 
-    /// The control batch that ends a transaction with COMMIT or ABORT (KIP-98). It takes one offset.
+    /// The control batch that ends a transaction with COMMIT or ABORT (KIP-98). It takes one
+    /// offset.
     ///
     /// ```
     /// use test_broker::BatchBuilder;
@@ -75,7 +76,8 @@ impl BatchBuilder {
     /// # let _ = (data, abort);
     /// ```
     pub fn end_transaction(producer_id: i64, producer_epoch: i16, commit: bool) -> Self {
-        // The key is version 0 and the type (0 ABORT, 1 COMMIT). The value is version 0 and coordinator epoch 0.
+        // The key is version 0 and the type (0 ABORT, 1 COMMIT). The value is version 0 and
+        // coordinator epoch 0.
         let key = [0, 0, 0, u8::from(commit)];
         let mut batch = Self::new()
             .producer(producer_id, producer_epoch, -1)
@@ -85,7 +87,8 @@ impl BatchBuilder {
         batch
     }
 
-    /// A data batch with the header fields of `old`, and those of its records that `keep` accepts, at their offsets.
+    /// A data batch with the header fields of `old`, and those of its records that `keep` accepts,
+    /// at their offsets.
     pub(crate) fn copy_of(old: &DecodedBatch, keep: impl Fn(&Record<'_>) -> bool) -> Self {
         let header = old.header();
         let mut batch = Self::new()
@@ -179,7 +182,8 @@ impl BatchBuilder {
         self
     }
 
-    /// The last offset minus the base offset, which compaction preserves. Defaults to the last record's delta.
+    /// The last offset minus the base offset, which compaction preserves. Defaults to the last
+    /// record's delta.
     pub fn last_offset_delta(mut self, delta: i32) -> Self {
         self.last_offset_delta = Some(delta);
         self

@@ -26,8 +26,8 @@ pub(super) fn compress(codec: Compression, records: Vec<u8>) -> io::Result<Vec<u
     }
 }
 
-/// Compresses in snappy-java's stream format: a header, then blocks of up to 32 KiB, each prefixed with its compressed
-/// length.
+/// Compresses in snappy-java's stream format: a header, then blocks of up to 32 KiB, each prefixed
+/// with its compressed length.
 fn xerial(records: &[u8]) -> io::Result<Vec<u8>> {
     const HEADER: &[u8] = b"\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01";
     const BLOCK: usize = 32 * 1024;

@@ -1,4 +1,5 @@
-//! OffsetFetch v10, which `kafka-protocol` cannot decode. It is v9 with a topic id in place of each name.
+//! OffsetFetch v10, which `kafka-protocol` cannot decode. It is v9 with a topic id in place of each
+//! name.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::offset_fetch_request::{

@@ -242,7 +242,8 @@ impl Request {
     }
 }
 
-/// The topic's name, resolved from its id if the request uses ids. An unknown id stands in for the name.
+/// The topic's name, resolved from its id if the request uses ids. An unknown id stands in for the
+/// name.
 fn name(name: &TopicName, id: Uuid, topics: &Topics) -> String {
     if id.is_nil() {
         return name.to_string();

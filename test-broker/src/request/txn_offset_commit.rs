@@ -1,4 +1,5 @@
-//! TxnOffsetCommit v6, which `kafka-protocol` cannot decode. It is v5 with a topic id in place of each name.
+//! TxnOffsetCommit v6, which `kafka-protocol` cannot decode. It is v5 with a topic id in place of
+//! each name.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::txn_offset_commit_request::{

@@ -1,5 +1,5 @@
-//! The server side of SCRAM (RFC 5802). It shares no code with the client, so that a bug cannot hide by being on both
-//! sides.
+//! The server side of SCRAM (RFC 5802). It shares no code with the client, so that a bug cannot
+//! hide by being on both sides.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hmac::{Hmac, KeyInit, Mac};
@@ -74,7 +74,8 @@ pub(crate) struct Scram {
 }
 
 impl Scram {
-    /// Handles the client-first message and returns the challenge; `None` if it is malformed or the user is unknown.
+    /// Handles the client-first message and returns the challenge; `None` if it is malformed or the
+    /// user is unknown.
     pub(super) fn begin(
         hash: Hash,
         known: &Credentials,

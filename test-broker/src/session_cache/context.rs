@@ -74,8 +74,8 @@ impl SessionResponse {
 }
 
 impl SessionCache {
-    /// Applies a request to its session, updating or removing it. `named` and `forgotten` are the request's two
-    /// partition lists.
+    /// Applies a request to its session, updating or removing it. `named` and `forgotten` are the
+    /// request's two partition lists.
     pub(crate) fn begin(
         &mut self,
         metadata: FetchMetadata,
@@ -128,8 +128,8 @@ impl SessionCache {
         }
     }
 
-    /// The partitions to read, in request order or, for an incremental fetch, in session order. Unresolved topic ids in
-    /// the session are looked up again.
+    /// The partitions to read, in request order or, for an incremental fetch, in session order.
+    /// Unresolved topic ids in the session are looked up again.
     pub(crate) fn partitions(
         &mut self,
         context: &FetchContext,
@@ -196,7 +196,8 @@ impl SessionCache {
     ) -> SessionResponse {
         let mut named = Vec::with_capacity(outcomes.len());
         let Some(session) = self.session_mut(session_id) else {
-            // The session was evicted during the wait. This request still succeeds, and the next one gets the error.
+            // The session was evicted during the wait. This request still succeeds, and the next
+            // one gets the error.
             named.extend(outcomes.iter().map(|o| o.has_records || o.error || o.hint));
             return SessionResponse {
                 error: None,
@@ -227,7 +228,8 @@ impl SessionCache {
         }
     }
 
-    /// The empty response for a throttled client. The request still consumes its session epoch (KIP-219).
+    /// The empty response for a throttled client. The request still consumes its session epoch
+    /// (KIP-219).
     pub(crate) fn respond_throttled(&self, context: &FetchContext) -> SessionResponse {
         match context {
             FetchContext::Incremental {
@@ -294,7 +296,8 @@ impl SessionPartition {
             must_list = true;
         }
         if outcome.error {
-            // Resetting the high watermark makes the next response list the partition once the error clears.
+            // Resetting the high watermark makes the next response list the partition once the
+            // error clears.
             self.high_watermark = -1;
             must_list = true;
         }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-/// A partition as a Fetch request identifies it: by topic id from version 13 (KIP-516), and by name before.
+/// A partition as a Fetch request identifies it: by topic id from version 13 (KIP-516), and by name
+/// before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionKey {
     /// The topic's name; `None` while its id is unknown.
@@ -47,8 +48,8 @@ pub(crate) struct FetchParameters {
 pub(super) struct SessionPartition {
     pub(super) key: PartitionKey,
     pub(super) parameters: FetchParameters,
-    /// The last high watermark sent. It is -1 initially and after an error, so that the next response lists the
-    /// partition.
+    /// The last high watermark sent. It is -1 initially and after an error, so that the next
+    /// response lists the partition.
     pub(super) high_watermark: i64,
     /// The last log start offset sent; -1 initially.
     pub(super) log_start_offset: i64,
@@ -124,7 +125,8 @@ impl Session {
         self.order.get_mut(place)
     }
 
-    /// Adds a partition or updates its parameters. A new partition is always listed in its first response.
+    /// Adds a partition or updates its parameters. A new partition is always listed in its first
+    /// response.
     pub(super) fn update(&mut self, key: PartitionKey, parameters: FetchParameters) {
         match self.get_mut(&key.identity()) {
             Some(partition) => partition.parameters = parameters,

@@ -90,8 +90,8 @@ impl Shard {
         }
     }
 
-    /// Evicts a session that is stale or ranks no higher than the new one. The new session loses ties, because its id
-    /// counts as 0.
+    /// Evicts a session that is stale or ranks no higher than the new one. The new session loses
+    /// ties, because its id counts as 0.
     fn evict_for(&mut self, newcomer: EvictionRank, now: Duration) -> bool {
         let Some(&(last_used, oldest)) = self.by_last_use.first() else {
             return false;

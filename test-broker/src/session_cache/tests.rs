@@ -231,7 +231,8 @@ fn an_incremental_response_lists_only_changed_partitions() {
         assert!(!response.named[1]);
         response.named[0]
     };
-    // `Outcome` has no last stable offset, so a change of that offset alone never lists a partition.
+    // `Outcome` has no last stable offset, so a change of that offset alone never lists a
+    // partition.
     assert!(!is_listed(1, idle(0)));
     let higher = Outcome {
         high_watermark: 11,

@@ -110,7 +110,8 @@ impl SharePartition {
         };
         let ranges = self.lock(&selection.offsets, &batches, &lock);
         if batches.len() == 1 && !ranges.is_empty() {
-            // Kafka does not trim a read of one whole batch, so the start of the next one may follow it.
+            // Kafka does not trim a read of one whole batch, so the start of the next one may
+            // follow it.
             return (ranges, log.read(from, limits).unwrap_or_default().records);
         }
         let span = ranges.first().zip(ranges.last());
@@ -154,8 +155,8 @@ impl SharePartition {
         }
     }
 
-    /// The largest delivery that may include a record. Kafka isolates poison records: after half of the attempts it halves
-    /// the cohort with each one, and the last attempt is made alone.
+    /// The largest delivery that may include a record. Kafka isolates poison records: after half of
+    /// the attempts it halves the cohort with each one, and the last attempt is made alone.
     fn throttle(&self, record: &ShareRecord) -> Option<i64> {
         let limit = self.config.delivery_limit;
         let excess = record
@@ -168,7 +169,8 @@ impl SharePartition {
         Some(size.checked_shr(u32::from(excess) + 1).unwrap_or(0).max(1))
     }
 
-    /// Extends the window by whole batches, in either mode. Offsets that are missing between two batches are acquired too.
+    /// Extends the window by whole batches, in either mode. Offsets that are missing between two
+    /// batches are acquired too.
     fn select_new(
         &mut self,
         batches: &[WholeBatch],

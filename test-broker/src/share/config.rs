@@ -2,7 +2,8 @@ use std::time::Duration;
 
 use crate::log::Isolation;
 
-/// Where a share group starts in a partition. It applies at the group's first ShareFetch of that partition.
+/// Where a share group starts in a partition. It applies at the group's first ShareFetch of that
+/// partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ShareOffsetReset {
@@ -70,7 +71,8 @@ impl ShareGroupConfig {
         self
     }
 
-    /// `share.partition.max.record.locks`, a window that starts at the first unfinished offset; 2,000 by default.
+    /// `share.partition.max.record.locks`, a window that starts at the first unfinished offset;
+    /// 2,000 by default.
     pub fn max_record_locks(mut self, offsets: u32) -> Self {
         self.max_record_locks = offsets;
         self

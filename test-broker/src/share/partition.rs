@@ -21,7 +21,8 @@ pub(crate) struct SharePartition {
     pub(super) highest_acquired: Option<i64>,
     /// Entries below `start` are kept for inspection only.
     pub(super) records: BTreeMap<i64, ShareRecord>,
-    /// The epoch of the leader that holds the state in memory. A new leader loads it at its first ShareFetch.
+    /// The epoch of the leader that holds the state in memory. A new leader loads it at its first
+    /// ShareFetch.
     loaded_in: Option<i32>,
     next_expiry: Option<Duration>,
 }

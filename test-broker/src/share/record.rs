@@ -2,7 +2,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The state of an offset in a share group. Kafka calls `Accepted` acknowledged and the other final states archived.
+/// The state of an offset in a share group. Kafka calls `Accepted` acknowledged and the other final
+/// states archived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ShareRecordState {
@@ -37,7 +38,8 @@ impl ShareRecordState {
 pub struct ShareRecord {
     /// The state.
     pub state: ShareRecordState,
-    /// How often it was acquired. As in Kafka, an acquisition lost in a leader change does not count.
+    /// How often it was acquired. As in Kafka, an acquisition lost in a leader change does not
+    /// count.
     pub delivery_count: u16,
     /// Set while the record is acquired.
     pub(super) lock: Option<Lock>,

@@ -75,8 +75,8 @@ impl Session {
         self.partitions.retain(|id| present.contains(id));
     }
 
-    /// Records a partition's result. Returns whether the response lists it even without records: it is new, has failed or has
-    /// recovered.
+    /// Records a partition's result. Returns whether the response lists it even without records: it
+    /// is new, has failed or has recovered.
     pub(crate) fn must_report(&mut self, id: PartitionId, failed: bool) -> bool {
         if failed {
             self.healthy.remove(&id);

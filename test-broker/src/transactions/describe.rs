@@ -12,8 +12,8 @@ pub struct TransactionDescription {
     pub state: TransactionState,
     /// The number of transactions that committed, counted when the coordinator decides.
     pub commits: u64,
-    /// The number of transactions that were aborted: by the producer, by a timeout or by InitProducerId. An abort
-    /// without a transaction, which version 2 allows, is not counted.
+    /// The number of transactions that were aborted: by the producer, by a timeout or by
+    /// InitProducerId. An abort without a transaction, which version 2 allows, is not counted.
     pub aborts: u64,
 }
 
@@ -36,7 +36,8 @@ pub enum TransactionState {
 }
 
 impl TransactionState {
-    /// Whether a transaction has begun and has no markers yet, so that it holds back `read_committed` consumers.
+    /// Whether a transaction has begun and has no markers yet, so that it holds back
+    /// `read_committed` consumers.
     ///
     /// ```
     /// use test_broker::TransactionState;

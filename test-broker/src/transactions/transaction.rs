@@ -1,4 +1,5 @@
-//! The state machine of one transactional id. Its checks run in Kafka's order, which decides the error code.
+//! The state machine of one transactional id. Its checks run in Kafka's order, which decides the
+//! error code.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +10,8 @@ use super::{ProducerIds, TransactionDescription, TransactionState};
 use crate::cluster::PartitionId;
 use crate::settings::TransactionSettings;
 
-/// The highest epoch that a producer gets. The one above it is reserved for the markers that fence it.
+/// The highest epoch that a producer gets. The one above it is reserved for the markers that fence
+/// it.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
 /// A producer id with its epoch.
@@ -77,7 +79,8 @@ pub(crate) struct Transaction {
     producer: Producer,
     /// The epoch before the last bump, if its holder may still obtain the current one (KIP-360).
     last_epoch: Option<i16>,
-    /// The producer id whose epochs were used up. As in Kafka, it is kept only until the next change of state.
+    /// The producer id whose epochs were used up. As in Kafka, it is kept only until the next
+    /// change of state.
     previous_id: Option<i64>,
     timeout: Duration,
     state: State,
@@ -106,7 +109,8 @@ impl Transaction {
         }
     }
 
-    /// Bumps the epoch for InitProducerId. `current` is absent for a new instance, which fences all earlier ones.
+    /// Bumps the epoch for InitProducerId. `current` is absent for a new instance, which fences all
+    /// earlier ones.
     pub(super) fn init(
         &mut self,
         current: Option<Producer>,
@@ -119,7 +123,8 @@ impl Transaction {
             return Err(ResponseError::ProducerFenced);
         }
         if let State::Ongoing { .. } = self.state {
-            // Kafka aborts before it compares epochs, so a fenced instance can abort its successor's transaction.
+            // Kafka aborts before it compares epochs, so a fenced instance can abort its
+            // successor's transaction.
             self.fence(now, ids);
             return Err(ResponseError::ConcurrentTransactions);
         }
@@ -209,7 +214,8 @@ impl Transaction {
         }
     }
 
-    /// As [`check_end_v1`](Self::check_end_v1). A repeated request carries the epoch from before the bump.
+    /// As [`check_end_v1`](Self::check_end_v1). A repeated request carries the epoch from before
+    /// the bump.
     fn check_end_v2(&self, producer: Producer, outcome: Outcome) -> Result<bool, ResponseError> {
         let overflowed = self.is_exhausted(producer) && self.producer.epoch == 0;
         if producer.id != self.producer.id && !overflowed {
@@ -222,7 +228,8 @@ impl Transaction {
             State::Complete(_) if is_previous => Err(ResponseError::InvalidTxnState),
             _ if producer != self.producer => Err(ResponseError::ProducerFenced),
             State::Ongoing { .. } => Ok(false),
-            // A client cannot know whether a failed write began a transaction, so it may always abort.
+            // A client cannot know whether a failed write began a transaction, so it may always
+            // abort.
             _ if outcome == Outcome::Abort => Ok(false),
             _ => Err(ResponseError::InvalidTxnState),
         }
@@ -294,8 +301,8 @@ impl Transaction {
         }
     }
 
-    /// Aborts with a new epoch, on the coordinator's initiative. The cluster's feature level selects the protocol, and
-    /// only version 2 lets the producer resume with its old epoch.
+    /// Aborts with a new epoch, on the coordinator's initiative. The cluster's feature level
+    /// selects the protocol, and only version 2 lets the producer resume with its old epoch.
     fn fence(&mut self, now: Duration, ids: &mut ProducerIds) {
         let protocol = Protocol::of(self.settings.version, 2);
         if protocol == Protocol::V1 {

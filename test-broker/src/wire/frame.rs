@@ -3,7 +3,8 @@ use std::io;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// The initial read buffer size. Beyond it, the buffer grows only in proportion to the bytes received.
+/// The initial read buffer size. Beyond it, the buffer grows only in proportion to the bytes
+/// received.
 const READ_AHEAD: usize = 64 * 1024;
 
 #[derive(Debug, thiserror::Error)]

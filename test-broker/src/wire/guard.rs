@@ -1,15 +1,16 @@
 //! Validates a request before it is decoded.
 //!
-//! `kafka-protocol` allocates an array by its declared count, so eight bytes can abort the process, and an abort cannot
-//! be caught. Each request is therefore first walked by its layout (`schema`), which validates every count and length
-//! against the available bytes. The decoder follows the same path, so it allocates only for validated counts.
+//! `kafka-protocol` allocates an array by its declared count, so eight bytes can abort the process,
+//! and an abort cannot be caught. Each request is therefore first walked by its layout (`schema`),
+//! which validates every count and length against the available bytes. The decoder follows the same
+//! path, so it allocates only for validated counts.
 
 use kafka_protocol::messages::ApiKey;
 
 use super::schema::{Reader, layout_of};
 
-/// The limit on array elements and tagged fields in one request. An element can take two bytes on the wire and hundreds
-/// once decoded, so the frame size alone does not bound the memory.
+/// The limit on array elements and tagged fields in one request. An element can take two bytes on
+/// the wire and hundreds once decoded, so the frame size alone does not bound the memory.
 const MAX_ELEMENTS: usize = 1_000_000;
 
 /// The reason why a request cannot be decoded. As in Kafka, the connection is then closed.

@@ -201,8 +201,8 @@ fn share(samples: &mut Vec<Sample>) {
     let forgotten = fetch::ForgottenTopic::default().with_partitions(vec![1, 2]);
     let plain = sample(1, request.clone()).body;
     let full = sample(1, request.with_forgotten_topics_data(vec![forgotten; 2])).body;
-    // Two null ids and the epoch take 6 bytes, and the limits take 20. `plain` ends with two bytes for the empty
-    // forgotten topics and tags.
+    // Two null ids and the epoch take 6 bytes, and the limits take 20. `plain` ends with two bytes
+    // for the empty forgotten topics and tags.
     let (ids, limits, rest) = (&full[..6], &full[6..26], &full[26..]);
     let topics = &plain[26..plain.len() - 2];
     for (version, flag) in [(1, &[][..]), (2, &[1])] {

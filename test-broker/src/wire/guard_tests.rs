@@ -296,7 +296,8 @@ fn invalid_counts_and_lengths_are_rejected() {
 
 #[test]
 fn too_many_array_elements_are_rejected() {
-    // This DeleteTopics v4 body has empty topic names, each encoded in one byte but decoded into a string.
+    // This DeleteTopics v4 body has empty topic names, each encoded in one byte but decoded into a
+    // string.
     let mut body = vec![0x82, 0x89, 0x7a];
     body.resize(3 + 2_000_001, 1);
     assert_eq!(

@@ -3,8 +3,8 @@ use bytes::{Buf, Bytes};
 use super::guard::{Budget, Malformed};
 use super::schema::Reader;
 
-/// The header of a request. Its first three fields have the same layout in every version, so that they can be read
-/// even if the API or its version is unknown.
+/// The header of a request. Its first three fields have the same layout in every version, so that
+/// they can be read even if the API or its version is unknown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RequestHeader {
     pub(crate) api_key: i16,

@@ -3,10 +3,12 @@ use std::io::IoSlice;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Stored batches below this size are copied into the response; larger ones are sent without a copy.
+/// Stored batches below this size are copied into the response; larger ones are sent without a
+/// copy.
 const MIN_ZERO_COPY_BYTES: usize = 4096;
 
-/// The bytes of a response: encoded fields interleaved with slices of stored batches, written without being joined.
+/// The bytes of a response: encoded fields interleaved with slices of stored batches, written
+/// without being joined.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Payload {
     parts: VecDeque<Bytes>,

@@ -142,7 +142,8 @@ impl<'a> Reader<'a> {
         self.take(N)?.try_into().map_err(|_| Malformed::Truncated)
     }
 
-    /// Reads an unsigned 32-bit varint. A longer or larger one is rejected, however a decoder would treat it.
+    /// Reads an unsigned 32-bit varint. A longer or larger one is rejected, however a decoder would
+    /// treat it.
     fn varint(&mut self) -> Result<u32, Malformed> {
         let mut value = 0_u64;
         for group in 0..5 {
@@ -187,7 +188,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Reads an array's count, which must exceed neither the remaining bytes nor the request's element budget.
+    /// Reads an array's count, which must exceed neither the remaining bytes nor the request's
+    /// element budget.
     fn count(&mut self, compact: bool, budget: &mut Budget) -> Result<usize, Malformed> {
         let count = self.length::<4>(compact)?.unwrap_or(0);
         let left = self.bytes.len() - self.at;
@@ -198,8 +200,8 @@ impl<'a> Reader<'a> {
         Ok(count)
     }
 
-    /// Reads tagged fields. A known field must match its declared size, because the decoder reads it by type and
-    /// ignores the size.
+    /// Reads tagged fields. A known field must match its declared size, because the decoder reads
+    /// it by type and ignores the size.
     pub(super) fn tags(
         &mut self,
         known: &'static [Tag],
@@ -336,7 +338,8 @@ static API_VERSIONS: Layout = layout(
     ],
 );
 
-// The fields are: topics {id, name}, allow auto creation, include cluster operations, include topic operations.
+// The fields are: topics {id, name}, allow auto creation, include cluster operations, include topic
+// operations.
 static METADATA: Layout = layout(
     9,
     &[
@@ -347,8 +350,8 @@ static METADATA: Layout = layout(
     ],
 );
 
-// The fields are: topics {name, partitions, replication factor, assignments {partition, brokers}, configs {name,
-// value}}, timeout, validate only.
+// The fields are: topics {name, partitions, replication factor, assignments {partition, brokers},
+// configs {name, value}}, timeout, validate only.
 static CREATE_TOPICS: Layout = layout(
     5,
     &[
@@ -400,9 +403,10 @@ static PRODUCE: Layout = layout(
     ],
 );
 
-// The fields are: replica, max wait, min and max bytes, isolation level, session id and epoch, topics {name, id,
-// partitions {index, leader epoch, offset, last fetched epoch, log start offset, max bytes}}, forgotten {name, id,
-// partitions}, rack; tagged: cluster id, replica state; per partition: directory id, high watermark.
+// The fields are: replica, max wait, min and max bytes, isolation level, session id and epoch,
+// topics {name, id, partitions {index, leader epoch, offset, last fetched epoch, log start offset,
+// max bytes}}, forgotten {name, id, partitions}, rack; tagged: cluster id, replica state; per
+// partition: directory id, high watermark.
 static FETCH: Layout = Layout {
     flexible: 12,
     fields: &[
@@ -463,7 +467,8 @@ static FETCH: Layout = Layout {
     ],
 };
 
-// The fields are: replica, isolation level, topics {name, partitions {index, leader epoch, timestamp}}, timeout.
+// The fields are: replica, isolation level, topics {name, partitions {index, leader epoch,
+// timestamp}}, timeout.
 static LIST_OFFSETS: Layout = layout(
     6,
     &[
@@ -499,8 +504,8 @@ static FIND_COORDINATOR: Layout = layout(
     ],
 );
 
-// The fields are: group, generation, member, instance, retention, topics {name, partitions {index, offset, leader
-// epoch, metadata}}.
+// The fields are: group, generation, member, instance, retention, topics {name, partitions {index,
+// offset, leader epoch, metadata}}.
 static OFFSET_COMMIT: Layout = layout(
     8,
     &[
@@ -522,8 +527,8 @@ static OFFSET_COMMIT: Layout = layout(
     ],
 );
 
-// The fields are: group, topics {name, partitions}, groups {group, member, epoch, topics {name, id, partitions}},
-// require stable.
+// The fields are: group, topics {name, partitions}, groups {group, member, epoch, topics {name, id,
+// partitions}}, require stable.
 static OFFSET_FETCH: Layout = layout(
     6,
     &[
@@ -550,8 +555,8 @@ static OFFSET_FETCH: Layout = layout(
     ],
 );
 
-// The fields are: group, session and rebalance timeout, member, instance, protocol type, protocols {name, metadata},
-// reason.
+// The fields are: group, session and rebalance timeout, member, instance, protocol type, protocols
+// {name, metadata}, reason.
 static JOIN_GROUP: Layout = layout(
     6,
     &[
@@ -566,7 +571,8 @@ static JOIN_GROUP: Layout = layout(
     ],
 );
 
-// The fields are: group, generation, member, instance, protocol type and name, assignments {member, assignment}.
+// The fields are: group, generation, member, instance, protocol type and name, assignments {member,
+// assignment}.
 static SYNC_GROUP: Layout = layout(
     4,
     &[
@@ -621,8 +627,8 @@ static LIST_GROUPS: Layout = layout(
 static DESCRIBE_GROUPS: Layout =
     layout(5, &[field(Shape::ArrayOf(&Shape::Text)), since(BOOLEAN, 3)]);
 
-// The fields are: group, member, epoch, instance, rack, rebalance timeout, topics, regex, assignor, owned {topic id,
-// partitions}.
+// The fields are: group, member, epoch, instance, rack, rebalance timeout, topics, regex, assignor,
+// owned {topic id, partitions}.
 static CONSUMER_GROUP_HEARTBEAT: Layout = layout(
     0,
     &[

@@ -27,7 +27,8 @@ async fn query(builder: Builder, version: i16) -> ApiVersionsResponse {
     client(&broker, 1).call(&request(version), version).await
 }
 
-/// The versions that Apache Kafka 4.4.0 advertises, limited to those that this broker can decode and serve.
+/// The versions that Apache Kafka 4.4.0 advertises, limited to those that this broker can decode
+/// and serve.
 const OFFERED: [(i16, i16, i16); 35] = [
     (0, 0, 13),
     (1, 4, 18),

@@ -114,7 +114,8 @@ pub(crate) fn frame<R: Request>(request: &R, version: i16, correlation_id: i32) 
     frame.freeze()
 }
 
-/// Builds a Fetch request. The defaults are 1 MiB per partition, 10 MiB in total, no wait and no session.
+/// Builds a Fetch request. The defaults are 1 MiB per partition, 10 MiB in total, no wait and no
+/// session.
 #[derive(Clone)]
 pub(crate) struct Fetch {
     partitions: Vec<(Name, FetchPartition)>,

@@ -189,7 +189,8 @@ async fn members_are_fenced_by_epoch_session_and_rebalance_timeout() {
         Some(ResponseError::UnknownMemberId)
     );
 
-    // Member a must revoke partitions but never acknowledges that, so its rebalance timeout expires.
+    // Member a must revoke partitions but never acknowledges that, so its rebalance timeout
+    // expires.
     b.join().await;
     a.heartbeat().await;
     for _ in 0..5 {

@@ -37,8 +37,8 @@ async fn a_delay_applies_before_or_after_the_request() {
     let late = broker.inject(late.times(2));
     for (seconds, seen) in [(5, 2), (3, 2), (0, 3)] {
         let start = Instant::now();
-        // A record produced during a delay of the request is fetched; one produced during a delay of the response is
-        // not.
+        // A record produced during a delay of the request is fetched; one produced during a delay
+        // of the response is not.
         client
             .send(
                 &fetch(&broker).and(&broker, "t", 2, 0).request(FETCH),

@@ -300,7 +300,8 @@ async fn a_follower_in_the_clients_rack_is_preferred() {
         (read.preferred_read_replica.0, batches(&read)),
         (-1, vec![(0, 1)])
     );
-    // A lagging follower returns OFFSET_OUT_OF_RANGE for offsets that it lacks, and is not preferred for them.
+    // A lagging follower returns OFFSET_OUT_OF_RANGE for offsets that it lacks, and is not
+    // preferred for them.
     broker.hold_follower("t", 0, 3, Some(0)).expect("held");
     let read = follower.fetch_one(&fetch(1, "b")).await;
     assert_eq!(read.error_code, ResponseError::OffsetOutOfRange.code());

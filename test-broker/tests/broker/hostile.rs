@@ -70,7 +70,8 @@ async fn oversized_array_counts_close_the_connection() {
     // Produce v8 and v9 start with the transactional id, acks, timeout and topic count.
     let produce = [&[0xff, 0xff, 0, 1, 0, 0, 0, 1][..], &count].concat();
     let produce_compact = [&[0, 0, 1, 0, 0, 0, 1][..], &compact].concat();
-    // Fetch v4 and v12 start with the replica, wait, size limits, isolation level, session (v12 only) and topic count.
+    // Fetch v4 and v12 start with the replica, wait, size limits, isolation level, session (v12
+    // only) and topic count.
     let fetch = [&[0; 17][..], &count].concat();
     let fetch_compact = [&[0; 25][..], &compact].concat();
     for frame in [
@@ -95,7 +96,8 @@ async fn oversized_array_counts_close_the_connection() {
 #[tokio::test]
 async fn unsupported_or_truncated_requests_close_the_connection() {
     let broker = broker();
-    // The cases are WriteTxnMarkers, a malformed ShareGroupHeartbeat, an unknown key, negative numbers and unsupported versions.
+    // The cases are WriteTxnMarkers, a malformed ShareGroupHeartbeat, an unknown key, negative
+    // numbers and unsupported versions.
     for (api, version) in [
         (27, 1),
         (76, 1),

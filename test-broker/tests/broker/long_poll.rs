@@ -158,7 +158,8 @@ async fn a_change_of_leader_epoch_topic_or_log_ends_the_wait() {
     }
 }
 
-/// As measured on Kafka 4.4, a partition of an unknown topic does not end the wait for the other partitions.
+/// As measured on Kafka 4.4, a partition of an unknown topic does not end the wait for the other
+/// partitions.
 #[tokio::test(start_paused = true)]
 async fn an_unknown_topic_does_not_end_the_wait_for_other_partitions() {
     let broker = broker();

@@ -1,4 +1,5 @@
-//! Black-box tests of every API, mostly over in-memory connections, with `kafka-protocol` as the client's codec.
+//! Black-box tests of every API, mostly over in-memory connections, with `kafka-protocol` as the
+//! client's codec.
 
 mod acls;
 mod api_versions;

@@ -157,7 +157,8 @@ async fn data_in_a_partition_with_limit_0_does_not_end_the_wait() {
         (3, vec![(1, 1)])
     );
 
-    // Further requests return at once, until the client moves the partition to the new high watermark.
+    // Further requests return at once, until the client moves the partition to the new high
+    // watermark.
     let (response, took) = session.timed(Fetch::new().wait(1000)).await;
     assert_eq!(
         (batches(&named(&response)[0]), took),
@@ -191,7 +192,8 @@ async fn data_in_a_partition_with_limit_0_uses_up_the_first_batch_exception() {
         (1, vec![]),
         "larger than its own limit"
     );
-    // At its new high watermark, the partition with limit 0 returns nothing, so the large batch is returned.
+    // At its new high watermark, the partition with limit 0 returns nothing, so the large batch is
+    // returned.
     let parked = session.at(0, 2).partition_max_bytes(0);
     let response = session.fetch(parked).await;
     assert_eq!(sizes(&response).len(), 1);

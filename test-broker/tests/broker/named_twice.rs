@@ -1,4 +1,5 @@
-//! Requests that list a topic or partition twice, or mix names and ids. The expected results were observed on Kafka.
+//! Requests that list a topic or partition twice, or mix names and ids. The expected results were
+//! observed on Kafka.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;

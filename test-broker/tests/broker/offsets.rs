@@ -15,7 +15,8 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// A broker whose partition 0 has the timestamps 2, 4, 6 and 8 at offsets 0 to 3, in batches of two.
+/// A broker whose partition 0 has the timestamps 2, 4, 6 and 8 at offsets 0 to 3, in batches of
+/// two.
 fn broker() -> TestBroker {
     let broker = TestBroker::builder().nodes(2).topic("t", 2);
     let broker = broker.start_in_memory().expect("started");
@@ -168,8 +169,8 @@ async fn a_partition_listed_twice_is_rejected() {
     assert_eq!(codes, [ResponseError::InvalidRequest.code()]);
 }
 
-/// After an election, the latest offset is unavailable until the high watermark reaches the start of the new epoch
-/// (KIP-207).
+/// After an election, the latest offset is unavailable until the high watermark reaches the start
+/// of the new epoch (KIP-207).
 #[tokio::test]
 async fn the_latest_offset_is_unavailable_until_the_high_watermark_catches_up() {
     let broker = broker();
@@ -246,7 +247,8 @@ async fn an_unclean_election_shows_in_the_epochs() {
     );
 }
 
-/// As in Kafka, a transaction stays open until its marker is written, even if its records are deleted.
+/// As in Kafka, a transaction stays open until its marker is written, even if its records are
+/// deleted.
 #[tokio::test]
 async fn deleting_records_of_an_open_transaction_does_not_end_it() {
     let broker = TestBroker::builder().topic("t", 1).start_in_memory();

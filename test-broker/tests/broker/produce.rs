@@ -71,7 +71,8 @@ async fn batches_of_every_codec_are_stored_unchanged() {
         assert_eq!(only(&response).error_code, error, "{codec}");
         if error == 0 {
             let read = client.fetch_one(&Fetch::at(&broker, "t", 0, offset)).await;
-            // The broker rewrites only the first 16 bytes, which hold the base offset and leader epoch.
+            // The broker rewrites only the first 16 bytes, which hold the base offset and leader
+            // epoch.
             assert_eq!(read.records.expect("records")[16..], sent[16..]);
         }
     }

@@ -1,5 +1,5 @@
-//! The broker's SASL states: session lifetimes, failures and out-of-order requests. The consumer's own tests cover the
-//! mechanisms.
+//! The broker's SASL states: session lifetimes, failures and out-of-order requests. The consumer's
+//! own tests cover the mechanisms.
 
 use std::time::Duration;
 
@@ -92,8 +92,8 @@ async fn failed_authentication_returns_an_error_and_closes_the_connection() {
         );
         assert_eq!(wrong.receive_to_end().await, []);
     }
-    // The broker first sends the error details, and fails only after the client acknowledges them (RFC 7628, section
-    // 3.2.3).
+    // The broker first sends the error details, and fails only after the client acknowledges them
+    // (RFC 7628, section 3.2.3).
     let mut wrong = client(&broker, 1);
     assert_eq!(handshake(&mut wrong, "OAUTHBEARER").await, 0);
     let why = authenticate(&mut wrong, "n,,\u{1}auth=Bearer t\u{1}\u{1}").await;

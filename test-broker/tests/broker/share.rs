@@ -1,4 +1,5 @@
-//! Share groups: inspection, faults and timing. The `comparison` suite checks the protocol against Kafka.
+//! Share groups: inspection, faults and timing. The `comparison` suite checks the protocol against
+//! Kafka.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The transaction coordinator, on a paused clock. The comparison with Kafka covers the remaining error codes.
+//! The transaction coordinator, on a paused clock. The comparison with Kafka covers the remaining
+//! error codes.
 
 mod faults;
 mod offsets;

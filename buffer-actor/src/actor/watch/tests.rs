@@ -176,8 +176,8 @@ fn watchdog_names_ten_of_a_hundred_unfetched_partitions_and_logs_the_count_of_th
     assert!(lines[10].contains("more=90"), "{}", lines[10]);
 }
 
-/// The test sends 20 Fetch requests with a gap after each. The watchdog must not warn, because each gap is shorter than
-/// its time limit, although their sum is much longer.
+/// The test sends 20 Fetch requests with a gap after each. The watchdog must not warn, because each
+/// gap is shorter than its time limit, although their sum is much longer.
 #[test]
 fn watchdog_logs_no_warning_if_each_gap_between_fetches_is_below_its_time_limit() {
     let lines = logged(async {

@@ -1,4 +1,5 @@
-//! Tests of the memory budget: reservations, oversized responses and the eviction of paused partitions' records.
+//! Tests of the memory budget: reservations, oversized responses and the eviction of paused
+//! partitions' records.
 
 use super::*;
 
@@ -11,8 +12,8 @@ fn small(memory: u64) -> BufferConfig {
 
 #[test]
 fn full_budget_delays_a_fetch_until_enough_memory_for_a_useful_request_is_free() {
-    // A single node may reserve up to 4 MiB, half of the budget. Its two partitions have a limit of 1 MiB each, so it
-    // would request 2 MiB if enough memory were free.
+    // A single node may reserve up to 4 MiB, half of the budget. Its two partitions have a limit of
+    // 1 MiB each, so it would request 2 MiB if enough memory were free.
     let mut world = World::new(small(8 << 20), 2);
     let mut held = 0;
     let kept = u64::from(6 * MIB);
@@ -127,9 +128,9 @@ fn response_is_discarded_after_waiting_half_the_request_timeout_for_memory() {
     let again = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&again), [(10, false)], "the position did not move");
     assert!(again.reserved >= second.reserved + (8 << 20));
-    // The repeated request, which reserves extra memory for the oversized response, now fails twice. After a failure
-    // with a response (as in throttling), the next attempt still reserves the extra memory. After a lost connection (no
-    // bytes received), it does not.
+    // The repeated request, which reserves extra memory for the oversized response, now fails
+    // twice. After a failure with a response (as in throttling), the next attempt still reserves
+    // the extra memory. After a lost connection (no bytes received), it does not.
     let mut retry = again;
     for (received, is_kept) in [(20, true), (0, false)] {
         world.run(|machine, now, effects| {
@@ -194,8 +195,8 @@ fn small_fetch_does_not_overtake_a_larger_one_that_is_already_waiting_for_memory
     offer(&mut world, 2, Lane::Session, &ids[8..]).remove(0);
     offer(&mut world, 2, Lane::Quick, &ids[8..]);
     world.machine.charge(7 << 20);
-    // About half a mebibyte is free. That is too little for node 1's request for eight partitions, but would be enough
-    // for node 2's request for one.
+    // About half a mebibyte is free. That is too little for node 1's request for eight partitions,
+    // but would be enough for node 2's request for one.
     assert_eq!(offer(&mut world, 1, Lane::Session, &ids[..8]), []);
     assert_eq!(world.machine.reason(ids[1]), Some(Reason::Budget));
     let effects = world.seek_to(8, 5);
@@ -222,8 +223,8 @@ fn freed_memory_goes_to_the_node_that_waited_longest() {
             machine.reserve(NodeId(node), Lane::Session, 1, list.into(), false, effects);
         }))
     };
-    // One fetch stays leased to the reader. With nothing buffered or leased, requests would be granted despite the full
-    // budget, and no node would wait.
+    // One fetch stays leased to the reader. With nothing buffered or leased, requests would be
+    // granted despite the full budget, and no node would wait.
     let first = offer(&mut world, 9, ids[3]).remove(0);
     world.done(&first, vec![data(&first.asks[0], 1, 1000)]);
     world.take();
@@ -231,8 +232,8 @@ fn freed_memory_goes_to_the_node_that_waited_longest() {
     for (node, id) in [(2, ids[0]), (3, ids[1]), (1, ids[2])] {
         assert_eq!(offer(&mut world, node, id), []);
     }
-    // Each release frees enough memory for exactly one node's request: its share of the budget, plus 2000 bytes for the
-    // response headers and the leased records.
+    // Each release frees enough memory for exactly one node's request: its share of the budget,
+    // plus 2000 bytes for the response headers and the leased records.
     let share = (6 << 20) / 6 + 2000;
     let mut order = Vec::new();
     for _ in 0..3 {
@@ -244,8 +245,9 @@ fn freed_memory_goes_to_the_node_that_waited_longest() {
 
 #[test]
 fn request_is_granted_with_half_of_the_budget_in_use() {
-    // With a single broker, a Fetch request normally reserves half of the budget, plus room for the response headers.
-    // That does not fit while the other half is in use, so the buffer must grant a slightly smaller request.
+    // With a single broker, a Fetch request normally reserves half of the budget, plus room for the
+    // response headers. That does not fit while the other half is in use, so the buffer must grant
+    // a slightly smaller request.
     let mut world = World::new(small(64 << 20), 64);
     let first = world.reserve(Lane::Session).unwrap();
     world.fail(&first);
@@ -324,7 +326,8 @@ fn paused_partitions_records_are_evicted_for_a_large_response_only_if_nothing_el
     assert_eq!(world.machine.counters().dropped_paused, 1);
     assert_eq!(world.machine.counters().overdrawn_replies, 0);
 
-    // Nothing is evicted if the unpaused partition has buffered records. The response waits for their delivery instead.
+    // Nothing is evicted if the unpaused partition has buffered records. The response waits for
+    // their delivery instead.
     let mut world = World::new(small(3 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     let replies = vec![data(&first.asks[0], 10, MIB), data(&first.asks[1], 1, 100)];
@@ -338,8 +341,9 @@ fn paused_partitions_records_are_evicted_for_a_large_response_only_if_nothing_el
     assert_eq!(world.machine.counters().dropped_paused, 0);
 }
 
-/// The oversized response belongs to a partition that is paused by now. Paused records must still be evicted for it,
-/// because no request is granted while it waits for memory, and unpaused partition 2 has nothing buffered.
+/// The oversized response belongs to a partition that is paused by now. Paused records must still
+/// be evicted for it, because no request is granted while it waits for memory, and unpaused
+/// partition 2 has nothing buffered.
 #[test]
 fn paused_partitions_records_are_evicted_if_a_response_waiting_for_memory_stalls_other_partitions()
 {
@@ -369,8 +373,8 @@ fn eviction_frees_no_memory_while_the_application_keeps_a_record_of_the_same_res
     world.done(&shared, replies);
     let paused = [tp(0), tp(1)];
     world.run(|machine, _, effects| machine.pause(&paused, true, effects).unwrap());
-    // All three partitions share one response buffer. Partition 2's records from it are delivered, but the application
-    // keeps them, so evicting the two paused partitions frees no memory.
+    // All three partitions share one response buffer. Partition 2's records from it are delivered,
+    // but the application keeps them, so evicting the two paused partitions frees no memory.
     let items = world.take();
     assert_eq!(spans(&world, &items), [(2, 0, 10)]);
     world.take();
@@ -415,8 +419,8 @@ fn undeliverable_corrupt_batch_does_not_keep_a_large_response_waiting_for_memory
         machine.need_more(now, ticket, 8 << 20, effects);
     });
     assert_eq!(effects, [Effect::ReadReply(ticket)]);
-    // The reader still lists the partition with the undecodable batch as held, because it keeps the decoding error.
-    // This take must not break the machine's invariants, which debug builds check.
+    // The reader still lists the partition with the undecodable batch as held, because it keeps the
+    // decoding error. This take must not break the machine's invariants, which debug builds check.
     world.request(vec![bad], Vec::new(), None);
 }
 

@@ -64,8 +64,8 @@ fn new_partition_starts_at_the_committed_offset_or_by_the_reset_policy() {
             leader_epoch: Some(epoch),
         })
     };
-    // Columns: reset policy and committed offset; then the expected position, leader epoch, lookup, and whether an
-    // error is reported.
+    // Columns: reset policy and committed offset; then the expected position, leader epoch, lookup,
+    // and whether an error is reported.
     let table = [
         (Earliest, at(100), Some(100), None, None, false),
         (Latest, at(0), Some(0), None, None, false),
@@ -158,8 +158,8 @@ fn committed_offset_lookup_is_not_repeated_after_a_poll_a_leader_change_or_an_ad
     let wanted = (0..3).map(|partition| (tp(partition), Start::Committed));
     let effects = world.run(|machine, now, effects| machine.assign(now, wanted, effects));
     assert_eq!(effects, []);
-    // Assigning a fourth partition looks up only that partition's committed offset. The first three lookups began
-    // before the leader change, but their results are still accepted.
+    // Assigning a fourth partition looks up only that partition's committed offset. The first three
+    // lookups began before the leader change, but their results are still accepted.
     let wanted = (0..4).map(|partition| (tp(partition), Start::Committed));
     let effects = world.run(|machine, now, effects| machine.assign(now, wanted, effects));
     assert_eq!(asked(&effects).len(), 1);
@@ -175,8 +175,8 @@ fn seek_overrides_a_pending_committed_offset_lookup() {
     assert_eq!(positions(&find(&mut world, &lookups, at(5))), []);
     let grant = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&grant), [(237, false)]);
-    // A seek to the log end also overrides the pending lookup of the committed offset, whether or not the group has
-    // committed one.
+    // A seek to the log end also overrides the pending lookup of the committed offset, whether or
+    // not the group has committed one.
     let (mut world, lookups) = self::world(ResetPolicy::None, 1);
     world.run(|machine, now, effects| {
         machine
@@ -225,7 +225,8 @@ fn waiting_poll_fails_if_nothing_was_committed_and_auto_offset_reset_is_none() {
     let reported = answer(find(&mut world, &lookups, None)).unwrap();
     let expected = PartitionError::NoOffsetForPartition { partition: tp(0) };
     assert_eq!(errors(&reported), [&expected]);
-    // After a seek, the partition has a position, so no timer remains to repeat the missing-position error.
+    // After a seek, the partition has a position, so no timer remains to repeat the
+    // missing-position error.
     world.seek_to(0, 1);
     assert_eq!(world.machine.poll_timeout(), None);
 }

@@ -1,4 +1,5 @@
-//! Tests of custody, which allows one request per partition and epoch, and of stale responses (I1, I3, I4, I6).
+//! Tests of custody, which allows one request per partition and epoch, and of stale responses (I1,
+//! I3, I4, I6).
 
 use super::*;
 
@@ -11,7 +12,8 @@ fn partition_in_flight_gets_no_second_request_and_is_next_fetched_after_its_buff
     assert_eq!(world.reserve(Lane::Session), None);
     assert_eq!(world.reserve(Lane::Quick), None);
     let replies = vec![data(&first.asks[0], 10, 100), data(&first.asks[1], 0, 0)];
-    // The next Fetch request is granted before the application has taken any records of the previous response.
+    // The next Fetch request is granted before the application has taken any records of the
+    // previous response.
     let second = grant(world.done(&first, replies)).unwrap();
     assert_eq!(offsets(&second), [(10, false), (0, false)]);
     let items = world.take();
@@ -48,7 +50,8 @@ fn recreated_topic_discards_buffered_records_and_restarts_by_auto_offset_reset()
         (lookup.partition, lookup.sought),
         (recreated, Sought::End(ResetTo::Earliest))
     );
-    // The partition that was not recreated is still fetched while the other one's position is being looked up.
+    // The partition that was not recreated is still fetched while the other one's position is being
+    // looked up.
     assert_eq!(
         offsets(&world.reserve(Lane::Session).unwrap()),
         [(15, false)]
@@ -89,8 +92,8 @@ fn records_of_a_fetch_in_flight_are_kept_in_a_cooperative_rebalance_and_discarde
 fn old_leader_is_not_fetched_from_after_a_leader_change() {
     let (mut world, first) = World::fetching(2);
     assert_eq!(world.reserve(Lane::Quick), None);
-    // The leader changes while the old leader's lane 2 is idle and still offered with a list that contains the
-    // partition.
+    // The leader changes while the old leader's lane 2 is idle and still offered with a list that
+    // contains the partition.
     let moved = world.ids[0];
     let effects = world.run(|machine, _, effects| machine.leaders_changed([moved], effects));
     assert_eq!(
@@ -121,8 +124,9 @@ fn old_leader_is_not_fetched_from_after_a_leader_change() {
 
 #[test]
 fn i8_fetch_from_the_new_leader_starts_when_the_request_to_the_old_leader_ends() {
-    // The planner offers a lane of the new leader while a request granted for the old leader still has custody of the
-    // partition. That happens if the planner's partition lists change just after a grant.
+    // The planner offers a lane of the new leader while a request granted for the old leader still
+    // has custody of the partition. That happens if the planner's partition lists change just after
+    // a grant.
     let (mut world, first) = World::fetching(1);
     let candidates = world.candidates();
     let effects = world.run(|machine, _, effects| {

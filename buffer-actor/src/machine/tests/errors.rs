@@ -14,12 +14,12 @@ fn unknown_partition_error_from_the_metadata_actor_ends_a_waiting_poll_at_once()
     assert_eq!(answer(reported), Some(vec![Item::Error(missing)]));
 }
 
-/// The error code also decides whether metadata is refreshed, as for a leader error, and whether `poll` returns the
-/// error, as for an authorization failure.
+/// The error code also decides whether metadata is refreshed, as for a leader error, and whether
+/// `poll` returns the error, as for an authorization failure.
 #[test]
 fn partition_with_a_fetch_error_is_retried_after_a_backoff_while_others_continue() {
-    // Columns: error code, whether metadata is refreshed, whether the application gets the error, longest backoff in
-    // ms.
+    // Columns: error code, whether metadata is refreshed, whether the application gets the error,
+    // longest backoff in ms.
     let table = [
         (6, true, false, 120),
         (9, true, false, 120),
@@ -73,7 +73,8 @@ fn partition_with_a_fetch_error_is_retried_after_a_backoff_while_others_continue
     }
 }
 
-/// The position is reset, unless `auto.offset.reset` is `none`. In that case the error is reported repeatedly.
+/// The position is reset, unless `auto.offset.reset` is `none`. In that case the error is reported
+/// repeatedly.
 #[test]
 fn offset_out_of_range_is_handled_according_to_auto_offset_reset() {
     let (mut world, first) = World::fetching(1);
@@ -103,7 +104,8 @@ fn offset_out_of_range_is_handled_according_to_auto_offset_reset() {
         world.reserve(Lane::Session);
         world.reserve(Lane::Quick);
         let begin = world.now;
-        // A partition that is recovering from an error is retried on lane 2, even though lane 1 is idle.
+        // A partition that is recovering from an error is retried on lane 2, even though lane 1 is
+        // idle.
         let effects = world.wait_for_deadline(Duration::from_millis(1200));
         assert!(world.now - begin >= Duration::from_millis(800));
         asked = grant(effects).expect("a retry after the backoff");
@@ -122,7 +124,8 @@ fn after_offset_out_of_range_buffered_records_are_delivered_before_the_position_
     assert_eq!(world.lookups, []);
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 3)]);
-    // This second take ends the reader's lease, from which the buffer learns that the records were delivered.
+    // This second take ends the reader's lease, from which the buffer learns that the records were
+    // delivered.
     assert_eq!(world.take(), []);
     let again = grant(world.wait_for_deadline(Duration::from_millis(1200))).unwrap();
     assert_eq!(offsets(&again), [(3, false)]);
@@ -148,8 +151,8 @@ fn repeated_offset_resets_after_out_of_range_errors_use_exponential_backoff() {
             }
             effects = world.wait_for_deadline(Duration::from_millis(1200));
         };
-        // The fetch after the first reset has no backoff. Those after the next resets wait 0.2, 0.4, 0.8 and 1 s, with
-        // 20 % jitter.
+        // The fetch after the first reset has no backoff. Those after the next resets wait 0.2,
+        // 0.4, 0.8 and 1 s, with 20 % jitter.
         let least = [0, 160, 320, 640, 800][attempt as usize];
         assert!(
             world.now - begin >= Duration::from_millis(least),
@@ -160,8 +163,8 @@ fn repeated_offset_resets_after_out_of_range_errors_use_exponential_backoff() {
     // A successful response resets the backoff.
     let asked = grant(world.done(&asked, vec![data(&asked.asks[0], 50, 100)])).unwrap();
     world.take();
-    // The second take ends the lease, because an offset reset would otherwise be postponed until those records are
-    // delivered.
+    // The second take ends the lease, because an offset reset would otherwise be postponed until
+    // those records are delivered.
     world.take();
     world.done(&asked, vec![error(&asked.asks[0], 1)]);
     assert_eq!(world.machine.poll_timeout(), None);
@@ -193,7 +196,8 @@ fn partition_without_a_position_fails_polls_until_a_seek_if_auto_offset_reset_is
     assert_eq!(world.take(), []);
     world.wait_for_deadline(Duration::from_millis(1200));
     assert_eq!(errors(&world.take()), [&expected]);
-    // After a seek, the partition has a position, so it is fetched and the missing-position error is not repeated.
+    // After a seek, the partition has a position, so it is fetched and the missing-position error
+    // is not repeated.
     world.seek_to(0, 1);
     assert_eq!(
         offsets(&world.reserve(Lane::Session).unwrap()),
@@ -235,8 +239,8 @@ fn records_and_errors_are_delivered_in_arrival_order() {
     assert_eq!(spans(&world, &last), [(0, 3, 8)]);
 }
 
-/// Returns the error that follows three consecutive responses with a truncated batch. The batch's length field claims
-/// `needed` bytes; 0 means unknown.
+/// Returns the error that follows three consecutive responses with a truncated batch. The batch's
+/// length field claims `needed` bytes; 0 means unknown.
 fn error_after_three_truncated_responses(needed: u64) -> PartitionError {
     let mut world = World::new(config(), 2);
     let cut = |ask: &Ask| {
@@ -253,7 +257,8 @@ fn error_after_three_truncated_responses(needed: u64) -> PartitionError {
         assert_eq!(world.take(), []);
         world.reserve(Lane::Quick);
         let retried = grant(world.wait_for_deadline(Duration::from_millis(500))).unwrap();
-        // The partition is requested alone, so that the broker can return its first batch whole (KIP-74).
+        // The partition is requested alone, so that the broker can return its first batch whole
+        // (KIP-74).
         assert_eq!(retried.asks.len(), 1);
         effects = world.done(&retried, vec![cut(&retried.asks[0])]);
     }
@@ -314,7 +319,8 @@ fn partition_is_not_fetched_after_the_reader_reports_an_undecodable_batch() {
         "records after the unreadable batch are dropped"
     );
     assert_eq!(world.reserve(Lane::Session), None);
-    // The reader's report of an undecodable batch is ignored if that batch was fetched before the latest seek.
+    // The reader's report of an undecodable batch is ignored if that batch was fetched before the
+    // latest seek.
     world.seek_to(0, 9);
     world.run(|machine, _, effects| machine.block(id, epoch, effects));
     assert_ne!(world.machine.reason(id), Some(Reason::Blocked));
@@ -338,8 +344,8 @@ fn response_in_flight_is_ignored_after_the_reader_reports_an_undecodable_batch()
     assert_eq!(offsets(&grant(effects).unwrap()), [(3, false)]);
 }
 
-/// `retry.backoff.ms` and `retry.backoff.max.ms` may both be 0, but time must still pass between repeats of the
-/// missing-position error.
+/// `retry.backoff.ms` and `retry.backoff.max.ms` may both be 0, but time must still pass between
+/// repeats of the missing-position error.
 #[test]
 fn no_offset_for_partition_error_is_repeated_after_a_delay_even_if_retry_backoff_is_zero() {
     for max in [Duration::ZERO, Duration::from_secs(1)] {

@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Responds to partition 0 with 1,000 bytes of whole batches and the beginning of a batch of `size` bytes.
+/// Responds to partition 0 with 1,000 bytes of whole batches and the beginning of a batch of `size`
+/// bytes.
 fn truncate(world: &mut World, grant: &Grant, present: u32, size: u32) {
     let batch = TruncatedBatch::if_large(world.ids[0], 1000, present as usize, size as usize);
     world.machine.truncated(grant.ticket, Vec::from_iter(batch));

@@ -1,4 +1,5 @@
-//! Tests that an event visits the partitions that it changes, and that idle nodes leave their memory to busy ones.
+//! Tests that an event visits the partitions that it changes, and that idle nodes leave their
+//! memory to busy ones.
 
 use std::cell::Cell;
 
@@ -130,7 +131,8 @@ impl Cluster {
         grant(effects).expect("no request waits for memory")
     }
 
-    /// The node returns `bytes`, which the application consumes. Returns the limit of the node's next request.
+    /// The node returns `bytes`, which the application consumes. Returns the limit of the node's
+    /// next request.
     fn respond(&mut self, node: usize, bytes: u32) -> u32 {
         let poll = &self.polls[node];
         let replies = (bytes > 0).then(|| data(&poll.asks[0], 1, bytes.min(1000)));

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Fills partition 0 to its prefetch limit (2 MiB) with two responses, while partition 1 has no records. Lane 1 is then
-/// offered again, but gets no request because of that limit.
+/// Fills partition 0 to its prefetch limit (2 MiB) with two responses, while partition 1 has no
+/// records. Lane 1 is then offered again, but gets no request because of that limit.
 pub(super) fn hot_at_credit(world: &mut World) {
     let first = world.reserve(Lane::Session).unwrap();
     world.done(
@@ -26,8 +26,8 @@ fn other_partitions_are_fetched_on_the_quick_lane_while_one_is_at_its_prefetch_l
     assert_eq!(world.machine.reason(world.ids[0]), Some(Reason::Credit));
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::InFlight));
 
-    // A take frees the credit of partition 0, so lane 1 fetches it again. Lane 1 parks partition 1, for which lane 2 is
-    // still polling.
+    // A take frees the credit of partition 0, so lane 1 fetches it again. Lane 1 parks partition 1,
+    // for which lane 2 is still polling.
     let effects = world.request(Vec::new(), Vec::new(), None);
     let resumed = grant(effects).unwrap();
     assert_eq!(resumed.lane, Lane::Session);
@@ -40,8 +40,9 @@ fn other_partitions_are_fetched_on_the_quick_lane_while_one_is_at_its_prefetch_l
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::InFlight));
 }
 
-/// If the application never takes records, a partition stays at its prefetch limit. Lane 1 then sends nothing, while
-/// lane 2 polls for the other partition indefinitely. The machine's memory use must not grow meanwhile.
+/// If the application never takes records, a partition stays at its prefetch limit. Lane 1 then
+/// sends nothing, while lane 2 polls for the other partition indefinitely. The machine's memory use
+/// must not grow meanwhile.
 #[test]
 fn buffers_bookkeeping_does_not_grow_while_a_partition_stays_at_its_prefetch_limit() {
     let mut world = World::new(config(), 2);
@@ -67,8 +68,8 @@ fn buffers_bookkeeping_does_not_grow_while_a_partition_stays_at_its_prefetch_lim
         format!("{:?}", world.machine).len()
     };
     let (first, last) = (poll(&mut world, 1000), poll(&mut world, 8000));
-    // The state's size is measured as the length of its debug output. The margin of 100 characters allows for counters
-    // that have gained digits.
+    // The state's size is measured as the length of its debug output. The margin of 100 characters
+    // allows for counters that have gained digits.
     assert!(last < first + 100, "{first} {last}");
 }
 
@@ -76,8 +77,9 @@ fn buffers_bookkeeping_does_not_grow_while_a_partition_stays_at_its_prefetch_lim
 fn session_lane_sends_no_fetch_while_one_of_its_partitions_is_at_its_prefetch_limit() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
-    // Lane 2 is not offered, so partition 1 is not fetched either. Lane 1 cannot just omit partition 0, which is at its
-    // prefetch limit, because the fetch session would fetch it again from its previous offset (I5).
+    // Lane 2 is not offered, so partition 1 is not fetched either. Lane 1 cannot just omit
+    // partition 0, which is at its prefetch limit, because the fetch session would fetch it again
+    // from its previous offset (I5).
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::Credit));
 }
 
@@ -127,12 +129,13 @@ fn partition_resumed_during_a_long_poll_is_fetched_at_once_on_the_quick_lane() {
     });
     let quick = grant(effects).unwrap();
     assert_eq!((quick.lane, quick.max_wait), (Lane::Quick, MaxWait::Zero));
-    // The response is empty. The partition is not in lane 1's long poll, so lane 2 sends a short poll for it.
+    // The response is empty. The partition is not in lane 1's long poll, so lane 2 sends a short
+    // poll for it.
     world.done(&quick, vec![data(&quick.asks[0], 0, 0)]);
     let polls = world.reserve(Lane::Quick).unwrap();
     assert_eq!(polls.max_wait, MaxWait::Short);
-    // Lane 1's long poll ends while lane 2 still polls for the resumed partition. Lane 1's next request has a short
-    // wait, so that it can soon take that partition over.
+    // Lane 1's long poll ends while lane 2 still polls for the resumed partition. Lane 1's next
+    // request has a short wait, so that it can soon take that partition over.
     world.done(&first, Vec::new());
     let second = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&second), [(0, false), (0, true)]);
@@ -176,8 +179,9 @@ fn quick_lane_does_not_long_poll_a_partition_whose_high_watermark_is_unknown() {
     world.run(|machine, _, effects| machine.pause([&tp(2)], true, effects).unwrap());
     hot_at_credit(&mut world);
     world.run(|machine, _, effects| machine.pause([&tp(2)], false, effects).unwrap());
-    // To park the resumed partition while lane 2 fetches it, lane 1 needs its high watermark, which is not known yet.
-    // So lane 2's first request has a maximum wait of zero, to learn that watermark quickly.
+    // To park the resumed partition while lane 2 fetches it, lane 1 needs its high watermark, which
+    // is not known yet. So lane 2's first request has a maximum wait of zero, to learn that
+    // watermark quickly.
     let first = world.reserve(Lane::Quick).unwrap();
     assert_eq!((first.asks.len(), first.max_wait), (2, MaxWait::Zero));
     let replies = first.asks.iter().map(|ask| data(ask, 0, 0)).collect();
@@ -194,14 +198,15 @@ fn sought(world: &mut World) -> Grant {
     grant(effects).unwrap()
 }
 
-/// The quick lane does repeat a request that was never sent, or whose response the consumer discarded unread.
+/// The quick lane does repeat a request that was never sent, or whose response the consumer
+/// discarded unread.
 #[test]
 fn quick_lane_does_not_repeat_a_failed_fetch_request() {
     for (outcome, asked_again) in [
         (Outcome::Abandoned, true),
         (Outcome::Discarded, true),
-        // After a failure, lane 2 does not try again and leaves the partition to lane 1. A broken second connection
-        // would otherwise be retried endlessly.
+        // After a failure, lane 2 does not try again and leaves the partition to lane 1. A broken
+        // second connection would otherwise be retried endlessly.
         (Outcome::Failed, false),
     ] {
         let mut world = World::new(config(), 1);
@@ -217,8 +222,8 @@ fn quick_lane_does_not_repeat_a_failed_fetch_request() {
     }
 }
 
-/// After a Fetch error, the quick lane retries the partition. The partition stays on that lane if the retry was never
-/// sent, or if the consumer discarded its response unread.
+/// After a Fetch error, the quick lane retries the partition. The partition stays on that lane if
+/// the retry was never sent, or if the consumer discarded its response unread.
 #[test]
 fn i8_session_lane_takes_over_a_partition_whose_retry_on_the_quick_lane_fails() {
     for (outcome, lane) in [
@@ -261,7 +266,8 @@ fn memory_shortage_is_reported_as_the_reason_for_not_fetching_only_if_a_lane_is_
         Some(Reason::NextRequest)
     );
 
-    // Partition 0 now gets a Fetch error. Only lane 2 retries it, so the reported reason must describe lane 2.
+    // Partition 0 now gets a Fetch error. Only lane 2 retries it, so the reported reason must
+    // describe lane 2.
     world.release(3 << 20);
     world.done(&first, Vec::new());
     let second = world.reserve(Lane::Session).unwrap();
@@ -325,7 +331,8 @@ fn withdrawn_lane_offer_is_not_granted() {
 
 #[test]
 fn fetch_policy_decides_whether_a_partition_with_buffered_records_is_fetched_again() {
-    // Columns: policy, and the (offset, max bytes) entries of lane 1's request while partition 0 is buffered.
+    // Columns: policy, and the (offset, max bytes) entries of lane 1's request while partition 0 is
+    // buffered.
     let table: [(Policy, &[(i64, i32)]); 5] = [
         (Policy::ReadAhead, &[(10, 1 << 20), (0, 1 << 20)]),
         (Policy::OmitBuffered, &[(0, 1 << 20)]),
@@ -357,9 +364,9 @@ fn fetch_policy_decides_whether_a_partition_with_buffered_records_is_fetched_aga
     }
 }
 
-/// Checks the maximum wait of lane 1's request when the node has rejected a fetch session.
-/// The wait is extended only if `fetch.min.bytes` is 1 and the quick lane is enabled, because it could otherwise delay
-/// records.
+/// Checks the maximum wait of lane 1's request when the node has rejected a fetch session. The wait
+/// is extended only if `fetch.min.bytes` is 1 and the quick lane is enabled, because it could
+/// otherwise delay records.
 #[test]
 fn long_poll_may_exceed_fetch_max_wait_if_the_broker_declines_to_create_a_fetch_session() {
     // Columns: `fetch.min.bytes`, policy, whether the session was rejected, expected maximum wait.
@@ -368,8 +375,8 @@ fn long_poll_may_exceed_fetch_max_wait_if_the_broker_declines_to_create_a_fetch_
         (1, Policy::ReadAhead, false, MaxWait::Full),
         // A longer wait would delay records smaller than `fetch.min.bytes`.
         (2, Policy::ReadAhead, true, MaxWait::Full),
-        // The `SkipNode` policy never uses lane 2. A partition that is resumed or repositioned would have to wait for
-        // lane 1's long poll to end, so that poll is not extended.
+        // The `SkipNode` policy never uses lane 2. A partition that is resumed or repositioned
+        // would have to wait for lane 1's long poll to end, so that poll is not extended.
         (1, Policy::SkipNode, true, MaxWait::Full),
     ];
     for (fetch_min_bytes, policy, refused, wait) in table {
@@ -404,8 +411,8 @@ fn i8_fetch_after_a_seek_does_not_wait_for_the_session_lanes_long_poll_to_end() 
         world.done(&quick, vec![data(&quick.asks[0], 0, 0)]);
         quick = world.reserve(Lane::Quick).unwrap();
     }
-    // Lane 1's request ends while lane 2 still polls for partition 0. Lane 1's next request has a short wait, so that
-    // it can soon take partition 0 back.
+    // Lane 1's request ends while lane 2 still polls for partition 0. Lane 1's next request has a
+    // short wait, so that it can soon take partition 0 back.
     world.done(&first, Vec::new());
     let second = world.reserve_of(Lane::Session, true).unwrap();
     assert_eq!(second.max_wait, MaxWait::Short);

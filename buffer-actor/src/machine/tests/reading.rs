@@ -41,8 +41,8 @@ fn i8_waking_the_reader_before_it_waits_for_records_makes_its_next_take_return_a
     // `wake_reader` makes a take that is already waiting return at once, without records.
     world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(wake(&mut world)), Some(Vec::new()));
-    // `wake_reader` is now called while no take is waiting. The reader may already have sent its next take without
-    // noticing the event, so that take must return at once.
+    // `wake_reader` is now called while no take is waiting. The reader may already have sent its
+    // next take without noticing the event, so that take must return at once.
     assert_eq!(wake(&mut world), [Effect::Changed]);
     let effects = world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(effects), Some(Vec::new()));
@@ -59,14 +59,14 @@ fn i6_partition_gets_no_second_lease_while_the_reader_has_not_received_the_first
         let asked = world.reserve(Lane::Session).unwrap();
         world.done(&asked, vec![data(&asked.asks[0], 5, 50)])
     };
-    // The buffer's response to this take is its second, because `World::new` has already sent one take. The `received`
-    // counts below depend on that.
+    // The buffer's response to this take is its second, because `World::new` has already sent one
+    // take. The `received` counts below depend on that.
     world.request(Vec::new(), Vec::new(), wait);
     let first = answer(fetch(&mut world)).unwrap();
     assert_eq!(spans(&world, &first), [(0, 0, 5)]);
     fetch(&mut world);
-    // This simulates a cancelled poll: the buffer has sent a lease, but the reader sends its next take before it has
-    // received that lease.
+    // This simulates a cancelled poll: the buffer has sent a lease, but the reader sends its next
+    // take before it has received that lease.
     let take = |world: &mut World, received, holding: Vec<PartitionId>| {
         let effects = world.run(|machine, now, effects| {
             let request = TakeRequest {
@@ -85,12 +85,14 @@ fn i6_partition_gets_no_second_lease_while_the_reader_has_not_received_the_first
         [],
         "these records would overtake the lease that the reader has not received"
     );
-    // The reader has now received the results of both takes, and still has unread records from the first lease.
+    // The reader has now received the results of both takes, and still has unread records from the
+    // first lease.
     let id = world.ids[0];
     assert_eq!(take(&mut world, 3, vec![id]), []);
     let items = take(&mut world, 4, Vec::new());
     assert_eq!(spans(&world, &items), [(0, 5, 10)]);
-    // After the reader is dropped, its replacement starts with no take results received and no records held.
+    // After the reader is dropped, its replacement starts with no take results received and no
+    // records held.
     world.run(|machine, _, effects| machine.reader_gone(effects));
     fetch(&mut world);
     assert_eq!(take(&mut world, 0, Vec::new()).len(), 1);
@@ -132,7 +134,8 @@ fn reader_is_notified_only_once_of_new_records_until_it_takes_them() {
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
     let hot = world.reserve(Lane::Session).unwrap();
-    // New records of a partition cause no notification while the reader still has unread records of that partition.
+    // New records of a partition cause no notification while the reader still has unread records of
+    // that partition.
     let effects = world.done(&hot, vec![data(&hot.asks[0], 5, 50)]);
     assert!(!effects.contains(&Effect::Changed));
     world.now += Duration::from_millis(5);
@@ -145,8 +148,8 @@ fn reader_is_notified_only_once_of_new_records_until_it_takes_them() {
         !effects.contains(&Effect::Changed),
         "the reader has not taken since the last notification"
     );
-    // More records arrive less than a millisecond after the previous notification. Notifications are limited to one per
-    // millisecond, so the next one is postponed.
+    // More records arrive less than a millisecond after the previous notification. Notifications
+    // are limited to one per millisecond, so the next one is postponed.
     let holding = world.ids.clone();
     world.request(holding[..1].to_vec(), Vec::new(), None);
     world.request(holding[..1].to_vec(), Vec::new(), None);
@@ -192,8 +195,8 @@ fn i8_records_fetched_after_a_seek_are_delivered_even_if_the_reader_learns_of_th
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
-    // The reader sent its take before it learned of the seek, so the take still says that it has unread records of the
-    // partition.
+    // The reader sent its take before it learned of the seek, so the take still says that it has
+    // unread records of the partition.
     let holding = vec![world.ids[0]];
     world.seek_to(0, 0);
     world.request(holding, Vec::new(), None);
@@ -225,8 +228,8 @@ fn i8_seek_and_pause_notify_the_reader() {
 
 #[test]
 fn i6_seek_pause_or_reassignment_notifies_the_reader_even_if_it_was_just_notified_of_new_records() {
-    // The reader checks for changes and then sends its take. It would miss a seek, pause or reassignment between those
-    // two steps, unless each of them causes a new notification.
+    // The reader checks for changes and then sends its take. It would miss a seek, pause or
+    // reassignment between those two steps, unless each of them causes a new notification.
     let change: [fn(&mut World) -> Effects<u32>; 3] = [
         |world| world.seek_to(0, 2),
         |world| world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap()),
@@ -244,8 +247,8 @@ fn i6_seek_pause_or_reassignment_notifies_the_reader_even_if_it_was_just_notifie
             "new records notify the reader"
         );
         assert!(change(&mut world).contains(&Effect::Changed));
-        // A reader whose take is waiting is notified of a seek too, because a lease with stale records may already have
-        // been sent to it.
+        // A reader whose take is waiting is notified of a seek too, because a lease with stale
+        // records may already have been sent to it.
         world.request(Vec::new(), Vec::new(), None);
         world.request(Vec::new(), Vec::new(), Some(Duration::from_secs(1)));
         let again = world.seek_to(1, 7);
@@ -267,8 +270,8 @@ fn seek_or_pause_of_an_unassigned_partition_returns_an_error_and_changes_nothing
     assert_eq!(effects, [], "all or nothing");
 }
 
-/// The reader holds valid records while a later fetch brings a corrupt batch. A pause hands the valid records back to
-/// the buffer, and they must still be delivered after the resume.
+/// The reader holds valid records while a later fetch brings a corrupt batch. A pause hands the
+/// valid records back to the buffer, and they must still be delivered after the resume.
 #[test]
 fn records_before_a_corrupt_batch_are_still_delivered_after_pause_and_resume() {
     let (mut world, first) = World::fetching(1);

@@ -25,8 +25,8 @@ fn redirect(ask: &Ask, to: NodeId) -> PartitionReply<u32> {
     }
 }
 
-/// Makes the leader redirect the partition to a follower, offers that follower's lane 1, and returns the request
-/// granted for it.
+/// Makes the leader redirect the partition to a follower, offers that follower's lane 1, and
+/// returns the request granted for it.
 fn following() -> (World, Grant) {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
@@ -44,13 +44,13 @@ fn redirect_to_a_preferred_replica_fetches_the_same_offset_from_that_replica() {
     assert_eq!((grant.node, offsets(&grant)), (FOLLOWER, vec![(10, false)]));
 }
 
-/// After the leader has named a preferred read replica, the partition is not requested from the leader again, although
-/// the planner's partition list for the leader still contains it.
+/// After the leader has named a preferred read replica, the partition is not requested from the
+/// leader again, although the planner's partition list for the leader still contains it.
 #[test]
 fn partition_redirected_to_a_follower_is_not_fetched_from_the_leader_again() {
     let (mut world, first) = World::fetching(1);
-    // Both lanes are offered with the same partition list, as they would be before the planner has learned of the
-    // redirect.
+    // Both lanes are offered with the same partition list, as they would be before the planner has
+    // learned of the redirect.
     let candidates = world.candidates();
     world.run(|machine, _, effects| {
         machine.reserve(
@@ -107,8 +107,8 @@ fn preferred_replica_expires_after_metadata_max_age_even_if_a_later_response_nam
     );
 }
 
-/// Only the leader decides whether an offset is out of range, so a follower's OFFSET_OUT_OF_RANGE does not reset the
-/// position.
+/// Only the leader decides whether an offset is out of range, so a follower's OFFSET_OUT_OF_RANGE
+/// does not reset the position.
 #[test]
 fn out_of_range_at_a_follower_retries_the_offset_at_the_leader() {
     let (mut world, granted) = following();
@@ -124,7 +124,8 @@ fn out_of_range_at_a_follower_retries_the_offset_at_the_leader() {
     assert_eq!(world.lookups.len(), 1);
 }
 
-/// The preferred replica expires while its request is in flight. The response still counts as a follower's.
+/// The preferred replica expires while its request is in flight. The response still counts as a
+/// follower's.
 #[test]
 fn out_of_range_from_a_replica_that_is_no_longer_preferred_does_not_reset_the_position() {
     let (mut world, granted) = following();
@@ -140,7 +141,8 @@ fn out_of_range_from_a_replica_that_is_no_longer_preferred_does_not_reset_the_po
     );
 }
 
-/// The leader repeatedly names a follower that lacks the offset. Each time, the next request must go to the leader.
+/// The leader repeatedly names a follower that lacks the offset. Each time, the next request must
+/// go to the leader.
 #[test]
 fn repeated_out_of_range_at_a_follower_always_returns_to_the_leader() {
     let (mut world, mut granted) = following();
@@ -207,8 +209,8 @@ fn leader_change_or_new_leader_epoch_clears_the_preferred_replica() {
     );
 }
 
-/// A leader keeps naming a preferred read replica whose address is unknown or whose requests fail. The partition must
-/// back off between attempts, instead of looping between the two brokers.
+/// A leader keeps naming a preferred read replica whose address is unknown or whose requests fail.
+/// The partition must back off between attempts, instead of looping between the two brokers.
 #[test]
 fn fetching_backs_off_if_the_leader_redirects_to_an_unknown_or_failing_replica() {
     // The planner does not know the follower, and offers the leader again.
@@ -244,8 +246,8 @@ fn fetching_backs_off_if_the_leader_redirects_to_an_unknown_or_failing_replica()
     }
 }
 
-/// A leader that redirects to a follower returns no records. Its watermarks are not published, because they could
-/// trigger an end-of-partition signal before the follower has been read.
+/// A leader that redirects to a follower returns no records. Its watermarks are not published,
+/// because they could trigger an end-of-partition signal before the follower has been read.
 #[test]
 fn watermarks_are_not_published_after_a_redirect_to_a_follower_until_the_follower_responds() {
     let has_watermarks = |effects: &[Effect<u32>]| {

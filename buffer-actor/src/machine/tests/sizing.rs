@@ -23,7 +23,8 @@ fn next_size(world: &mut World) -> i32 {
     world.reserve(Lane::Session).unwrap().asks[0].max_bytes
 }
 
-/// Fills a fetch of partition 0 with `preceding` bytes of whole batches and the beginning of a batch of `size` bytes.
+/// Fills a fetch of partition 0 with `preceding` bytes of whole batches and the beginning of a
+/// batch of `size` bytes.
 fn truncate(world: &mut World, preceding: usize, size: usize) {
     let grant = world.reserve(Lane::Session).unwrap();
     let batch = TruncatedBatch::if_large(world.ids[0], preceding, SHARE as usize - preceding, size);

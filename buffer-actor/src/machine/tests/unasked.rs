@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Runs two watchdog checks, and returns the partitions that the second one finds, each with its reason.
+/// Runs two watchdog checks, and returns the partitions that the second one finds, each with its
+/// reason.
 fn second_check(world: &mut World) -> Vec<(i32, Reason)> {
     world.machine.look_for_unasked();
     let found = world.machine.look_for_unasked();
@@ -53,8 +54,8 @@ fn watchdog_ignores_a_partition_requested_since_the_last_check() {
     assert_eq!(world.machine.look_for_unasked().len(), 1);
 }
 
-/// An incremental Fetch request also fetches the unchanged session partitions that it does not list, so the watchdog
-/// must count them as requested.
+/// An incremental Fetch request also fetches the unchanged session partitions that it does not
+/// list, so the watchdog must count them as requested.
 #[test]
 fn watchdog_counts_a_session_partition_as_fetched_even_if_incremental_requests_do_not_list_it() {
     let mut world = World::new(config(), 1);
@@ -166,8 +167,9 @@ fn watchdog_does_not_report_a_partition_that_is_moving_to_a_new_leader() {
     assert_eq!(second_check(&mut world), []);
 }
 
-/// Partition 0 reaches its prefetch limit, which stops lane 1. Pausing it should let lane 1 continue, but an injected
-/// fault prevents that. The watchdog must report partition 1, which is no longer fetched.
+/// Partition 0 reaches its prefetch limit, which stops lane 1. Pausing it should let lane 1
+/// continue, but an injected fault prevents that. The watchdog must report partition 1, which is no
+/// longer fetched.
 #[cfg(feature = "mutants")]
 #[test]
 fn i8_watchdog_reports_a_partition_that_an_injected_bug_keeps_from_being_fetched() {

@@ -12,8 +12,8 @@ fn ends(leader_epoch: i32, offset: i64) -> EpochAnswer {
     })
 }
 
-/// Delivers 10 records of leader epoch 5 from one partition, then moves it to a leader of epoch 6. Returns the
-/// validation lookup.
+/// Delivers 10 records of leader epoch 5 from one partition, then moves it to a leader of epoch 6.
+/// Returns the validation lookup.
 fn moved(reset: ResetPolicy) -> (World, Lookup) {
     let mut world = read_to_ten(reset);
     world.take();
@@ -70,12 +70,13 @@ fn position_is_validated_at_a_new_leader_before_fetching_continues() {
 fn leader_epoch_validation_handles_log_truncation_like_the_java_client() {
     use ResetPolicy::{Earliest, None as Nowhere};
     let lookup_at_the_beginning = Some(Sought::End(ResetTo::Earliest));
-    // Columns: reset policy and leader's response; then the expected fetch offset, lookup and error.
+    // Columns: reset policy and leader's response; then the expected fetch offset, lookup and
+    // error.
     let table = [
         (Earliest, ends(5, 10), Some(10), None, None),
         (Nowhere, ends(5, 11), Some(10), None, None),
-        // The leader returns an older epoch than the requested one, but its end offset is not below the position. As in
-        // the Java client, that does not count as a truncation.
+        // The leader returns an older epoch than the requested one, but its end offset is not below
+        // the position. As in the Java client, that does not count as a truncation.
         (Earliest, ends(4, 10), Some(10), None, None),
         (Earliest, EpochAnswer::Unsupported, Some(10), None, None),
         (Nowhere, EpochAnswer::Unsupported, Some(10), None, None),
@@ -118,8 +119,8 @@ fn leader_epoch_validation_handles_log_truncation_like_the_java_client() {
     }
 }
 
-/// The position that is published, and later committed, is the divergence offset with the epoch from the leader's
-/// response.
+/// The position that is published, and later committed, is the divergence offset with the epoch
+/// from the leader's response.
 #[test]
 fn truncation_moves_the_position_to_the_divergence_offset_and_epoch() {
     let (mut world, lookup) = moved(ResetPolicy::Latest);
@@ -145,7 +146,8 @@ fn truncation_moves_the_position_to_the_divergence_offset_and_epoch() {
     assert!(reported, "{effects:?}");
 }
 
-/// Records fetched before the leader change are delivered first. The reset or the error follows them.
+/// Records fetched before the leader change are delivered first. The reset or the error follows
+/// them.
 #[test]
 fn buffered_records_are_delivered_before_a_log_truncation_rewinds_the_position_or_fails_the_poll() {
     let mut world = read_to_ten(ResetPolicy::Earliest);
@@ -154,7 +156,8 @@ fn buffered_records_are_delivered_before_a_log_truncation_rewinds_the_position_o
     assert_eq!(grant(effects), None);
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 10)]);
-    // The position is not rewound while the reader still holds records that were fetched before the truncation.
+    // The position is not rewound while the reader still holds records that were fetched before the
+    // truncation.
     let held = vec![world.ids[0]];
     let effects = world.request(held, Vec::new(), None);
     assert_eq!(grant(effects), None);
@@ -169,8 +172,8 @@ fn buffered_records_are_delivered_before_a_log_truncation_rewinds_the_position_o
     assert_eq!(errors(&world.take()), [&truncated(10, Some((4, 7)))]);
 }
 
-/// With `auto.offset.reset=none`, the buffer repeats the validation and reports the truncation each time. Fetching
-/// continues after a seek, or if a later leader has the whole log.
+/// With `auto.offset.reset=none`, the buffer repeats the validation and reports the truncation each
+/// time. Fetching continues after a seek, or if a later leader has the whole log.
 #[test]
 fn log_truncation_is_reported_repeatedly_and_stops_fetching_if_auto_offset_reset_is_none() {
     let (mut world, mut lookup) = moved(ResetPolicy::None);
@@ -197,7 +200,8 @@ fn log_truncation_is_reported_repeatedly_and_stops_fetching_if_auto_offset_reset
 fn seek_during_leader_epoch_validation_is_fetched_at_once_and_the_validation_result_is_ignored() {
     let (mut world, lookup) = moved(ResetPolicy::Earliest);
     let effects = world.seek_to(0, 3);
-    // A seek to a plain offset supplies no leader epoch, so the partition is fetched without validation.
+    // A seek to a plain offset supplies no leader epoch, so the partition is fetched without
+    // validation.
     assert_eq!(offsets(&grant(effects).unwrap()), [(3, false)]);
     assert_eq!(answer_with(&mut world, &lookup, ends(4, 1)), []);
 }
@@ -219,8 +223,8 @@ fn seek_with_a_leader_epoch_is_validated_against_the_leaders_log_before_any_fetc
     assert_eq!(offsets(&grant(effects).unwrap()), [(5, false)]);
 }
 
-/// A committed offset that carries a leader epoch is validated against the leader's log, whether the leader or the
-/// offset becomes known first.
+/// A committed offset that carries a leader epoch is validated against the leader's log, whether
+/// the leader or the offset becomes known first.
 #[test]
 fn a_committed_position_is_validated_before_its_first_fetch() {
     for leader_is_known_first in [false, true] {
@@ -268,7 +272,8 @@ fn position_from_list_offsets_needs_no_leader_epoch_validation() {
     assert_eq!(world.lookups.pop(), None);
 }
 
-/// The leader epoch can rise without a leader change. Requests in flight were then sent with the old epoch.
+/// The leader epoch can rise without a leader change. Requests in flight were then sent with the
+/// old epoch.
 #[test]
 fn new_leader_epoch_invalidates_the_fetch_or_validation_in_flight() {
     let (mut world, first) = World::fetching(1);
@@ -286,8 +291,8 @@ fn new_leader_epoch_invalidates_the_fetch_or_validation_in_flight() {
     assert_eq!(offsets(&grant(effects).unwrap()), [(10, false)]);
 }
 
-/// A partition that backs off after FENCED_LEADER_EPOCH becomes fetchable as soon as the planner reports the new leader
-/// epoch.
+/// A partition that backs off after FENCED_LEADER_EPOCH becomes fetchable as soon as the planner
+/// reports the new leader epoch.
 #[test]
 fn backoff_after_fenced_leader_epoch_ends_as_soon_as_the_new_leader_epoch_is_known() {
     const FENCED_LEADER_EPOCH: i16 = 74;
@@ -316,8 +321,8 @@ fn diverging_epoch_in_a_fetch_response_rewinds_the_position_to_the_divergence_of
     world.done(&second, vec![reply]);
     let third = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&third), [(8, false)]);
-    // A divergence offset equal to the fetch position means that no fetched record was lost, so the response's records
-    // are accepted.
+    // A divergence offset equal to the fetch position means that no fetched record was lost, so the
+    // response's records are accepted.
     let mut reply = data(&third.asks[0], 5, 50);
     reply.diverging = Some(EpochEnd {
         leader_epoch: 4,
@@ -328,9 +333,9 @@ fn diverging_epoch_in_a_fetch_response_rewinds_the_position_to_the_divergence_of
     assert_eq!(spans(&world, &items), [(0, 8, 13)]);
 }
 
-/// After a log truncation, the position is rewound only when the leased records have been delivered, which the buffer
-/// learns from the next take. So the reader must send that take as a message, instead of storing it in shared memory
-/// without waking the actor.
+/// After a log truncation, the position is rewound only when the leased records have been
+/// delivered, which the buffer learns from the next take. So the reader must send that take as a
+/// message, instead of storing it in shared memory without waking the actor.
 #[test]
 fn reader_must_wake_the_buffer_on_its_next_take_while_a_log_truncation_is_pending() {
     let mut world = read_to_ten(ResetPolicy::Earliest);
@@ -348,7 +353,8 @@ fn reader_must_wake_the_buffer_on_its_next_take_while_a_log_truncation_is_pendin
     assert!(world.machine.take_would_wait());
 }
 
-/// Evicting a paused partition's records rewinds both its position and that position's leader epoch.
+/// Evicting a paused partition's records rewinds both its position and that position's leader
+/// epoch.
 #[test]
 fn evicting_buffered_records_rewinds_the_fetch_position_and_its_leader_epoch() {
     let (mut world, first) = World::fetching(2);
@@ -369,8 +375,8 @@ fn evicting_buffered_records_rewinds_the_fetch_position_and_its_leader_epoch() {
     assert_eq!(world.lookups.pop().unwrap().sought, Sought::EpochEnd(5));
 }
 
-/// The log is truncated at offset 7, within the buffered offsets 0 to 9 of a paused partition. Evicting those records
-/// rewinds the position to 0, so fetching resumes at 0 and not at 7.
+/// The log is truncated at offset 7, within the buffered offsets 0 to 9 of a paused partition.
+/// Evicting those records rewinds the position to 0, so fetching resumes at 0 and not at 7.
 #[test]
 fn evicted_records_are_refetched_from_their_first_offset_even_after_a_log_truncation() {
     let (mut world, first) = World::fetching(2);

@@ -1,6 +1,6 @@
-//! A randomized test of the state machine. After any sequence of inputs, lane 1's incrementally updated request must
-//! equal one computed from all partitions; debug builds check that at each step, with the other invariants. At the end,
-//! every unpaused partition must be fetched.
+//! A randomized test of the state machine. After any sequence of inputs, lane 1's incrementally
+//! updated request must equal one computed from all partitions; debug builds check that at each
+//! step, with the other invariants. At the end, every unpaused partition must be fetched.
 
 use actor_kit::Jitter;
 use actor_kit::{Sweep, sweep};
@@ -58,8 +58,8 @@ impl Walk {
         self.replan();
     }
 
-    /// Rebuilds each node's list of partitions to fetch. Like the real planner, it keeps the existing list if the
-    /// contents are unchanged.
+    /// Rebuilds each node's list of partitions to fetch. Like the real planner, it keeps the
+    /// existing list if the contents are unchanged.
     fn replan(&mut self) {
         for (node, candidates, plan) in &mut self.plans {
             let led = self.at.iter().filter(|(_, at)| at == node);
@@ -101,8 +101,8 @@ impl Walk {
         }
     }
 
-    /// Checks that whenever `take_would_wait` predicts that a take would only wait, such a take really produces no
-    /// effects.
+    /// Checks that whenever `take_would_wait` predicts that a take would only wait, such a take
+    /// really produces no effects.
     fn check_take(&self) {
         if !self.world.machine.take_would_wait() {
             return;
@@ -145,8 +145,8 @@ impl Walk {
             }
         }
         if is_redirected {
-            // After a replica change, the buffer fetches the partition only once it receives a new partition list. So
-            // new lists are allocated even if their contents are the same.
+            // After a replica change, the buffer fetches the partition only once it receives a new
+            // partition list. So new lists are allocated even if their contents are the same.
             for (_, candidates, _) in &mut self.plans {
                 *candidates = Candidates::default();
             }
@@ -191,8 +191,8 @@ impl Walk {
         self.run(|machine, now, effects| machine.done(now, grant.ticket, outcome, 0, effects));
     }
 
-    /// Builds a random response for one partition. Lane 2 is sessionless, so its responses list every requested
-    /// partition.
+    /// Builds a random response for one partition. Lane 2 is sessionless, so its responses list
+    /// every requested partition.
     fn reply(
         &mut self,
         grant: &Grant,
@@ -266,7 +266,8 @@ impl Walk {
         self.replan();
     }
 
-    /// Advances the clock to the next deadline, such as the end of a backoff or of a preferred replica.
+    /// Advances the clock to the next deadline, such as the end of a backoff or of a preferred
+    /// replica.
     fn pass(&mut self) {
         if let Some(at) = self.world.machine.poll_timeout() {
             self.world.now = self.world.now.max(at);
@@ -287,8 +288,8 @@ impl Walk {
         let mut never: Vec<PartitionId> = Vec::new();
         for round in 0..40 {
             self.find_positions();
-            // Two takes drain buffered records, because lane 1 sends no request while one of its partitions is at its
-            // prefetch limit.
+            // Two takes drain buffered records, because lane 1 sends no request while one of its
+            // partitions is at its prefetch limit.
             self.take();
             self.take();
             while !self.live.is_empty() && self.below(4) > 0 {

@@ -35,8 +35,8 @@ impl Progress {
         true
     }
 
-    /// The offset for a commit that begins now. With automatic stores, it does not pass `processed`, which is `None` while the
-    /// position is being looked up.
+    /// The offset for a commit that begins now. With automatic stores, it does not pass
+    /// `processed`, which is `None` while the position is being looked up.
     fn read_commit(&mut self, processed: Option<i64>) -> Option<CommittedOffset> {
         let processed = processed.map(|offset| self.with_epoch(offset));
         match (self.store, self.rules) {
@@ -68,7 +68,8 @@ impl Progress {
 }
 
 impl PartitionState {
-    /// Makes commits carry only stored offsets, beginning with the one that an automatic commit would carry now.
+    /// Makes commits carry only stored offsets, beginning with the one that an automatic commit
+    /// would carry now.
     pub(in crate::shared) fn store_manually(&self) {
         let next_commit = match self.auto_commit_offset() {
             Some(processed) if self.has_delivered() => NextCommit::New(processed),
@@ -80,8 +81,8 @@ impl PartitionState {
         progress.entry.change();
     }
 
-    /// Stores `next` as the offset to commit, because the application has processed the records before it. Returns
-    /// false, and changes nothing, if `next` is beyond the consumed position.
+    /// Stores `next` as the offset to commit, because the application has processed the records
+    /// before it. Returns false, and changes nothing, if `next` is beyond the consumed position.
     ///
     /// An offset without a leader epoch may name a record that a truncation has removed. It then
     /// counts only up to the divergence offset, so that no commit skips the new leader's records.
@@ -98,7 +99,8 @@ impl PartitionState {
         is_stored
     }
 
-    /// Notes that the application has passed an offset to a commit. Call it on the application's thread.
+    /// Notes that the application has passed an offset to a commit. Call it on the application's
+    /// thread.
     #[doc(hidden)]
     pub fn announce_explicit_commit(&self) {
         let mut progress = self.lock();
@@ -108,8 +110,9 @@ impl PartitionState {
         progress.entry.change();
     }
 
-    /// Stores the offset of an explicit commit, so that the next automatic commit does not overwrite it with an older one.
-    /// An offset that was stored since the [call](Self::announce_explicit_commit) is newer, and stays.
+    /// Stores the offset of an explicit commit, so that the next automatic commit does not
+    /// overwrite it with an older one. An offset that was stored since the
+    /// [call](Self::announce_explicit_commit) is newer, and stays.
     #[doc(hidden)]
     pub fn begin_explicit_commit(&self, next: CommittedOffset) {
         let mut progress = self.lock();
@@ -125,8 +128,9 @@ impl PartitionState {
         }
     }
 
-    /// Returns the offset for a manual commit. Unless offsets are stored manually, it also marks all delivered records as
-    /// processed, so that the next automatic commit does not commit a lower offset.
+    /// Returns the offset for a manual commit. Unless offsets are stored manually, it also marks
+    /// all delivered records as processed, so that the next automatic commit does not commit a
+    /// lower offset.
     pub fn begin_commit(&self) -> Option<CommittedOffset> {
         let progress = &mut *self.lock();
         if progress.store == Store::Automatic {
@@ -147,14 +151,15 @@ impl PartitionState {
         progress.read_commit(processed)
     }
 
-    /// Records the success of one of the consumer's own commits. An offset that was stored after its start stays pending.
+    /// Records the success of one of the consumer's own commits. An offset that was stored after
+    /// its start stays pending.
     #[doc(hidden)]
     pub fn end_commit(&self, offset: i64) {
         self.lock().acknowledge(offset);
     }
 
-    /// Records that the group coordinator has acknowledged a commit of `offset`, such as a transaction's. It replaces any
-    /// stored offset that it covers.
+    /// Records that the group coordinator has acknowledged a commit of `offset`, such as a
+    /// transaction's. It replaces any stored offset that it covers.
     pub fn acknowledge(&self, offset: i64) {
         let mut progress = self.lock();
         if progress

@@ -1,7 +1,9 @@
-//! Compares a partition's commits with a plain model, under random deliveries, stores, seeks and late responses.
+//! Compares a partition's commits with a plain model, under random deliveries, stores, seeks and
+//! late responses.
 //!
-//! The model has a list of the delivered records, and the offset that the application wants the group to have. It does not know
-//! which commits are needed, and checks only what they carry and where the group ends up.
+//! The model has a list of the delivered records, and the offset that the application wants the
+//! group to have. It does not know which commits are needed, and checks only what they carry and
+//! where the group ends up.
 
 use std::collections::VecDeque;
 
@@ -25,12 +27,14 @@ struct Model {
     position: Option<i64>,
     /// The target of a seek whose lookup has not ended.
     lookup: Option<i64>,
-    /// The offset of each delivered record before the position, with the epoch in which its poll ended.
+    /// The offset of each delivered record before the position, with the epoch in which its poll
+    /// ended.
     delivered: Vec<(i64, i32)>,
     /// The position at the latest request for more records.
     processed: Option<i64>,
     wanted: Option<i64>,
-    /// Whether the group may have had `wanted` before a seek back, after which no commit has to carry the seek's target.
+    /// Whether the group may have had `wanted` before a seek back, after which no commit has to
+    /// carry the seek's target.
     is_optional: bool,
     was_acknowledged: bool,
     in_flight: VecDeque<i64>,

@@ -27,8 +27,8 @@ pub(super) enum Supply {
     Backlog { records_per_partition: usize },
 }
 
-/// The load of KAFKA-17182: some partitions have buffered records whenever a request is due. A broker may replace a
-/// session that is older than 120 s with a larger one.
+/// The load of KAFKA-17182: some partitions have buffered records whenever a request is due. A
+/// broker may replace a session that is older than 120 s with a larger one.
 const TRICKLE: Load = Load {
     name: "trickle",
     round_trips: &[Duration::from_millis(2)],
@@ -43,9 +43,10 @@ const TRICKLE: Load = Load {
     work_per_record: Duration::from_millis(300),
 };
 
-/// Processing the brokers' responses takes about as long as fetching them, so the rate shows how far the two overlap.
-/// The round trips differ, because responses that always arrive together would hide how the policies treat single brokers.
-/// The run ends before a session is old enough to be evicted.
+/// Processing the brokers' responses takes about as long as fetching them, so the rate shows how
+/// far the two overlap. The round trips differ, because responses that always arrive together would
+/// hide how the policies treat single brokers. The run ends before a session is old enough to be
+/// evicted.
 const BACKLOG: Load = Load {
     name: "backlog",
     round_trips: &[

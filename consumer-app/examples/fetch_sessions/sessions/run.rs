@@ -14,7 +14,8 @@ use tokio::time::{Instant, interval, sleep, timeout};
 use super::load::{Load, Supply};
 use crate::cluster::{POLL_TIMEOUT, TOPIC, VALUE, start_consumer, write_backlog};
 
-/// `max.partition.fetch.bytes`. A fixed size leaves the policy as the only difference, and a small one shortens the run.
+/// `max.partition.fetch.bytes`. A fixed size leaves the policy as the only difference, and a small
+/// one shortens the run.
 pub(super) const FETCH_SIZE: u64 = 128 << 10;
 const NEWCOMER_TOPIC: &str = "empty";
 pub(super) const NEWCOMER_INTERVAL: Duration = Duration::from_secs(9);
@@ -119,7 +120,8 @@ async fn consume(
         let records = consumer.poll(POLL_TIMEOUT).await?;
         sleep(load.work_per_record * u32::try_from(records.len())?).await;
         processed += records.len();
-        // The buffer is fullest now, just before the application releases its records and polls again.
+        // The buffer is fullest now, just before the application releases its records and polls
+        // again.
         let memory = consumer.snapshot().await?.memory;
         let mut totals = totals.borrow_mut();
         totals.peak_buffered = totals.peak_buffered.max(memory.used - memory.reserved);
@@ -134,8 +136,8 @@ async fn consume(
     Ok(())
 }
 
-/// Starts one short-lived consumer after another. Each requests a session of the same size as the load's consumers, and so
-/// can evict only one that has shrunk.
+/// Starts one short-lived consumer after another. Each requests a session of the same size as the
+/// load's consumers, and so can evict only one that has shrunk.
 async fn compete_for_slots(broker: &TestBroker, load: &Load) -> Result<Infallible> {
     loop {
         sleep(NEWCOMER_INTERVAL).await;

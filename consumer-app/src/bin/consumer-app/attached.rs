@@ -1,10 +1,12 @@
-//! Text that is attached to a short option. To kcat, `-K=` is the separator `=`, whereas clap drops an `=` after the option.
+//! Text that is attached to a short option. To kcat, `-K=` is the separator `=`, whereas clap drops
+//! an `=` after the option.
 
 use std::ffi::OsString;
 
 use clap::{Arg, Command};
 
-/// Doubles the `=` that begins the attached value of a free-text option. Other options keep accepting `-t=orders`.
+/// Doubles the `=` that begins the attached value of a free-text option. Other options keep
+/// accepting `-t=orders`.
 pub(super) fn keep_equals_signs(program: &Command, words: &mut [OsString]) {
     let mut words = words.iter_mut().skip(1);
     let Some(command) = words.find_map(|word| program.find_subcommand(&*word)) else {
@@ -35,8 +37,8 @@ fn is_free_text(option: &Arg) -> bool {
     option.is_allow_hyphen_values_set()
 }
 
-/// The index at which the value begins, if `word` is a run of short options whose first one with a value takes free
-/// text.
+/// The index at which the value begins, if `word` is a run of short options whose first one with a
+/// value takes free text.
 fn free_text_start(command: &Command, word: &str) -> Option<usize> {
     for (index, letter) in word.strip_prefix('-')?.char_indices() {
         let mut options = command.get_arguments();

@@ -18,7 +18,8 @@ pub(super) struct Arguments {
     /// A topic that must be readable; may be repeated.
     #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
     topic: Vec<String>,
-    /// A topic that must be writable, for a processor's outputs or dead letters; may be repeated. Nothing is written.
+    /// A topic that must be writable, for a processor's outputs or dead letters; may be repeated.
+    /// Nothing is written.
     #[arg(long, value_name = "TOPIC", value_parser = NonEmptyStringValueParser::new())]
     output_topic: Vec<String>,
     /// A consumer group that must be accessible; it is not joined. Defaults to group.id.

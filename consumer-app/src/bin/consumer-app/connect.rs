@@ -1,4 +1,5 @@
-//! The connection options that the subcommands share, and the order in which settings override each other.
+//! The connection options that the subcommands share, and the order in which settings override each
+//! other.
 
 mod file;
 #[cfg(test)]
@@ -14,20 +15,24 @@ use super::usage::WrongUsage;
 /// The options that select a cluster and configure the consumer.
 #[derive(Debug, clap::Args)]
 pub(super) struct Connection {
-    /// Bootstrap servers, as comma-separated host:port. Overrides bootstrap.servers from --config, --env or --property; required if
-    /// none sets it.
+    /// Bootstrap servers, as comma-separated host:port. Overrides bootstrap.servers from --config,
+    /// --env or --property; required if none sets it.
     #[arg(short, long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
-    /// Set a configuration key (Java or librdkafka names); may be repeated. Overrides --config and --env.
+    /// Set a configuration key (Java or librdkafka names); may be repeated. Overrides --config and
+    /// --env.
     #[arg(short = 'X', long, value_name = "KEY=VALUE", visible_aliases = ["consumer-property", "command-property"])]
     property: Vec<String>,
-    /// Settings from a file or pipe of at most 1 MiB: Java or librdkafka properties, or .toml or .json.
+    /// Settings from a file or pipe of at most 1 MiB: Java or librdkafka properties, or .toml or
+    /// .json.
     #[arg(short = 'F', long, value_name = "FILE", visible_aliases = ["consumer.config", "command-config"])]
     config: Option<PathBuf>,
-    /// Read settings from environment variables, such as KAFKA_BOOTSTRAP_SERVERS; PREFIX replaces KAFKA_. Overrides --config.
+    /// Read settings from environment variables, such as KAFKA_BOOTSTRAP_SERVERS; PREFIX replaces
+    /// KAFKA_. Overrides --config.
     #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "KAFKA_")]
     env: Option<String>,
-    /// Read all settings as librdkafka does, and use its defaults, such as isolation.level=read_committed.
+    /// Read all settings as librdkafka does, and use its defaults, such as
+    /// isolation.level=read_committed.
     #[arg(long)]
     librdkafka: bool,
 }

@@ -1,6 +1,7 @@
 //! `consume`: prints the records of topics.
 //!
-//! Its poll loop decides which errors the command survives, such as a `--from` offset that is out of range.
+//! Its poll loop decides which errors the command survives, such as a `--from` offset that is out
+//! of range.
 
 mod arguments;
 mod begin;
@@ -213,7 +214,8 @@ async fn commit_poll(
     }
 }
 
-/// Recovers from an unexpected partition error or an out-of-range `--from` offset, and returns any other error.
+/// Recovers from an unexpected partition error or an out-of-range `--from` offset, and returns any
+/// other error.
 async fn recover(consumer: &Consumer, arguments: &Arguments, error: Error) -> anyhow::Result<()> {
     match error {
         Error::Partition(PartitionError::UnexpectedError { .. }) => {

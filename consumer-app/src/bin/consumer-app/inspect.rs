@@ -10,7 +10,8 @@ use super::log;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Inspect {
-    /// Serve a live status page, health routes and Prometheus metrics. ADDR is a port on 127.0.0.1 (9480 by default), or IP:PORT.
+    /// Serve a live status page, health routes and Prometheus metrics. ADDR is a port on 127.0.0.1
+    /// (9480 by default), or IP:PORT.
     #[arg(long, value_name = "ADDR", value_parser = address)]
     inspect: Option<Option<SocketAddr>>,
 }

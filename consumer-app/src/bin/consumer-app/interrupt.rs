@@ -10,7 +10,8 @@ use tokio::time::Instant;
 /// The exit code that shells report for a program ended by SIGINT.
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// A signal that repeats the first so soon is its copy: `timeout` signals both its child and its process group.
+/// A signal that repeats the first so soon is its copy: `timeout` signals both its child and its
+/// process group.
 const ECHO: Duration = Duration::from_millis(20);
 
 #[derive(PartialEq, Eq)]

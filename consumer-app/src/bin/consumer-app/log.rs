@@ -14,7 +14,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// The tracing target of notes. Its events, and those of its subtargets, are printed without time and origin.
+/// The tracing target of notes. Its events, and those of its subtargets, are printed without time
+/// and origin.
 const NOTES: &str = "consumer-app";
 /// Failures have their own target, so that RUST_LOG cannot hide why the program failed.
 const FAILURE: &str = "consumer-app::failure";
@@ -46,7 +47,8 @@ pub(super) fn start(format: Format, is_quiet: bool) {
     }
 }
 
-/// Builds the filter from the value of RUST_LOG. An invalid value is ignored, and its error is returned too.
+/// Builds the filter from the value of RUST_LOG. An invalid value is ignored, and its error is
+/// returned too.
 fn filter(directives: Option<&str>) -> (EnvFilter, Option<String>) {
     let usual = || EnvFilter::new(format!("warn,{NOTES}=info"));
     let directives = directives.unwrap_or_default().trim();
@@ -71,7 +73,8 @@ pub(super) fn note(text: impl fmt::Display) {
     info!(target: NOTES, "{text}");
 }
 
-/// Prints the error that ends the program, followed by the causes that its message does not already include.
+/// Prints the error that ends the program, followed by the causes that its message does not already
+/// include.
 pub(super) fn failure(error: &anyhow::Error) {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {

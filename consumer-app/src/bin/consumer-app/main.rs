@@ -1,4 +1,5 @@
-//! The command line's subcommands. The exit codes are 0 for success, 1 for a failure and 2 for a usage error.
+//! The command line's subcommands. The exit codes are 0 for success, 1 for a failure and 2 for a
+//! usage error.
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod address_space;
@@ -58,7 +59,8 @@ enum Command {
     Broker(broker::Arguments),
     /// Diagnose the connection to a cluster and its ACLs, without changing anything.
     Check(check::Arguments),
-    /// Print the records of topics; the default if the first argument is an option, as in `consumer-app -C -b HOST -t TOPIC`.
+    /// Print the records of topics; the default if the first argument is an option, as in
+    /// `consumer-app -C -b HOST -t TOPIC`.
     Consume(Box<consume::Arguments>),
     /// Write the lines of stdin, or files, to a topic; also selected by `-P`, as in kcat.
     Produce(produce::Arguments),
@@ -105,7 +107,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Inserts `consume` or `produce` if the line has no subcommand, like those of kcat and the console consumer.
+/// Inserts `consume` or `produce` if the line has no subcommand, like those of kcat and the console
+/// consumer.
 fn with_default_command(mut words: Vec<OsString>) -> Vec<OsString> {
     const TOP_LEVEL: [&str; 4] = ["-h", "--help", "-V", "--version"];
     // The global option may precede a subcommand, so the word after it decides.
@@ -137,7 +140,8 @@ fn completions(shell: Shell) -> anyhow::Result<()> {
         env!("CARGO_PKG_NAME"),
         &mut script,
     );
-    // clap_complete 4.6 spells a hyphenated program name in two ways, so that Bash would match no subcommand.
+    // clap_complete 4.6 spells a hyphenated program name in two ways, so that Bash would match no
+    // subcommand.
     let script = str::from_utf8(&script)?.replace("consumer__subcmd__app", "consumer__app");
     let _ = stdout::print(script.trim_end())?;
     Ok(())

@@ -104,10 +104,10 @@ pub(crate) struct RecordView<'a, H> {
 
 /// Prints records to an output that may be slow, a pipe, or closed at its other end.
 ///
-/// The writer buffers records and writes them in large blocks. No record waits longer than [`LONGEST_WAIT`], provided
-/// that the caller calls [`polled`](Self::polled) after each poll and limits the next one to
-/// [`poll_timeout`](Self::poll_timeout). A closed pipe, as after `| head -1`, is not an error: the methods return
-/// [`Reader::Gone`] and write nothing more.
+/// The writer buffers records and writes them in large blocks. No record waits longer than
+/// [`LONGEST_WAIT`], provided that the caller calls [`polled`](Self::polled) after each poll and
+/// limits the next one to [`poll_timeout`](Self::poll_timeout). A closed pipe, as after
+/// `| head -1`, is not an error: the methods return [`Reader::Gone`] and write nothing more.
 #[derive(Debug)]
 pub(crate) struct RecordWriter<W> {
     sink: Sink<W>,
@@ -133,8 +133,8 @@ impl<W: Write> RecordWriter<W> {
     /// Appends a record to the buffer, and writes the buffer if it is full.
     ///
     /// # Errors
-    /// The record does not match a pack string, or an [`io::Error`] other than a closed pipe. After the latter, buffered records
-    /// are lost.
+    /// The record does not match a pack string, or an [`io::Error`] other than a closed pipe. After
+    /// the latter, buffered records are lost.
     pub(crate) fn write<'a, H>(&mut self, record: RecordView<'a, H>) -> anyhow::Result<Reader>
     where
         H: IntoIterator<Item = Header<'a>> + Clone,
@@ -159,8 +159,8 @@ impl<W: Write> RecordWriter<W> {
         Ok(self.sink.appended()?)
     }
 
-    /// Flushes if the buffered records have waited long enough, or if the poll was empty. Call it after printing each
-    /// poll, even an empty one.
+    /// Flushes if the buffered records have waited long enough, or if the poll was empty. Call it
+    /// after printing each poll, even an empty one.
     ///
     /// # Errors
     /// As for [`write`](Self::write).

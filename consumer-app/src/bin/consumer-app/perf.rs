@@ -36,8 +36,8 @@ pub(super) struct Arguments {
     /// Read as a member of this group, which must have no committed offsets. Commits nothing.
     #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
-    /// Read as a member of this share group, and accept the records: each pass continues after the previous one. Timing starts
-    /// with the assignment.
+    /// Read as a member of this share group, and accept the records: each pass continues after the
+    /// previous one. Timing starts with the assignment.
     #[arg(long, value_name = "GROUP", conflicts_with = "group", value_parser = NonEmptyStringValueParser::new())]
     share_group: Option<String>,
     /// Number of records to read per pass.
@@ -66,7 +66,8 @@ struct Pass {
     fetch_requests: u64,
     /// Bytes of fetch responses.
     bytes_received: u64,
-    /// The checksum as a decimal string, because JSON parsers would round such a large number to a float.
+    /// The checksum as a decimal string, because JSON parsers would round such a large number to a
+    /// float.
     checksum: String,
 }
 

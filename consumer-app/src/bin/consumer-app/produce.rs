@@ -34,7 +34,8 @@ const FULL_BACKOFF: Duration = Duration::from_millis(5);
 pub(super) struct Arguments {
     #[command(flatten)]
     connection: Connection,
-    /// Use kcat's default partitioner, which hashes keys with CRC-32, instead of Java's, and kcat's format for -T.
+    /// Use kcat's default partitioner, which hashes keys with CRC-32, instead of Java's, and kcat's
+    /// format for -T.
     #[arg(short = 'P')]
     kcat: bool,
     /// The topic. The broker may create it, unless allow.auto.create.topics is false.
@@ -82,14 +83,16 @@ pub(super) struct Arguments {
     /// If given twice, print the partition and offset of each record, except in a transaction.
     #[arg(short, long, action = clap::ArgAction::Count)]
     verbose: u8,
-    /// Accepted for kcat, as are -u and -E: the command always exits at the end of the input, flushes stdout, and outlasts an outage.
+    /// Accepted for kcat, as are -u and -E: the command always exits at the end of the input,
+    /// flushes stdout, and outlasts an outage.
     #[arg(short = 'e', short_aliases = ['u', 'E'], action = clap::ArgAction::Count)]
     _implied: u8,
     /// Write each file as one record, instead of reading stdin.
     files: Vec<PathBuf>,
 }
 
-/// Whether a line without a subcommand has the option `-P`, which may also be the value of another option.
+/// Whether a line without a subcommand has the option `-P`, which may also be the value of another
+/// option.
 pub(super) fn is_selected(words: &[OsString]) -> bool {
     let command = Arguments::augment_args(
         clap::Command::new("produce").arg(clap::arg!(--"log-format" <FORMAT>)),
@@ -404,7 +407,8 @@ async fn write(producer: &Producer, mut input: Input, results: &mut Results) -> 
     read
 }
 
-/// Waits for room beyond `max.block.ms`. Room appears at the latest when the buffered records time out.
+/// Waits for room beyond `max.block.ms`. Room appears at the latest when the buffered records time
+/// out.
 async fn enqueue(producer: &Producer, mut output: Output) -> Result<Receipt, SendError> {
     loop {
         match producer.enqueue(output).await {

@@ -39,8 +39,8 @@ fn milliseconds(text: &str) -> Result<i64, StartFromError> {
 
 /// The start position of each partition.
 ///
-/// A number is always an offset, even if it looks like a Unix time, because a long-lived partition can reach such
-/// offsets. [`note`](Self::note) then points out the ambiguity.
+/// A number is always an offset, even if it looks like a Unix time, because a long-lived partition
+/// can reach such offsets. [`note`](Self::note) then points out the ambiguity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StartFrom {
     /// The first record that each partition has.
@@ -117,7 +117,8 @@ fn zoneless(text: &str) -> Option<Timestamp> {
 }
 
 impl StartFrom {
-    /// Rounds the time up to a whole millisecond, the resolution of record timestamps, so that no older record matches.
+    /// Rounds the time up to a whole millisecond, the resolution of record timestamps, so that no
+    /// older record matches.
     fn at(time: Timestamp) -> Result<Self, StartFromError> {
         let nanos =
             u128::try_from(time.as_nanosecond()).map_err(|_| StartFromError::BeforeEpoch)?;

@@ -1,4 +1,5 @@
-//! Writes results, and only results, to stdout. A closed pipe, as after `| head -1`, is not a failure.
+//! Writes results, and only results, to stdout. A closed pipe, as after `| head -1`, is not a
+//! failure.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -29,8 +30,8 @@ pub(super) fn print_json_lines(
     Ok(Reader::Listening)
 }
 
-/// Completes when the reader closes stdout's pipe, and never if stdout is not a pipe. A write would detect that too,
-/// but there may be nothing to write for hours.
+/// Completes when the reader closes stdout's pipe, and never if stdout is not a pipe. A write would
+/// detect that too, but there may be nothing to write for hours.
 #[cfg(unix)]
 pub(super) async fn closed() {
     use nix::poll::{PollFd, PollFlags, PollTimeout, poll};

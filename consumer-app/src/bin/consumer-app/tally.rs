@@ -4,12 +4,14 @@ use std::fmt;
 
 use consumer_app::Record;
 
-/// Records, bytes of keys and values, and a checksum that does not depend on the order of partitions.
+/// Records, bytes of keys and values, and a checksum that does not depend on the order of
+/// partitions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Tally {
     pub(super) records: u64,
     pub(super) bytes: u64,
-    /// Wrapping sum of all offsets + 31 x all key lengths + 1,000,003 x all value lengths, a null counting 0.
+    /// Wrapping sum of all offsets + 31 x all key lengths + 1,000,003 x all value lengths, a null
+    /// counting 0.
     pub(super) checksum: u64,
 }
 

@@ -1,8 +1,9 @@
 //! Chooses the start positions of the topics that are new to a group, before the member joins it.
 //!
-//! If each member committed its own partitions, the slower ones would find offsets of the others, take their own partitions for
-//! added ones, and replay them. So a member commits all partitions at once, as a client outside the group. The coordinator accepts
-//! that only while the group is empty, so it cannot overwrite a position from which a member is reading.
+//! If each member committed its own partitions, the slower ones would find offsets of the others,
+//! take their own partitions for added ones, and replay them. So a member commits all partitions at
+//! once, as a client outside the group. The coordinator accepts that only while the group is empty,
+//! so it cannot overwrite a position from which a member is reading.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -31,8 +32,9 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The commit is not retried for longer, because the proof that the group has no offsets grows old.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// For how long the lookup of the positions waits to learn which topics need none. The records that are written meanwhile are skipped,
-/// so it must not wait for a coordinator that is loading or down.
+/// For how long the lookup of the positions waits to learn which topics need none. The records that
+/// are written meanwhile are skipped, so it must not wait for a coordinator that is loading or
+/// down.
 const COORDINATOR_PATIENCE: Duration = Duration::from_millis(250);
 
 type Topics = BTreeSet<Arc<str>>;
@@ -154,7 +156,8 @@ async fn find_starts(
     Ok((topics, offsets))
 }
 
-/// Reports each timeout and tries again, since a member that joined could not read without the same response.
+/// Reports each timeout and tries again, since a member that joined could not read without the same
+/// response.
 async fn await_committed_topics(consumer: &ConsumerHandle) -> Result<Topics> {
     loop {
         match committed_topics(consumer).await? {
@@ -177,7 +180,8 @@ async fn committed_topics(
     Ok(committed.map(|offsets| offsets.keys().map(TopicPartition::shared_topic).collect()))
 }
 
-/// Applies `auto.offset.reset` to as many partitions as possible. The owners of the others report their errors.
+/// Applies `auto.offset.reset` to as many partitions as possible. The owners of the others report
+/// their errors.
 async fn look_up(consumer: &ConsumerHandle, partitions: Vec<TopicPartition>) -> Positions {
     let spec = match consumer.config().auto_offset_reset() {
         OffsetReset::ByDuration(age) => {

@@ -1,4 +1,5 @@
-//! Generates `docs/metrics.md` from the table. The test compares the page, or rewrites it with `UPDATE_DOCS=1`.
+//! Generates `docs/metrics.md` from the table. The test compares the page, or rewrites it with
+//! `UPDATE_DOCS=1`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -29,8 +29,9 @@ pub(crate) async fn deliver(actor: &Recipient<Delivery>, record: Delivery) -> Re
 }
 
 impl Attempt {
-    /// Sends the record to `actor`, and acts on the reply. Only the cancellation of the partition ends the wait. An operator cannot
-    /// interrupt it, because the actor would still be working when the key's next record starts.
+    /// Sends the record to `actor`, and acts on the reply. Only the cancellation of the partition
+    /// ends the wait. An operator cannot interrupt it, because the actor would still be working
+    /// when the key's next record starts.
     pub(crate) async fn send_to(mut self, actor: &Recipient<Delivery>) {
         // Dropping the meter reports the start of the call to the rate limits.
         self.meter = None;

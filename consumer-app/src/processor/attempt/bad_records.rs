@@ -108,8 +108,8 @@ impl Attempt {
     }
 }
 
-/// Gives up the earlier records that have an error, and only then finishes the others. If a dead letter is not written, the records
-/// that remain are dropped, which returns them to the queue.
+/// Gives up the earlier records that have an error, and only then finishes the others. If a dead
+/// letter is not written, the records that remain are dropped, which returns them to the queue.
 async fn finish_chain(earlier: Vec<ChainLink>, last: ChainLink) {
     let mut letters = Vec::new();
     let mut written = Vec::new();

@@ -22,7 +22,8 @@ use crate::ErrorCode;
 use crate::processor::model::{AnySink, DeadLetter, Destination, Failure, UnwritableTopic};
 use crate::processor::shared::Shared;
 
-/// What a letter for a [`DeadLetterSink`](crate::processor::DeadLetterSink) adds to its record's memory: its task and its error.
+/// What a letter for a [`DeadLetterSink`](crate::processor::DeadLetterSink) adds to its record's
+/// memory: its task and its error.
 const SINK_LETTER_BYTES: u64 = 2_500;
 
 /// A record that is given up as a dead letter. Dropping it leaves the record unfinished.
@@ -157,8 +158,8 @@ impl Attempt {
     }
 }
 
-/// Warns once for each dead-letter topic that cannot be used. Otherwise a misspelt name would be noticed only at the first letter, or
-/// never if the broker creates the topic then.
+/// Warns once for each dead-letter topic that cannot be used. Otherwise a misspelt name would be
+/// noticed only at the first letter, or never if the broker creates the topic then.
 pub(crate) async fn check_topics(shared: &Shared) -> Infallible {
     let topics = shared.settings.dead_letter_topics().into_iter();
     join_all(topics.map(|topic| check_topic(shared, topic))).await;

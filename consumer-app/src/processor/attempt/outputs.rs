@@ -15,7 +15,8 @@ use super::Attempt;
 use crate::processor::model::{Failure, Permanent, ProcessorError, UnwritableTopic};
 use crate::processor::shared::Shared;
 
-/// The results that are applied under one lock, so that a large response does not stop the handlers for long.
+/// The results that are applied under one lock, so that a large response does not stop the handlers
+/// for long.
 const RESULTS_PER_LOCK: usize = 256;
 
 /// Passes the producer's results to the scheduler, and the scheduler's withdrawals to the producer.

@@ -1,4 +1,5 @@
-//! The span of a handler call, by the OpenTelemetry messaging conventions. It omits the key, which may be personal data.
+//! The span of a handler call, by the OpenTelemetry messaging conventions. It omits the key, which
+//! may be personal data.
 
 use tracing::field::Empty;
 use tracing::{Span, info_span};

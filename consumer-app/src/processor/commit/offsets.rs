@@ -23,7 +23,8 @@ use crate::processor::shared::renewal;
 use crate::processor::shared::{Shared, State};
 use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Result, TopicPartition};
 
-/// Commits overlap, so that a partition whose commit is being retried does not delay the others. The coordinator keeps their order.
+/// Commits overlap, so that a partition whose commit is being retried does not delay the others.
+/// The coordinator keeps their order.
 const MAX_PENDING: usize = 64;
 
 /// How often a shutdown checks whether its commit is waiting for a rebalance.
@@ -146,7 +147,8 @@ fn most_severe(failures: Failures) -> Option<GroupError> {
     failures.into_values().min_by_key(is_transient)
 }
 
-/// Commits these partitions by `deadline`. A deleted topic has no records to redeliver, so it causes no error.
+/// Commits these partitions by `deadline`. A deleted topic has no records to redeliver, so it
+/// causes no error.
 pub(super) async fn commit_by(
     shared: &Shared,
     partitions: &[TopicPartition],
@@ -213,7 +215,8 @@ async fn commit(
         if outcome.failed.is_empty()
             && let Err(error) = outcome.result()
         {
-            // The commit was rejected as a whole, before it was sent. If one partition is the cause, the others follow without it.
+            // The commit was rejected as a whole, before it was sent. If one partition is the
+            // cause, the others follow without it.
             if let GroupError::NotAssigned { partition, .. } = &error
                 && lengths.remove(partition).is_some()
             {

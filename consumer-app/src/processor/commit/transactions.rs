@@ -94,7 +94,8 @@ async fn commit_until_failure(shared: &Arc<Shared>) -> Result<Infallible, Proces
             () = renewal::until_due(shared) => false,
         };
         let round_guard = transactions.round_lock.lock().await;
-        // The renewal comes first, because outputs that cannot be written hold a transaction until its timeout.
+        // The renewal comes first, because outputs that cannot be written hold a transaction until
+        // its timeout.
         renewals::renew_if_due(shared, producer, planner.is_failing()).await?;
         if !is_round_due {
             continue;
@@ -156,8 +157,9 @@ fn cannot_write(error: TransactionError) -> ProcessorError {
     ProcessorError::CannotWrite(error.into())
 }
 
-/// The input topic whose ACL has failed a transaction. That stops the processor, but the other topics can still commit. A new group
-/// would otherwise lose their start positions, and skip the records that arrive until the ACL is granted.
+/// The input topic whose ACL has failed a transaction. That stops the processor, but the other
+/// topics can still commit. A new group would otherwise lose their start positions, and skip the
+/// records that arrive until the ACL is granted.
 fn denied_input(error: &TransactionError) -> Option<&str> {
     match error {
         TransactionError::Fatal(FatalError::Unauthorized {

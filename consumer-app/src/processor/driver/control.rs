@@ -53,8 +53,9 @@ pub enum ControlError {
         /// The offset.
         offset: i64,
     },
-    /// The record's call could not be cancelled within 10 s: it blocks its thread, or a stream or the actor of
-    /// [`start_actor`](crate::processor::Processor::start_actor) has yet to acknowledge it.
+    /// The record's call could not be cancelled within 10 s: it blocks its thread, or a stream or
+    /// the actor of [`start_actor`](crate::processor::Processor::start_actor) has yet to
+    /// acknowledge it.
     #[error(
         "{partition} at offset {offset} is in a call that cannot be cancelled; try again when it has ended"
     )]
@@ -70,11 +71,12 @@ pub enum ControlError {
         "the processor has no dead_letter_topic or dead_letter_sink for this record; skip it instead"
     )]
     NoDeadLetters,
-    /// The write failed, which stops the processor, or a revocation or a shutdown came first. The record is delivered again, unless
-    /// its transaction was already committing.
+    /// The write failed, which stops the processor, or a revocation or a shutdown came first. The
+    /// record is delivered again, unless its transaction was already committing.
     #[error("the dead letter was not written; see the processor's result and its log")]
     NotWritten,
-    /// The record is in a transaction that has been neither committed nor aborted, even after `transaction.timeout.ms`.
+    /// The record is in a transaction that has been neither committed nor aborted, even after
+    /// `transaction.timeout.ms`.
     #[error(
         "{partition} at offset {offset} is in a transaction that has not ended; check the transaction coordinator, and try again"
     )]
@@ -87,8 +89,8 @@ pub enum ControlError {
     },
 }
 
-/// The controls that were applied before the start, each with its route. The start holds the lock until it has published the
-/// processor, so that no control is lost in between.
+/// The controls that were applied before the start, each with its route. The start holds the lock
+/// until it has published the processor, so that no control is lost in between.
 pub(crate) type EarlyControls = Arc<Mutex<Vec<(Option<Arc<str>>, Control)>>>;
 
 /// Applies a control to the route with this name, or to the whole processor.
@@ -117,7 +119,8 @@ pub(crate) fn apply(
 }
 
 impl ProcessorHandle {
-    /// A handle whose pauses and limits apply only to the [route](crate::processor::Route) with this topic or pattern.
+    /// A handle whose pauses and limits apply only to the [route](crate::processor::Route) with
+    /// this topic or pattern.
     ///
     /// ```
     /// # fn example(handle: consumer_app::processor::ProcessorHandle) -> Result<(), consumer_app::processor::ControlError> {
@@ -132,11 +135,12 @@ impl ProcessorHandle {
         }
     }
 
-    /// Starts no further call until [`resume`](Self::resume). Running calls finish, commits continue and the member stays in its
-    /// group. A pause outlasts rebalances. Like the other controls, it may be applied before the start.
+    /// Starts no further call until [`resume`](Self::resume). Running calls finish, commits
+    /// continue and the member stays in its group. A pause outlasts rebalances. Like the other
+    /// controls, it may be applied before the start.
     ///
-    /// A share group's processor that stops during a pause still calls the handler for an acquired record on its last delivery, which
-    /// the broker would otherwise drop.
+    /// A share group's processor that stops during a pause still calls the handler for an acquired
+    /// record on its last delivery, which the broker would otherwise drop.
     ///
     /// ```
     /// # async fn migrate_database() {}
@@ -151,13 +155,15 @@ impl ProcessorHandle {
     /// ```
     ///
     /// # Errors
-    /// [`ControlError::Stopped`] or [`ControlError::UnknownRoute`]. Before the start, an unknown route makes the start fail instead.
+    /// [`ControlError::Stopped`] or [`ControlError::UnknownRoute`]. Before the start, an unknown
+    /// route makes the start fail instead.
     pub fn pause(&self) -> Result<(), ControlError> {
         self.control(Control::Pause)
     }
 
-    /// Ends a [`pause`](Self::pause), and the hold of an [`Outage::retry_after`](crate::processor::Outage::retry_after). A
-    /// [route](Self::route) that was paused by itself must be resumed by itself.
+    /// Ends a [`pause`](Self::pause), and the hold of an
+    /// [`Outage::retry_after`](crate::processor::Outage::retry_after). A [route](Self::route) that
+    /// was paused by itself must be resumed by itself.
     ///
     /// # Errors
     /// As [`pause`](Self::pause).
@@ -165,8 +171,8 @@ impl ProcessorHandle {
         self.control(Control::Resume)
     }
 
-    /// Changes the [`concurrency`](crate::processor::Processor::concurrency), of each route unless the handle is for one. Running calls are not
-    /// cancelled.
+    /// Changes the [`concurrency`](crate::processor::Processor::concurrency), of each route unless
+    /// the handle is for one. Running calls are not cancelled.
     ///
     /// # Errors
     /// As [`pause`](Self::pause); [`ControlError::InvalidSetting`].
@@ -177,8 +183,8 @@ impl ProcessorHandle {
         self.control(Control::Concurrency(calls))
     }
 
-    /// Sets or changes the [`rate_limit`](crate::processor::Processor::rate_limit). The calls that still count against the previous limit count
-    /// against the new one.
+    /// Sets or changes the [`rate_limit`](crate::processor::Processor::rate_limit). The calls that
+    /// still count against the previous limit count against the new one.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -221,13 +227,15 @@ impl ProcessorHandle {
         }
     }
 
-    /// Finishes an unfinished record without handling it, and cancels its call if one is running. **The record is not delivered
-    /// again** once the next commit has succeeded. It works during a pause or an outage too. If a topic was recreated while a
-    /// record of it was being retried, the offset can name that record and a new one. Each call finishes one of them.
+    /// Finishes an unfinished record without handling it, and cancels its call if one is running.
+    /// **The record is not delivered again** once the next commit has succeeded. It works during a
+    /// pause or an outage too. If a topic was recreated while a record of it was being retried, the
+    /// offset can name that record and a new one. Each call finishes one of them.
     ///
-    /// With [`exactly_once`](crate::processor::Processor::exactly_once), a record is unfinished until its transaction has committed. This
-    /// drops its outputs or its dead letter. If they are in the open transaction, it waits for the end of that, which may commit them.
-    /// A partition that is being revoked accepts the call for as long as it waits for its last transaction.
+    /// With [`exactly_once`](crate::processor::Processor::exactly_once), a record is unfinished
+    /// until its transaction has committed. This drops its outputs or its dead letter. If they are
+    /// in the open transaction, it waits for the end of that, which may commit them. A partition
+    /// that is being revoked accepts the call for as long as it waits for its last transaction.
     ///
     /// ```
     /// # async fn example(handle: consumer_app::processor::ProcessorHandle) -> Result<(), consumer_app::processor::ControlError> {
@@ -240,7 +248,8 @@ impl ProcessorHandle {
     /// ```
     ///
     /// # Errors
-    /// [`ControlError::NotUnfinished`], [`ControlError::StillRunning`], [`ControlError::InTransaction`] or [`ControlError::Stopped`].
+    /// [`ControlError::NotUnfinished`], [`ControlError::StillRunning`],
+    /// [`ControlError::InTransaction`] or [`ControlError::Stopped`].
     pub async fn skip(&self, partition: &TopicPartition, offset: i64) -> Result<(), ControlError> {
         let shared = self.running(partition, offset)?;
         // A revocation's last transaction waits for this guard, so that it includes the skip.
@@ -254,11 +263,14 @@ impl ProcessorHandle {
         Ok(())
     }
 
-    /// Like [`skip`](Self::skip), but the record is finished by writing it as a dead letter. Returns after the write.
+    /// Like [`skip`](Self::skip), but the record is finished by writing it as a dead letter.
+    /// Returns after the write.
     ///
-    /// With [`exactly_once`](crate::processor::Processor::exactly_once) and a dead-letter topic, it returns when the letter's transaction has
-    /// committed. With [`exactly_once_in_order`](crate::processor::Processor::exactly_once_in_order), or if the commit metadata is full, that waits
-    /// for earlier records of the partition. Dropping the future does not withdraw the letter.
+    /// With [`exactly_once`](crate::processor::Processor::exactly_once) and a dead-letter topic, it
+    /// returns when the letter's transaction has committed. With
+    /// [`exactly_once_in_order`](crate::processor::Processor::exactly_once_in_order), or if the
+    /// commit metadata is full, that waits for earlier records of the partition. Dropping the
+    /// future does not withdraw the letter.
     ///
     /// # Errors
     /// As [`skip`](Self::skip); [`ControlError::NoDeadLetters`] or [`ControlError::NotWritten`].

@@ -1,10 +1,13 @@
-//! Delays the end of the application's runtime until the processor has committed and left its group.
+//! Delays the end of the application's runtime until the processor has committed and left its
+//! group.
 //!
-//! An actix program exits as soon as its runtime has been dropped, which would end the driver's thread in the middle of the last
-//! commit. An arbiter drops its actors and local tasks first, and the tasks of its runtime afterwards. The guard is therefore in one
-//! of the latter: when it begins to wait, local workers have reported their last replies and returned their slots.
+//! An actix program exits as soon as its runtime has been dropped, which would end the driver's
+//! thread in the middle of the last commit. An arbiter drops its actors and local tasks first, and
+//! the tasks of its runtime afterwards. The guard is therefore in one of the latter: when it begins
+//! to wait, local workers have reported their last replies and returned their slots.
 //!
-//! The guards of a runtime wait one after another. The first begins the exit of all their processors, so the waits do not add up.
+//! The guards of a runtime wait one after another. The first begins the exit of all their
+//! processors, so the waits do not add up.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Commits the [start positions](crate::handle::start) in the processor's own way. Under exactly-once that is a transaction, because a
-//! delayed OffsetCommit could undo a later one.
+//! Commits the [start positions](crate::handle::start) in the processor's own way. Under
+//! exactly-once that is a transaction, because a delayed OffsetCommit could undo a later one.
 //!
 //! A *start position* is the offset that a reset to `latest` or `by_duration` has chosen. The
 //! consumer *holds* the partition, and delivers none of its records, until that offset is

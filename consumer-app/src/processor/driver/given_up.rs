@@ -15,7 +15,8 @@ const SAMPLES: usize = 5;
 /// traffic.
 const LEAST_RECORDS: u64 = 3;
 
-/// The health reports a route that gives up one in this many records, as when one shard of its dependency is down.
+/// The health reports a route that gives up one in this many records, as when one shard of its
+/// dependency is down.
 const ONE_IN: u64 = 20;
 
 /// One route's totals at the latest samples, oldest first.

@@ -9,7 +9,8 @@ use crate::ConsumerHandle;
 use crate::processor::shared::Shared;
 use crate::reports::ProcessorMetrics;
 
-/// Observes and controls a processor; see [`Processor::handle`](crate::processor::Processor::handle). Cheap to clone.
+/// Observes and controls a processor; see
+/// [`Processor::handle`](crate::processor::Processor::handle). Cheap to clone.
 #[derive(Clone)]
 pub struct ProcessorHandle {
     /// `None` until the processor has started. The channel closes without a value if the start
@@ -22,7 +23,8 @@ pub struct ProcessorHandle {
 }
 
 impl ProcessorHandle {
-    /// Returns a snapshot: all zeros before the processor starts, and the final totals after it stops.
+    /// Returns a snapshot: all zeros before the processor starts, and the final totals after it
+    /// stops.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -40,8 +42,8 @@ impl ProcessorHandle {
             .unwrap_or_default()
     }
 
-    /// Waits for the start and returns the underlying consumer, for its metrics, assignment and lag; `None` if the start failed.
-    /// Leave commits, seeks, pauses and closing to the processor.
+    /// Waits for the start and returns the underlying consumer, for its metrics, assignment and
+    /// lag; `None` if the start failed. Leave commits, seeks, pauses and closing to the processor.
     ///
     /// ```
     /// # async fn example(handle: consumer_app::processor::ProcessorHandle) -> consumer_app::Result<()> {

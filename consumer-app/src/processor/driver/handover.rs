@@ -22,14 +22,16 @@ use crate::processor::shared::membership;
 use crate::processor::shared::{Shared, State, log};
 use crate::{Error, ErrorCode, GroupError, RebalanceContext, TopicPartition};
 
-/// Encoding a commit takes time in proportion to the unfinished records, so a drain does not do it after every call.
+/// Encoding a commit takes time in proportion to the unfinished records, so a drain does not do it
+/// after every call.
 const ENCODING_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long the driver waits for cancelled handlers to be dropped. It then continues without a
 /// handler that blocks its thread.
 pub(crate) const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The processor's rebalance listener. It calls the application's listener when no handler of the partitions is running.
+/// The processor's rebalance listener. It calls the application's listener when no handler of the
+/// partitions is running.
 pub(crate) struct Listener {
     pub(crate) processor: ProcessorHandle,
     pub(crate) application: Option<Arc<dyn Callbacks>>,
@@ -107,7 +109,8 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
             }
         }
         RebalanceEvent::Lost(partitions) => {
-            // A deleted topic has no records to redeliver, and the other partitions can still be committed.
+            // A deleted topic has no records to redeliver, and the other partitions can still be
+            // committed.
             let status = membership::status(shared).await;
             if status.is_some_and(|status| status.is_losing_deleted_topic) {
                 for assignment in partitions.iter().filter_map(|name| shared.assignment(name)) {
@@ -160,7 +163,8 @@ pub(crate) async fn end_handlers(
     drain(shared, partitions, CANCEL_TIMEOUT.min(commit_timeout / 2)).await;
 }
 
-/// Waits for the running calls and for those that the scheduler still starts. Returns whether they ended in time.
+/// Waits for the running calls and for those that the scheduler still starts. Returns whether they
+/// ended in time.
 async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> bool {
     let began = actor_kit::now();
     let period = began..began + limit;

@@ -1,4 +1,5 @@
-//! Polls the consumer and copies records into the scheduler, as far as each partition has demand and room.
+//! Polls the consumer and copies records into the scheduler, as far as each partition has demand
+//! and room.
 //!
 //! The consumer offers each partition's fetched records, its *lease*, once per *round*. The
 //! scheduler responds with a *quota*, the amount that the partition may take. The other records
@@ -77,7 +78,8 @@ impl<'a> Intake<'a> {
         }
     }
 
-    /// Keeps polling whatever the handlers do, so that the member stays in its group and takes part in rebalances.
+    /// Keeps polling whatever the handlers do, so that the member stays in its group and takes part
+    /// in rebalances.
     pub(crate) async fn run(mut self, consumer: &mut Consumer) -> Infallible {
         let shared = self.shared;
         loop {

@@ -1,4 +1,5 @@
-//! Feeds the scheduler from a share group, and acknowledges finished records. The share actor renews the locks meanwhile.
+//! Feeds the scheduler from a share group, and acknowledges finished records. The share actor
+//! renews the locks meanwhile.
 //!
 //! Every acquisition spends one of a record's delivery attempts. The feed therefore acquires only
 //! the records that can start, and a shutdown still runs all of them. After a crash, the broker
@@ -42,7 +43,8 @@ const BUSY_POLL: Duration = Duration::from_millis(100);
 /// The timeout of a poll while no record is unfinished.
 const IDLE_POLL: Duration = Duration::from_millis(500);
 
-/// How long after its poll's timeout the response to a watch may take, before the feed continues without it.
+/// How long after its poll's timeout the response to a watch may take, before the feed continues
+/// without it.
 const WATCH_GRACE: Duration = Duration::from_millis(500);
 
 /// The shortest round trip that the feed takes into account. Shorter ones are below the timer's
@@ -131,9 +133,11 @@ struct Feed<'a> {
     short_polls: usize,
     /// The records of the latest poll that may be unfinished.
     latest: Vec<RecordId>,
-    /// When the latest poll for records ended, if it was full, which shows that the broker has a backlog.
+    /// When the latest poll for records ended, if it was full, which shows that the broker has a
+    /// backlog.
     full_poll_end: Option<Instant>,
-    /// Until this time, a request that an earlier poll has left open at an idle leader may bring a record.
+    /// Until this time, a request that an earlier poll has left open at an idle leader may bring a
+    /// record.
     watches_end: Option<Instant>,
 }
 
@@ -153,7 +157,8 @@ impl Feed<'_> {
                 |id| self.held.contains_key(id),
                 |name| shared.with(|state| state.scheduler.is_only_retrying(name)),
             );
-            // Nothing is acquired beside a last delivery, so a sink must not wait for a batch to fill.
+            // Nothing is acquired beside a last delivery, so a sink must not wait for a batch to
+            // fill.
             shared.with_quietly(|state| state.scheduler.set_flushing(allowed == Allowed::Nothing));
             // An open watch could bring records that a restricted poll must not acquire, so the
             // watches end first.
@@ -168,7 +173,8 @@ impl Feed<'_> {
             } else {
                 allowed
             };
-            // A poll would return the records of a late response too, but would spend a round trip on the acknowledgements alone.
+            // A poll would return the records of a late response too, but would spend a round trip
+            // on the acknowledgements alone.
             if allowed == Allowed::All
                 && let late = self.consumer.take_acquired(count)
                 && !late.is_empty()
@@ -248,7 +254,8 @@ impl Feed<'_> {
         }
     }
 
-    /// Admits the records of the open watches, before the feed stops or restricts its polls. One of them may be a last delivery.
+    /// Admits the records of the open watches, before the feed stops or restricts its polls. One of
+    /// them may be a last delivery.
     async fn finish_watches(&mut self) {
         if let Some(end) = self.watches_end.take() {
             self.take_leftovers(end.saturating_duration_since(Instant::now()))
@@ -270,8 +277,9 @@ impl Feed<'_> {
         self.consumer.round_trip().filter(|time| *time >= DISTANT)
     }
 
-    /// Waits for the calls of the latest poll, for at most a round trip. A slot that becomes free just after a request has left stays
-    /// idle for two round trips, so short calls would use only half of the slots.
+    /// Waits for the calls of the latest poll, for at most a round trip. A slot that becomes free
+    /// just after a request has left stays idle for two round trips, so short calls would use only
+    /// half of the slots.
     async fn await_latest_calls(&mut self) {
         let began = Instant::now();
         // Batch handlers are not awaited, because a batch may itself be waiting for more records.
@@ -291,7 +299,8 @@ impl Feed<'_> {
         self.latest.clear();
     }
 
-    /// Waits until more records are wanted or some have finished. Returns `false` if `deadline` comes first.
+    /// Waits until more records are wanted or some have finished. Returns `false` if `deadline`
+    /// comes first.
     async fn is_woken_by(&self, deadline: Instant) -> bool {
         let changed = self.shared.intake_changed.notified();
         timeout_at(deadline, changed).await.is_ok()
@@ -306,8 +315,9 @@ impl Feed<'_> {
         self.consumer.fetch_count(&self.excluded).await
     }
 
-    /// Whether the `count` records that would complete a sink's batch would arrive after its write has started. They would begin
-    /// another partial batch, and so on for the whole backlog. A poll after the write fills a whole batch instead.
+    /// Whether the `count` records that would complete a sink's batch would arrive after its write
+    /// has started. They would begin another partial batch, and so on for the whole backlog. A poll
+    /// after the write fills a whole batch instead.
     fn would_miss_batch(&self, count: usize) -> bool {
         let HandlerKind::Sink(max_records, max_wait) = self.kind else {
             return false;

@@ -63,7 +63,8 @@ impl<S> ShutdownSources<S> {
             Origin::Placeholder => Origin::Placeholder,
             Origin::Application | Origin::Replacement => Origin::Replacement,
         };
-        // An earlier listener is kept, because it receives the same signals and may already have one.
+        // An earlier listener is kept, because it receives the same signals and may already have
+        // one.
         let signal = self.signal.unwrap_or_else(|| Mutex::new(signal.boxed()));
         ShutdownSources {
             signal: Some(signal),

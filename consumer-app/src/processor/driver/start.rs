@@ -26,7 +26,8 @@ use crate::processor::shared::{Shared, log};
 use crate::producer_keys::{self, Writes};
 use crate::{Error, ShareConsumer};
 
-/// Configures and runs concurrent handlers; see the [module](crate::processor). `S` is the shutdown signal.
+/// Configures and runs concurrent handlers; see the [module](crate::processor). `S` is the shutdown
+/// signal.
 ///
 /// The module's page compares the [ways to run it](crate::processor#run-a-processor).
 #[must_use = "a processor does nothing until it is run"]

@@ -1,7 +1,9 @@
-//! Detects records that block the commits of their partition, for the log and the consumer's health.
+//! Detects records that block the commits of their partition, for the log and the consumer's
+//! health.
 //!
-//! A record's age includes its time in the queue, so a slow but advancing partition has old records too. What counts is how long
-//! one record remains the lowest unfinished one. Sampling measures that without a cost per record.
+//! A record's age includes its time in the queue, so a slow but advancing partition has old records
+//! too. What counts is how long one record remains the lowest unfinished one. Sampling measures
+//! that without a cost per record.
 //!
 //! A record is *staged* while its outputs wait to become durable. An *intent* is a wait that the
 //! application has chosen, such as a pause, a sink's filling batch or a rate limit. A *route* is a
@@ -46,7 +48,8 @@ struct Samples {
     outcomes: Vec<Outcomes>,
 }
 
-/// A time in which calls meet an outage and no record succeeds. Unlike the count of one record, it outlasts an operator's `skip`.
+/// A time in which calls meet an outage and no record succeeds. Unlike the count of one record, it
+/// outlasts an operator's `skip`.
 #[derive(Clone, Copy)]
 struct Standstill {
     since: Instant,
@@ -54,8 +57,8 @@ struct Standstill {
     succeeded: u64,
 }
 
-/// The offset and the age of the record to watch in the partition of `lowest`. That is `lowest` itself, except that a share group's
-/// redelivery of a lower offset must not hide a stuck record.
+/// The offset and the age of the record to watch in the partition of `lowest`. That is `lowest`
+/// itself, except that a share group's redelivery of a lower offset must not hide a stuck record.
 fn watched(state: &State, lowest: &UnfinishedRecord, now: Instant) -> (i64, Duration) {
     let tracker = state.scheduler.tracker(&lowest.partition);
     match tracker.and_then(Tracker::longest_held) {
@@ -110,7 +113,8 @@ impl Samples {
                         stuck.push(record);
                     }
                 }
-                // A record that queues between two failures has not advanced, so it keeps its count.
+                // A record that queues between two failures has not advanced, so it keeps its
+                // count.
                 Some(Intent::Turn) => {
                     if let Some(&intervals) = earlier.get(&id) {
                         self.intervals.insert(id, intervals);

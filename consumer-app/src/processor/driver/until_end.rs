@@ -1,5 +1,5 @@
-//! Looks up each assigned partition's end offset, and stops the processor when those partitions and the group's
-//! [backlog](crate::backlog) are finished.
+//! Looks up each assigned partition's end offset, and stops the processor when those partitions and
+//! the group's [backlog](crate::backlog) are finished.
 //!
 //! The backlog is all that the group must commit, including the partitions of other members.
 //! Members wait for each other's commits, so each must read at least as far as any other member
@@ -32,17 +32,20 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two lookups of end offsets, and between two attempts to commit.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long the first records wait for the ends of the backlog. Without those, the member's own ends are provisional.
+/// How long the first records wait for the ends of the backlog. Without those, the member's own
+/// ends are provisional.
 const BACKLOG_WAIT: Duration = Duration::from_secs(2);
 
-/// A new member's first assignment is often empty, until the others have handed partitions over. Under KIP-848 that takes up to two
-/// heartbeat intervals of 5 s. The member stays that long even if the backlog is finished, because its listener may seek back.
+/// A new member's first assignment is often empty, until the others have handed partitions over.
+/// Under KIP-848 that takes up to two heartbeat intervals of 5 s. The member stays that long even
+/// if the backlog is finished, because its listener may seek back.
 const HANDOVER_WAIT: Duration = Duration::from_secs(15);
 
 struct Job<'a> {
     shared: &'a Shared,
     backlog: SharedBacklog,
-    /// The assigned partitions are finished, so only the rest of the backlog keeps the member running.
+    /// The assigned partitions are finished, so only the rest of the backlog keeps the member
+    /// running.
     is_waiting: Cell<bool>,
 }
 
@@ -208,7 +211,8 @@ impl Job<'_> {
             }
             if has_all_records && committed_after.is_none() && now >= next_commit {
                 next_commit = now + LOOKUP_INTERVAL;
-                // Neither this member nor those that wait for its commits should wait for a long commit interval.
+                // Neither this member nor those that wait for its commits should wait for a long
+                // commit interval.
                 let is_committed = commit::early(shared, &assigned, is_finished).await;
                 committed_after = is_committed.then_some(takeovers);
             }
@@ -227,7 +231,8 @@ impl Job<'_> {
         })
     }
 
-    /// Fails if a named topic has been missing for `default.api.timeout.ms`, once the other topics' assigned partitions are finished.
+    /// Fails if a named topic has been missing for `default.api.timeout.ms`, once the other topics'
+    /// assigned partitions are finished.
     fn check_topics(&self, assigned: &[TopicPartition]) -> Result<(), Error> {
         let shared = self.shared;
         let now = actor_kit::now();

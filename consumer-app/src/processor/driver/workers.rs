@@ -1,4 +1,5 @@
-//! The tasks that call the handlers. A route gets more of them as it runs more calls, up to one for each slot.
+//! The tasks that call the handlers. A route gets more of them as it runs more calls, up to one for
+//! each slot.
 //!
 //! A *route* is a set of topics with one handler, and a *slot* is the right to run one of its
 //! concurrent calls. A *worker* creates the tasks of one route. An [`Attempt`] is one call with its
@@ -112,7 +113,8 @@ impl Worker {
             let partitioner = attempt.shared.partitioner;
             handler(attempt.first.clone()).map(move |outputs| {
                 let outputs = outputs.map_err(Into::into)?.into_iter();
-                // The list waits in memory until it is written, and `collect` would give one output room for four.
+                // The list waits in memory until it is written, and `collect` would give one output
+                // room for four.
                 let mut messages = Vec::with_capacity(outputs.size_hint().0);
                 for output in outputs {
                     messages.push(output.into_message(partitioner).map_err(Permanent::new)?);
@@ -169,7 +171,8 @@ impl<S: Future> Processor<S> {
                 }
                 tokio::select! {
                     biased;
-                    // Only a panic outside the handler ends a worker, for example in an error's `Display`.
+                    // Only a panic outside the handler ends a worker, for example in an error's
+                    // `Display`.
                     Some(Err(error)) = tasks.join_next() => return error,
                     () = shared.workers_wanted.notified() => {}
                 }

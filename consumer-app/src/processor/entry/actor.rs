@@ -16,13 +16,15 @@ use crate::processor::model::{Delivery, ProcessorError};
 type Outcome = Result<(), Arc<ProcessorError>>;
 
 impl<S: Future + 'static> Processor<S> {
-    /// Starts the processor in the current arbiter, and sends each record to `actor`, whose reply is the acknowledgement. Replies
-    /// and restarts have the same effects as under [`run_actor`](Self::run_actor). All errors, including those of the start, arrive
-    /// through [`Join`] and [`Shutdown`]. The guide is [`crate::guide::actix_services`].
+    /// Starts the processor in the current arbiter, and sends each record to `actor`, whose reply
+    /// is the acknowledgement. Replies and restarts have the same effects as under
+    /// [`run_actor`](Self::run_actor). All errors, including those of the start, arrive through
+    /// [`Join`] and [`Shutdown`]. The guide is [`crate::guide::actix_services`].
     ///
-    /// If the arbiter ends first, its thread waits up to 5 s while the processor commits the acknowledged records and leaves its
-    /// group. Call this in the system's own arbiter, because the process does not wait for the others. A [`local`](Self::local)
-    /// processor ends with its arbiter, without a commit.
+    /// If the arbiter ends first, its thread waits up to 5 s while the processor commits the
+    /// acknowledged records and leaves its group. Call this in the system's own arbiter, because
+    /// the process does not wait for the others. A [`local`](Self::local) processor ends with its
+    /// arbiter, without a commit.
     ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery, Shutdown};
@@ -76,8 +78,8 @@ impl<S: Future + 'static> Processor<S> {
     }
 }
 
-/// A processor from [`Processor::start_actor`]. It handles [`Shutdown`] and [`Join`], also after the processor has ended. Dropping
-/// its address does not stop the processor.
+/// A processor from [`Processor::start_actor`]. It handles [`Shutdown`] and [`Join`], also after
+/// the processor has ended. Dropping its address does not stop the processor.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ProcessorActor {
@@ -90,10 +92,11 @@ impl Actor for ProcessorActor {
     type Context = Context<Self>;
 }
 
-/// Makes a [`ProcessorActor`] drain, commit and leave its group, as [`shutdown_on`](Processor::shutdown_on) does. It then replies
-/// as to [`Join`].
+/// Makes a [`ProcessorActor`] drain, commit and leave its group, as
+/// [`shutdown_on`](Processor::shutdown_on) does. It then replies as to [`Join`].
 ///
-/// The drain needs the replies of the actor that receives the records, so that actor must not block its mailbox on this message.
+/// The drain needs the replies of the actor that receives the records, so that actor must not block
+/// its mailbox on this message.
 #[derive(Debug, Clone, Copy)]
 pub struct Shutdown;
 
@@ -115,7 +118,8 @@ impl Handler<Shutdown> for ProcessorActor {
     }
 }
 
-/// Makes a [`ProcessorActor`] reply when the processor has ended, for any reason. Each reply has the same result.
+/// Makes a [`ProcessorActor`] reply when the processor has ended, for any reason. Each reply has
+/// the same result.
 #[derive(Debug, Clone, Copy)]
 pub struct Join;
 
@@ -131,8 +135,8 @@ impl Handler<Join> for ProcessorActor {
     }
 }
 
-/// Replies with the outcome, unless the caller stops waiting. A `ResponseFuture` would keep a task for each [`Join`] that a
-/// `select!` loop has dropped.
+/// Replies with the outcome, unless the caller stops waiting. A `ResponseFuture` would keep a task
+/// for each [`Join`] that a `select!` loop has dropped.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct WhenEnded(Arc<SetOnce<Outcome>>);

@@ -14,11 +14,12 @@ use crate::reports::ProcessorMetrics;
 type Key = (String, Vec<Label>);
 
 impl ProcessorHandle {
-    /// Exports the processor's metrics as `kafka.processor-metrics.*`, and [the consumer's](crate::ConsumerHandle::export_metrics), at
-    /// the interval `every` until the processor stops. Spawn it on a tokio runtime. [`crate::guide::metrics`] lists the series.
+    /// Exports the processor's metrics as `kafka.processor-metrics.*`, and [the
+    /// consumer's](crate::ConsumerHandle::export_metrics), at the interval `every` until the
+    /// processor stops. Spawn it on a tokio runtime. [`crate::guide::metrics`] lists the series.
     ///
-    /// The `metrics` crate cannot receive a finished histogram, so `handler-seconds-bucket` and `handler-seconds-count`
-    /// arrive as counters, and `handler-seconds-sum` as a gauge.
+    /// The `metrics` crate cannot receive a finished histogram, so `handler-seconds-bucket` and
+    /// `handler-seconds-count` arrive as counters, and `handler-seconds-sum` as a gauge.
     ///
     /// Requires the feature `metrics`.
     ///

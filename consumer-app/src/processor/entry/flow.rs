@@ -8,13 +8,15 @@ use crate::processor::driver::start::Processor;
 use crate::processor::model::{FOREVER, rate};
 
 impl<S> Processor<S> {
-    /// Starts at most `calls` handler calls in any `period`, retries included. A batch is one call. A record that waits for the limit
-    /// occupies no slot, and its [`handler_timeout`](Self::handler_timeout) has not begun.
+    /// Starts at most `calls` handler calls in any `period`, retries included. A batch is one call.
+    /// A record that waits for the limit occupies no slot, and its
+    /// [`handler_timeout`](Self::handler_timeout) has not begun.
     ///
     /// The calls of a period may start together. To spread them, divide both numbers.
     ///
-    /// If records have queued behind a failing key, they take at most half of their partition's calls once it recovers,
-    /// for as long as the other keys have records too. Batches and a sink's writes take the oldest records instead.
+    /// If records have queued behind a failing key, they take at most half of their partition's
+    /// calls once it recovers, for as long as the other keys have records too. Batches and a sink's
+    /// writes take the oldest records instead.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -27,20 +29,24 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Adapts the number of simultaneous calls to what the handler's dependency can take, up to [`concurrency`](Self::concurrency).
-    /// `call_time` is the highest acceptable median time of a successful call, and should exceed that of an unloaded one. For
+    /// Adapts the number of simultaneous calls to what the handler's dependency can take, up to
+    /// [`concurrency`](Self::concurrency). `call_time` is the highest acceptable median time of a
+    /// successful call, and should exceed that of an unloaded one. For
     /// [`run_batches`](Self::run_batches), that is a full batch.
     ///
-    /// The limit starts at 4, and rises while all its slots are in use. It falls when most calls take longer than `call_time`, when
-    /// calls exceed [`handler_timeout`](Self::handler_timeout), and when the handler returns
-    /// [`Overloaded`](crate::processor::Overloaded). [`run_sink`](Self::run_sink) rejects this setting.
+    /// The limit starts at 4, and rises while all its slots are in use. It falls when most calls
+    /// take longer than `call_time`, when calls exceed [`handler_timeout`](Self::handler_timeout),
+    /// and when the handler returns [`Overloaded`](crate::processor::Overloaded).
+    /// [`run_sink`](Self::run_sink) rejects this setting.
     ///
-    /// If half the limit does not shorten slow calls, the limit returns and the health reports it. Mark cache hits with
-    /// [`exclude_from_breaker`](crate::processor::Delivery::exclude_from_breaker), so that their times do not count.
+    /// If half the limit does not shorten slow calls, the limit returns and the health reports it.
+    /// Mark cache hits with
+    /// [`exclude_from_breaker`](crate::processor::Delivery::exclude_from_breaker), so that their
+    /// times do not count.
     ///
-    /// Other errors leave the limit unchanged, and a decrease cancels no call. If calls hang in all slots, the limit
-    /// gains one, so that they do not stop other keys. A sink cannot adapt, because the time of a write depends on its
-    /// size.
+    /// Other errors leave the limit unchanged, and a decrease cancels no call. If calls hang in all
+    /// slots, the limit gains one, so that they do not stop other keys. A sink cannot adapt,
+    /// because the time of a write depends on its size.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -56,15 +62,16 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Starts no call for a record before its timestamp plus `delay`. A partition waits at its first record that is not due, without
-    /// using a slot or an attempt. It needs a consumer group.
+    /// Starts no call for a record before its timestamp plus `delay`. A partition waits at its
+    /// first record that is not due, without using a slot or an attempt. It needs a consumer group.
     ///
-    /// If a timestamp is missing or in the future, the delay counts from when this member first saw that the record exists. The
-    /// topic's retention must exceed the delay, which is at most 365 days; a longer one is shortened to that.
+    /// If a timestamp is missing or in the future, the delay counts from when this member first saw
+    /// that the record exists. The topic's retention must exceed the delay, which is at most 365
+    /// days; a longer one is shortened to that.
     ///
-    /// For such a record, commits store when it was first seen. The partition's next owner can still wait for the whole
-    /// delay again if the leader has changed too, if the commit metadata had no room, or if earlier records with valid
-    /// timestamps were still waiting.
+    /// For such a record, commits store when it was first seen. The partition's next owner can
+    /// still wait for the whole delay again if the leader has changed too, if the commit metadata
+    /// had no room, or if earlier records with valid timestamps were still waiting.
     ///
     /// A share group rejects a delay, because a waiting record would spend its delivery attempts.
     ///
@@ -79,16 +86,19 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Retries a record for `duration` after its first failure, instead of the default five attempts. If
-    /// [`max_attempts`](Self::max_attempts) is set too, the first limit that is reached applies. A `duration` above 365 days is
-    /// shortened to that.
+    /// Retries a record for `duration` after its first failure, instead of the default five
+    /// attempts. If [`max_attempts`](Self::max_attempts) is set too, the first limit that is
+    /// reached applies. A `duration` above 365 days is shortened to that.
     ///
-    /// In a consumer group, the commit stores the first failure of the record at the committed offset, so its deadline survives
-    /// restarts and rebalances. Failed records take room meanwhile. With a long deadline, choose what happens when that is gone:
-    /// [`on_full_commit_metadata`](Self::on_full_commit_metadata) or [`give_up_when_full`](Self::give_up_when_full).
+    /// In a consumer group, the commit stores the first failure of the record at the committed
+    /// offset, so its deadline survives restarts and rebalances. Failed records take room
+    /// meanwhile. With a long deadline, choose what happens when that is gone:
+    /// [`on_full_commit_metadata`](Self::on_full_commit_metadata) or
+    /// [`give_up_when_full`](Self::give_up_when_full).
     ///
-    /// A partition that a rebalance returns to the same member keeps all its deadlines. One that moves more often than
-    /// `duration` gives up only about one record in that time, so its other bad records accumulate.
+    /// A partition that a rebalance returns to the same member keeps all its deadlines. One that
+    /// moves more often than `duration` gives up only about one record in that time, so its other
+    /// bad records accumulate.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -104,32 +114,37 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Gives failed records up before their deadline when they have nearly filled a partition, so that its other records continue.
-    /// By default, the partition waits instead. This suits a service that can replay dead letters more easily than it can stop.
+    /// Gives failed records up before their deadline when they have nearly filled a partition, so
+    /// that its other records continue. By default, the partition waits instead. This suits a
+    /// service that can replay dead letters more easily than it can stop.
     ///
     /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
     /// full partition.
     ///
-    /// Once failed records and those behind their keys take most of the partition's commit metadata or share of the memory, the oldest
-    /// gets a last attempt. If that fails, the record is skipped or becomes a dead letter. **So do the good records of a dependency
-    /// that is partly down,** unless the handler returns [`Outage`](crate::processor::Outage) for them.
+    /// Once failed records and those behind their keys take most of the partition's commit metadata
+    /// or share of the memory, the oldest gets a last attempt. If that fails, the record is skipped
+    /// or becomes a dead letter. **So do the good records of a dependency that is partly down,**
+    /// unless the handler returns [`Outage`](crate::processor::Outage) for them.
     ///
-    /// Each of the handler's latest 32 successes pays for one such record, so a full outage costs at most 32 in each member and
-    /// route. The setting implies [`FullMetadata::Wait`](crate::processor::FullMetadata::Wait). It needs a consumer group, and
-    /// [`dead_letter_topic`](Self::dead_letter_topic), [`dead_letter_sink`](Self::dead_letter_sink) or
-    /// [`skip_failed`](Self::skip_failed); a route that has none of them waits.
+    /// Each of the handler's latest 32 successes pays for one such record, so a full outage costs
+    /// at most 32 in each member and route. The setting implies
+    /// [`FullMetadata::Wait`](crate::processor::FullMetadata::Wait). It needs a consumer group, and
+    /// [`dead_letter_topic`](Self::dead_letter_topic), [`dead_letter_sink`](Self::dead_letter_sink)
+    /// or [`skip_failed`](Self::skip_failed); a route that has none of them waits.
     ///
-    /// An outage below 10 s costs none of the keys that were healthy. A partition still waits in these cases:
+    /// An outage below 10 s costs none of the keys that were healthy. A partition still waits in
+    /// these cases:
     ///
-    /// - A new owner needs a success of its own, and first reads the failed records again. If those fill its
-    ///   partitions, it waits until a deadline passes or an operator gives one up. That can happen if the previous
-    ///   owner lacked this setting, if one member takes over from several, or if every key is failing, as with
-    ///   `Order::Partition`.
-    /// - A key must have been failing for a second, or for 10 s if no call has succeeded since. With
-    ///   `Order::Partition`, each bad record that follows a good one stops its partition for that long.
+    /// - A new owner needs a success of its own, and first reads the failed records again. If those
+    ///   fill its partitions, it waits until a deadline passes or an operator gives one up. That
+    ///   can happen if the previous owner lacked this setting, if one member takes over from
+    ///   several, or if every key is failing, as with `Order::Partition`.
+    /// - A key must have been failing for a second, or for 10 s if no call has succeeded since.
+    ///   With `Order::Partition`, each bad record that follows a good one stops its partition for
+    ///   that long.
     /// - Each bad record needs two calls. If those hang, the slots may not suffice to keep up.
-    /// - A key that receives records faster than its calls can handle them fills the partition too. No setting prevents
-    ///   that.
+    /// - A key that receives records faster than its calls can handle them fills the partition too.
+    ///   No setting prevents that.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -146,23 +161,27 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Treats ordinary failures like an [`Outage`](crate::processor::Outage) once three records have failed without a later success. No
-    /// record then uses an attempt or is given up until a call succeeds. [`Permanent`](crate::processor::Permanent) errors are not affected.
+    /// Treats ordinary failures like an [`Outage`](crate::processor::Outage) once three records
+    /// have failed without a later success. No record then uses an attempt or is given up until a
+    /// call succeeds. [`Permanent`](crate::processor::Permanent) errors are not affected.
     ///
-    /// The breaker closes at the first success, or when an operator has given up all the failing records. It may need
-    /// the results of other records before it gives one up, so a record can get more calls than `max_attempts`. It does
-    /// not protect the keys that were already failing from [`give_up_when_full`](Self::give_up_when_full).
+    /// The breaker closes at the first success, or when an operator has given up all the failing
+    /// records. It may need the results of other records before it gives one up, so a record can
+    /// get more calls than `max_attempts`. It does not protect the keys that were already failing
+    /// from [`give_up_when_full`](Self::give_up_when_full).
     ///
-    /// Call [`exclude_from_breaker`](crate::processor::Delivery::exclude_from_breaker) if the handler succeeds without
-    /// its dependency. Otherwise the breaker must guess: it ignores a success that never waited if the failing calls
-    /// did wait, and trusts all others. A wrong guess can send good records to the dead-letter topic, or keep the
-    /// breaker open. For example, if all good records hit a cache and only bad ones are looked up, the breaker stays
-    /// open and the bad ones outlast `retry_for`.
+    /// Call [`exclude_from_breaker`](crate::processor::Delivery::exclude_from_breaker) if the
+    /// handler succeeds without its dependency. Otherwise the breaker must guess: it ignores a
+    /// success that never waited if the failing calls did wait, and trusts all others. A wrong
+    /// guess can send good records to the dead-letter topic, or keep the breaker open. For example,
+    /// if all good records hit a cache and only bad ones are looked up, the breaker stays open and
+    /// the bad ones outlast `retry_for`.
     ///
-    /// Two good records can be given up before it opens. That happens with little traffic or few keys, if the order
-    /// allows fewer than three calls at once, or if a share group delivers records one at a time. Three poison records
-    /// with no later success keep it open, so a job does not end. If they block all keys, all partitions or all of a
-    /// share group's calls, an operator must give one up.
+    /// Two good records can be given up before it opens. That happens with little traffic or few
+    /// keys, if the order allows fewer than three calls at once, or if a share group delivers
+    /// records one at a time. Three poison records with no later success keep it open, so a job
+    /// does not end. If they block all keys, all partitions or all of a share group's calls, an
+    /// operator must give one up.
     ///
     /// [Report a failure](crate::processor#report-a-failure) compares it with the others.
     ///
@@ -177,12 +196,14 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Shuts down with `Ok` once the group has finished and committed every record that the topics held at the start. The member
-    /// reads each assigned partition up to the high watermark that it had when it was assigned, and leaves later records for the next
-    /// run. It needs a consumer group.
+    /// Shuts down with `Ok` once the group has finished and committed every record that the topics
+    /// held at the start. The member reads each assigned partition up to the high watermark that it
+    /// had when it was assigned, and leaves later records for the next run. It needs a consumer
+    /// group.
     ///
-    /// A member waits for the partitions of other members, for open transactions and for unavailable topics. It fails if a named topic
-    /// is denied, or is missing for `default.api.timeout.ms`. A member that is assigned nothing stays for at least 15 s.
+    /// A member waits for the partitions of other members, for open transactions and for
+    /// unavailable topics. It fails if a named topic is denied, or is missing for
+    /// `default.api.timeout.ms`. A member that is assigned nothing stays for at least 15 s.
     ///
     /// | situation | the job |
     /// |---|---|
@@ -208,13 +229,16 @@ impl<S> Processor<S> {
         self
     }
 
-    /// Reads the topics as dead-letter topics, [until their end](Self::until_end). Each [`Delivery`](crate::processor::Delivery) has the topic,
-    /// partition, offset and timestamp of its original record; a record without those headers keeps its own.
+    /// Reads the topics as dead-letter topics, [until their end](Self::until_end). Each
+    /// [`Delivery`](crate::processor::Delivery) has the topic, partition, offset and timestamp of
+    /// its original record; a record without those headers keeps its own.
     ///
-    /// The [`dead_letter_topic`](Self::dead_letter_topic) may be the topic that is read. A letter that fails again is then written
-    /// after the end, with its headers replaced, and waits for the next run.
+    /// The [`dead_letter_topic`](Self::dead_letter_topic) may be the topic that is read. A letter
+    /// that fails again is then written after the end, with its headers replaced, and waits for the
+    /// next run.
     ///
-    /// A rebalance makes a member look up the end again, so the same run can then retry such a letter.
+    /// A rebalance makes a member look up the end again, so the same run can then retry such a
+    /// letter.
     ///
     /// ```
     /// # use consumer_app::processor::{BoxError, Delivery};

@@ -12,9 +12,10 @@ use crate::processor::model::Unavailable;
 use crate::processor::model::{BoxError, Delivery, HandlerKind, ProcessorError};
 use crate::processor::shared::log;
 
-/// Passes a clone of `state` to each call of `handler`, for [`Processor::run`], the batch entry points and [routes](crate::processor::Route). An
-/// async closure cannot capture state itself, because its calls would borrow from it. Wrap the state in an `Arc` unless its clones are
-/// cheap, as a connection pool's are.
+/// Passes a clone of `state` to each call of `handler`, for [`Processor::run`], the batch entry
+/// points and [routes](crate::processor::Route). An async closure cannot capture state itself,
+/// because its calls would borrow from it. Wrap the state in an `Arc` unless its clones are cheap,
+/// as a connection pool's are.
 ///
 /// ```
 /// use consumer_app::processor::{BoxError, Delivery, with_state};
@@ -34,11 +35,12 @@ pub fn with_state<T: Clone, A, F: Future>(
 }
 
 impl<S: Future> Processor<S> {
-    /// Calls `handler` for each record, in tasks on the current tokio runtime, until [shutdown](Self::shutdown_on) or an error. A
-    /// record is finished when the handler returns `Ok`.
+    /// Calls `handler` for each record, in tasks on the current tokio runtime, until
+    /// [shutdown](Self::shutdown_on) or an error. A record is finished when the handler returns
+    /// `Ok`.
     ///
-    /// Dropping this future cancels the running handlers. Finished records are then committed in the background, if the process
-    /// lives long enough.
+    /// Dropping this future cancels the running handlers. Finished records are then committed in
+    /// the background, if the process lives long enough.
     ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery, Permanent};
@@ -67,16 +69,20 @@ impl<S: Future> Processor<S> {
         self.run_workers(Some(Worker::for_records(handler))).await
     }
 
-    /// Like [`run`](Self::run), with up to `max_records` records of one partition per call, in offset order. Unlike
-    /// [`run_sink`](Self::run_sink), it does not wait to fill a batch.
-    /// Under [`Order::Key`](crate::processor::Order::Key) a key can occur repeatedly in a batch, but not in two running batches.
+    /// Like [`run`](Self::run), with up to `max_records` records of one partition per call, in
+    /// offset order. Unlike [`run_sink`](Self::run_sink), it does not wait to fill a batch.
+    /// Under [`Order::Key`](crate::processor::Order::Key) a key can occur repeatedly in a batch,
+    /// but not in two running batches.
     ///
-    /// A failed batch is halved until the bad records are alone, and only then do they use attempts. Once records that had failed
-    /// succeed, the others join full batches again. A batch that returns [`Outage`](crate::processor::Outage) is retried whole. With
-    /// [`BadRecords::others_written`](crate::processor::BadRecords::others_written), only the named records and those ordered after them are retried.
+    /// A failed batch is halved until the bad records are alone, and only then do they use
+    /// attempts. Once records that had failed succeed, the others join full batches again. A batch
+    /// that returns [`Outage`](crate::processor::Outage) is retried whole. With
+    /// [`BadRecords::others_written`](crate::processor::BadRecords::others_written), only the named
+    /// records and those ordered after them are retried.
     ///
-    /// The search begins after one backoff, and other keys and partitions continue meanwhile. A batch that exceeds
-    /// `handler_timeout` is retried record by record, because each halving would take another timeout.
+    /// The search begins after one backoff, and other keys and partitions continue meanwhile. A
+    /// batch that exceeds `handler_timeout` is retried record by record, because each halving would
+    /// take another timeout.
     ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery};
@@ -115,8 +121,9 @@ impl<S: Future> Processor<S> {
     /// The processor cannot stop a call that the actor has begun, so an asynchronous handler should
     /// watch [`Delivery::cancelled`] and apply its own timeout.
     ///
-    /// If a supervised restart or a panic drops a reply while the mailbox stays open, the attempt fails with
-    /// [`Failure::Dropped`](crate::processor::Failure::Dropped), and the record is retried.
+    /// If a supervised restart or a panic drops a reply while the mailbox stays open, the attempt
+    /// fails with [`Failure::Dropped`](crate::processor::Failure::Dropped), and the record is
+    /// retried.
     ///
     /// ```
     /// use actix::{Actor, Context, Handler};
@@ -143,8 +150,9 @@ impl<S: Future> Processor<S> {
     /// ```
     ///
     /// # Errors
-    /// As [`run`](Self::run); [`ProcessorError::HandlerUnavailable`] if the mailbox closes; [`ProcessorError::InvalidSetting`] with a
-    /// [`handler_timeout`](Self::handler_timeout), whose retry would overlap the call that timed out.
+    /// As [`run`](Self::run); [`ProcessorError::HandlerUnavailable`] if the mailbox closes;
+    /// [`ProcessorError::InvalidSetting`] with a [`handler_timeout`](Self::handler_timeout), whose
+    /// retry would overlap the call that timed out.
     pub async fn run_actor(self, actor: Recipient<Delivery>) -> Result<(), ProcessorError> {
         self.reject_handler_timeout()?;
         let actor = Arc::new(actor);
@@ -155,8 +163,8 @@ impl<S: Future> Processor<S> {
         .await
     }
 
-    /// Like [`run`](Self::run), with a `tower::Service`. Each call waits for its readiness, and that wait counts towards the
-    /// [`handler_timeout`](Self::handler_timeout).
+    /// Like [`run`](Self::run), with a `tower::Service`. Each call waits for its readiness, and
+    /// that wait counts towards the [`handler_timeout`](Self::handler_timeout).
     ///
     /// Requires the feature `tower`.
     ///

@@ -14,8 +14,10 @@ use crate::processor::model::{
 
 /// # Continue with a processor for a pattern or for routes
 impl ConsumerBuilder {
-    /// Like [`processor`](Self::processor), for all topics whose whole name matches `pattern`, including those created later; see
-    /// [`subscribe_pattern`](crate::ConsumerHandle::subscribe_pattern). The pattern must not match the dead-letter topic.
+    /// Like [`processor`](Self::processor), for all topics whose whole name matches `pattern`,
+    /// including those created later; see
+    /// [`subscribe_pattern`](crate::ConsumerHandle::subscribe_pattern). The pattern must not match
+    /// the dead-letter topic.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -33,10 +35,11 @@ impl ConsumerBuilder {
     }
 }
 
-/// A topic or a pattern with its own handler, slots and limits. All routes of a processor share its group membership and its memory.
+/// A topic or a pattern with its own handler, slots and limits. All routes of a processor share its
+/// group membership and its memory.
 ///
-/// The processor's settings apply to each route that does not override them. Only its [`rate_limit`](Processor::rate_limit) is a
-/// limit for all routes together.
+/// The processor's settings apply to each route that does not override them. Only its
+/// [`rate_limit`](Processor::rate_limit) is a limit for all routes together.
 ///
 /// ```
 /// use consumer_app::processor::{BoxError, Delivery, Order, Route};
@@ -70,8 +73,8 @@ impl Route {
         Self::new(topic, Worker::for_records(handler))
     }
 
-    /// Calls `handler` for each topic whose whole name matches `pattern`, unless a route names that topic or an earlier pattern
-    /// matches it.
+    /// Calls `handler` for each topic whose whole name matches `pattern`, unless a route names that
+    /// topic or an earlier pattern matches it.
     #[doc(alias = "regex")]
     pub fn pattern<H, F, E>(pattern: &str, handler: H) -> Self
     where
@@ -82,7 +85,8 @@ impl Route {
         Self::topic(pattern, handler).matching()
     }
 
-    /// Calls `handler` with batches of one partition of `topic`, as [`Processor::run_batches`] does.
+    /// Calls `handler` with batches of one partition of `topic`, as [`Processor::run_batches`]
+    /// does.
     pub fn batches<H, F, E>(topic: &str, max_records: usize, handler: H) -> Self
     where
         H: Fn(Vec<Delivery>) -> F + Send + Sync + 'static,
@@ -104,7 +108,8 @@ impl Route {
         Self::new(topic, Worker::for_batches(kind, handler))
     }
 
-    /// Writes the outputs that `handler` returns for each record of `topic`, as [`Processor::run_transform`] does.
+    /// Writes the outputs that `handler` returns for each record of `topic`, as
+    /// [`Processor::run_transform`] does.
     pub fn transform<H, F, O, E>(topic: &str, handler: H) -> Self
     where
         H: Fn(Delivery) -> F + Send + Sync + 'static,
@@ -204,7 +209,8 @@ impl Route {
         self
     }
 
-    /// Stops the processor after a record's last attempt, even if the processor's setting is to skip it or to write a dead letter.
+    /// Stops the processor after a record's last attempt, even if the processor's setting is to
+    /// skip it or to write a dead letter.
     pub fn stop_on_failure(mut self) -> Self {
         self.settings.policy.last_resort = Some(LastResort::Stop);
         self
@@ -238,7 +244,8 @@ impl fmt::Debug for Route {
 }
 
 impl<S> Processor<S> {
-    /// Adds a route to a [`router`](ConsumerBuilder::router), which may have up to 64; see [`Route`].
+    /// Adds a route to a [`router`](ConsumerBuilder::router), which may have up to 64; see
+    /// [`Route`].
     pub fn route(mut self, route: Route) -> Self {
         self.settings.routes.push(route.settings);
         self.workers.push(route.worker);

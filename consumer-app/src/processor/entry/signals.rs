@@ -6,10 +6,12 @@ use crate::processor::driver::start::Processor;
 use crate::signal::ShutdownSignal;
 
 impl<S> Processor<S> {
-    /// [Shuts down](Self::shutdown_on) on SIGTERM or Ctrl-C; see [`ShutdownSignal`]. It listens from this call on, so a signal
-    /// during the start is not lost. If it cannot listen, it logs an error, and a signal ends the process without a final commit.
+    /// [Shuts down](Self::shutdown_on) on SIGTERM or Ctrl-C; see [`ShutdownSignal`]. It listens
+    /// from this call on, so a signal during the start is not lost. If it cannot listen, it logs an
+    /// error, and a signal ends the process without a final commit.
     ///
-    /// A [job](Self::until_end) that a signal stops returns [`Interrupted`](crate::processor::ProcessorError::Interrupted).
+    /// A [job](Self::until_end) that a signal stops returns
+    /// [`Interrupted`](crate::processor::ProcessorError::Interrupted).
     ///
     /// To stop on a future too, call [`shutdown_on`](Self::shutdown_on) **after** this method. The
     /// first source that completes stops the processor. In the other order, the start fails with

@@ -1,4 +1,5 @@
-//! The entry point that collects the records of all partitions into batches, and the error with which it names the bad ones.
+//! The entry point that collects the records of all partitions into batches, and the error with
+//! which it names the bad ones.
 
 use std::time::Duration;
 
@@ -7,8 +8,9 @@ use crate::processor::driver::workers::Worker;
 use crate::processor::model::{BadRecordList, BoxError, Delivery, HandlerKind, ProcessorError};
 
 impl<S> Processor<S> {
-    /// Limits each batch of [`run_sink`](Self::run_sink) to this many bytes of keys, values and headers. A larger record is written
-    /// alone. By default only `buffer.memory` limits a batch's bytes.
+    /// Limits each batch of [`run_sink`](Self::run_sink) to this many bytes of keys, values and
+    /// headers. A larger record is written alone. By default only `buffer.memory` limits a batch's
+    /// bytes.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -23,21 +25,26 @@ impl<S> Processor<S> {
 }
 
 impl<S: Future> Processor<S> {
-    /// Like [`run`](Self::run), with batches of records from all partitions. A batch is written when it has `max_records`, when its
-    /// oldest record has waited for `max_wait`, when it reaches [`max_batch_bytes`](Self::max_batch_bytes) or fills the memory, and
-    /// before a revocation or shutdown commits.
+    /// Like [`run`](Self::run), with batches of records from all partitions. A batch is written
+    /// when it has `max_records`, when its oldest record has waited for `max_wait`, when it reaches
+    /// [`max_batch_bytes`](Self::max_batch_bytes) or fills the memory, and before a revocation or
+    /// shutdown commits.
     ///
-    /// A partition's records are in offset order, and a key may occur many times. One write runs at a time, unless
-    /// [`concurrency`](Self::concurrency) is set; the [`order`](Self::order) then keeps a key out of two running writes.
+    /// A partition's records are in offset order, and a key may occur many times. One write runs at
+    /// a time, unless [`concurrency`](Self::concurrency) is set; the [`order`](Self::order) then
+    /// keeps a key out of two running writes.
     ///
-    /// A failed batch is halved until the bad records are alone, and only then do they use attempts. Return [`BadRecords`] to name
-    /// them instead, or [`Outage`](crate::processor::Outage) to retry the batch whole.
+    /// A failed batch is halved until the bad records are alone, and only then do they use
+    /// attempts. Return [`BadRecords`] to name them instead, or
+    /// [`Outage`](crate::processor::Outage) to retry the batch whole.
     ///
     /// A revocation or a shutdown leaves records to the next owner in these cases:
     ///
-    /// - Half of `drain_timeout` has passed, or the rest of it is less than twice the time that recent writes took.
+    /// - Half of `drain_timeout` has passed, or the rest of it is less than twice the time that
+    ///   recent writes took.
     /// - The processor is paused, or is waiting for an outage to end.
-    /// - The records are waiting for a retry backoff, or for a rate limit that does not allow a write in time.
+    /// - The records are waiting for a retry backoff, or for a rate limit that does not allow a
+    ///   write in time.
     /// - An error has stopped the processor. In a consumer group, it then starts no further write.
     /// - At a revocation, more than two batches are waiting.
     ///
@@ -72,21 +79,24 @@ impl<S: Future> Processor<S> {
     }
 }
 
-/// Names the records that made a [sink's](Processor::run_sink) write fail, which saves the search for them. It is recognized like
-/// [`Permanent`](crate::processor::Permanent).
+/// Names the records that made a [sink's](Processor::run_sink) write fail, which saves the search
+/// for them. It is recognized like [`Permanent`](crate::processor::Permanent).
 ///
-/// A record whose error is `Permanent` is given up as soon as the order allows, and one whose error is an [`Outage`](crate::processor::Outage) joins a later batch
-/// after its own backoff, which delays only its key. Any other is retried alone. If no record is named, or an index is not in the batch, the batch is halved as usual.
-/// [`run_batches`](Processor::run_batches) instead retries each named record alone, and then acts on the error of that call.
+/// A record whose error is `Permanent` is given up as soon as the order allows, and one whose error
+/// is an [`Outage`](crate::processor::Outage) joins a later batch after its own backoff, which
+/// delays only its key. Any other is retried alone. If no record is named, or an index is not in
+/// the batch, the batch is halved as usual. [`run_batches`](Processor::run_batches) instead retries
+/// each named record alone, and then acts on the error of that call.
 ///
-/// In a sink, a `Permanent` record is still retried first if an earlier record of its key is unwritten, or if its
-/// failure would stop the processor, which is the default. If all records of a partition's backlog get an `Outage`, the
-/// sink makes only occasional writes for that partition, to detect its recovery.
+/// In a sink, a `Permanent` record is still retried first if an earlier record of its key is
+/// unwritten, or if its failure would stop the processor, which is the default. If all records of a
+/// partition's backlog get an `Outage`, the sink makes only occasional writes for that partition,
+/// to detect its recovery.
 ///
-/// After `others_written`, the records that the order puts after a retried one are written again. Those are the
-/// later records of its key by default, all later ones of its partition with `Order::Partition`, and none with
-/// `Order::Unordered`. If a record is given up without a retry, they are not written again, and are committed after its
-/// dead letter.
+/// After `others_written`, the records that the order puts after a retried one are written again.
+/// Those are the later records of its key by default, all later ones of its partition with
+/// `Order::Partition`, and none with `Order::Unordered`. If a record is given up without a retry,
+/// they are not written again, and are committed after its dead letter.
 ///
 /// [Report a failure](crate::processor#report-a-failure) compares it with the others.
 ///
@@ -110,15 +120,18 @@ impl<S: Future> Processor<S> {
 pub struct BadRecords(#[source] BadRecordList);
 
 impl BadRecords {
-    /// The write had no effect, as after a rollback. The records that are not named are written again.
+    /// The write had no effect, as after a rollback. The records that are not named are written
+    /// again.
     pub const fn nothing_written() -> Self {
         Self::new(false)
     }
 
-    /// **The records that are not named count as finished,** as with a bulk API that reports on each item.
+    /// **The records that are not named count as finished,** as with a bulk API that reports on
+    /// each item.
     ///
-    /// Those that the [`order`](Processor::order) puts after a retried record are written again after it, so that an upsert keeps the
-    /// newest value. With [`Order::Unordered`](crate::processor::Order::Unordered), none is.
+    /// Those that the [`order`](Processor::order) puts after a retried record are written again
+    /// after it, so that an upsert keeps the newest value. With
+    /// [`Order::Unordered`](crate::processor::Order::Unordered), none is.
     pub const fn others_written() -> Self {
         Self::new(true)
     }

@@ -14,12 +14,13 @@ use crate::processor::model::{BoxError, Delivery, EntryPoint, Failure, Processor
 use crate::processor::shared::time_slice::TimeSlice;
 
 impl<S: Future + Send + 'static> Processor<S> {
-    /// Starts the processor and returns its records, to be [acknowledged](PendingDelivery::ack) in any order. At most
-    /// [`concurrency`](Self::concurrency) are pending at a time, and the [`order`](Self::order) applies: the next record of a key
-    /// follows the acknowledgement of the previous one.
+    /// Starts the processor and returns its records, to be [acknowledged](PendingDelivery::ack) in
+    /// any order. At most [`concurrency`](Self::concurrency) are pending at a time, and the
+    /// [`order`](Self::order) applies: the next record of a key follows the acknowledgement of the
+    /// previous one.
     ///
-    /// The stream ends after the final commit of a [shutdown](Self::shutdown_on), or after one error. Dropping it stops the
-    /// processor in the background.
+    /// The stream ends after the final commit of a [shutdown](Self::shutdown_on), or after one
+    /// error. Dropping it stops the processor in the background.
     ///
     /// ```
     /// use futures_util::StreamExt;
@@ -93,8 +94,9 @@ impl<S: Future + Send + 'static> Processor<S> {
     }
 }
 
-/// A [`Delivery`] that awaits its acknowledgement. Dropping it counts as a failed attempt, except during shutdown. A dropped
-/// record is never skipped: after its last attempt it becomes a dead letter or stops the processor.
+/// A [`Delivery`] that awaits its acknowledgement. Dropping it counts as a failed attempt, except
+/// during shutdown. A dropped record is never skipped: after its last attempt it becomes a dead
+/// letter or stops the processor.
 ///
 /// [Record types](crate#record-types) compares it with the others.
 #[must_use = "a delivery that is dropped without `ack` counts as failed"]

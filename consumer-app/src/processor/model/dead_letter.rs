@@ -34,15 +34,17 @@ pub struct DeadLetter {
     pub failure: Failure,
     /// `group.id`.
     pub group: String,
-    /// The record had attempts left, but [`give_up_when_full`](crate::processor::Processor::give_up_when_full) needed its room. The
+    /// The record had attempts left, but
+    /// [`give_up_when_full`](crate::processor::Processor::give_up_when_full) needed its room. The
     /// header `message` then begins with `given up early`.
     pub is_early: bool,
 }
 
 impl DeadLetter {
-    /// The original headers, followed by `__dlq.errors.` + `topic`, `partition`, `offset`, `group`, `delivery.count`, `message`
-    /// (at most 1,024 bytes) and `timestamp` (the record's, in milliseconds since 1970), as text. These replace earlier ones, so a
-    /// replayed record does not grow.
+    /// The original headers, followed by `__dlq.errors.` + `topic`, `partition`, `offset`, `group`,
+    /// `delivery.count`, `message` (at most 1,024 bytes) and `timestamp` (the record's, in
+    /// milliseconds since 1970), as text. These replace earlier ones, so a replayed record does not
+    /// grow.
     pub fn headers(&self) -> Vec<(Bytes, Option<Bytes>)> {
         let added = [
             ("topic", self.record.topic().to_owned()),
@@ -141,18 +143,23 @@ fn capped(mut text: String) -> String {
     text
 }
 
-/// A destination for dead letters, such as a database table; see [`Processor::dead_letter_sink`](crate::processor::Processor::dead_letter_sink).
+/// A destination for dead letters, such as a database table; see
+/// [`Processor::dead_letter_sink`](crate::processor::Processor::dead_letter_sink).
 pub trait DeadLetterSink: Send + Sync + 'static {
-    /// Stores the letter. Return `Ok` only once it is durable, because the record is then committed.
+    /// Stores the letter. Return `Ok` only once it is durable, because the record is then
+    /// committed.
     ///
-    /// **A failed write is not retried**, even if its error is an [`Outage`](crate::processor::Outage). After an error or a panic,
-    /// the processor drains, commits the other finished records and returns
-    /// [`DeadLetterFailed`](crate::processor::ProcessorError::DeadLetterFailed). The record stays uncommitted, and has all its
-    /// attempts again after a restart. So retry transient failures here, with your own timeout; `handler_timeout` does not apply.
+    /// **A failed write is not retried**, even if its error is an
+    /// [`Outage`](crate::processor::Outage). After an error or a panic, the processor drains,
+    /// commits the other finished records and returns
+    /// [`DeadLetterFailed`](crate::processor::ProcessorError::DeadLetterFailed). The record stays
+    /// uncommitted, and has all its attempts again after a restart. So retry transient failures
+    /// here, with your own timeout; `handler_timeout` does not apply.
     ///
-    /// As many writes run at once as the `concurrency` at the start allows, or 16 if that is more. A write that hangs keeps its
-    /// record unfinished while the others continue, and the end of a drain cancels it. A failed or cancelled write may have taken
-    /// effect, so make it idempotent, for example with the topic, partition and offset as the table's key.
+    /// As many writes run at once as the `concurrency` at the start allows, or 16 if that is more.
+    /// A write that hangs keeps its record unfinished while the others continue, and the end of a
+    /// drain cancels it. A failed or cancelled write may have taken effect, so make it idempotent,
+    /// for example with the topic, partition and offset as the table's key.
     fn write(&self, letter: DeadLetter) -> impl Future<Output = Result<(), BoxError>> + Send;
 }
 

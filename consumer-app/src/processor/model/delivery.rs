@@ -64,7 +64,8 @@ impl Keyed for Received {
 
 /// An owned record with the accessors of [`Record`](crate::Record). Cloning it copies no data.
 ///
-/// In a [redrive](crate::processor::Processor::redrive), the topic, partition, offset and timestamp are those of the original record.
+/// In a [redrive](crate::processor::Processor::redrive), the topic, partition, offset and timestamp
+/// are those of the original record.
 ///
 /// [Record types](crate#record-types) compares it with the others.
 #[derive(Clone)]
@@ -90,8 +91,8 @@ impl Delivery {
         self.attempt
     }
 
-    /// In a [share group](crate::processor::Processor::share_group), how often the broker has delivered the record, from 1. Retries do not
-    /// increase it.
+    /// In a [share group](crate::processor::Processor::share_group), how often the broker has
+    /// delivered the record, from 1. Retries do not increase it.
     pub fn delivery_count(&self) -> Option<u16> {
         self.received.delivery_count
     }
@@ -166,14 +167,16 @@ impl Delivery {
         self.received.record.as_record().headers()
     }
 
-    /// A copy of the record, without its partition. In a redrive it has the offset and the timestamp of the dead letter.
+    /// A copy of the record, without its partition. In a redrive it has the offset and the
+    /// timestamp of the dead letter.
     pub fn to_owned(&self) -> OwnedRecord {
         self.received.record.as_record().to_owned()
     }
 
     decoders!();
 
-    /// Applies a custom decoder to a non-null key or value. It fails like [`Record::decode`](crate::Record::decode).
+    /// Applies a custom decoder to a non-null key or value. It fails like
+    /// [`Record::decode`](crate::Record::decode).
     pub fn decode<'a, T, E: Into<BoxError>>(
         &'a self,
         field: Field,
@@ -185,8 +188,8 @@ impl Delivery {
     }
 
     /// Reports that the handler has finished this record without its dependency, so that the
-    /// [circuit breaker](crate::processor::Processor::circuit_breaker) does not take the success for a recovery. A batch is excluded if all
-    /// its successful records are.
+    /// [circuit breaker](crate::processor::Processor::circuit_breaker) does not take the success
+    /// for a recovery. A batch is excluded if all its successful records are.
     ///
     /// ```
     /// # use consumer_app::processor::{BoxError, Delivery};
@@ -203,8 +206,9 @@ impl Delivery {
         self.received.is_excluded.store(true, Ordering::Relaxed);
     }
 
-    /// Completes when the processor has stopped waiting for this record's partition: it was lost, or has drained for a revocation or
-    /// shutdown. Handler futures are dropped at that point. Work that runs elsewhere, as in a stream or an actor, should stop too.
+    /// Completes when the processor has stopped waiting for this record's partition: it was lost,
+    /// or has drained for a revocation or shutdown. Handler futures are dropped at that point. Work
+    /// that runs elsewhere, as in a stream or an actor, should stop too.
     pub async fn cancelled(&self) {
         self.received.assignment.cancelled().await;
     }
@@ -224,7 +228,8 @@ impl AsRef<[u8]> for Value {
     }
 }
 
-/// The reply is the acknowledgement; see [`Processor::start_actor`](crate::processor::Processor::start_actor).
+/// The reply is the acknowledgement; see
+/// [`Processor::start_actor`](crate::processor::Processor::start_actor).
 impl actix::Message for Delivery {
     type Result = Result<(), BoxError>;
 }

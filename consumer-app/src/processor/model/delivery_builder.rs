@@ -7,7 +7,8 @@ use super::assignment::Assignment;
 use super::delivery::{Delivery, Received};
 use crate::message::{Message, MessageBuilder};
 
-/// Builds the record that a handler receives, without a consumer; see [`Delivery::builder`]. Requires the feature `test-util`.
+/// Builds the record that a handler receives, without a consumer; see [`Delivery::builder`].
+/// Requires the feature `test-util`.
 #[derive(Debug, Clone)]
 #[must_use]
 pub struct DeliveryBuilder {
@@ -16,8 +17,9 @@ pub struct DeliveryBuilder {
 }
 
 impl Delivery {
-    /// Starts a delivery of `record`: a value, a pair of key and value, or a [`ProducerRecord`] with headers and a timestamp.
-    /// It defaults to the first attempt, at offset 0 of partition 0, with timestamp 0. It is never cancelled.
+    /// Starts a delivery of `record`: a value, a pair of key and value, or a [`ProducerRecord`]
+    /// with headers and a timestamp. It defaults to the first attempt, at offset 0 of partition 0,
+    /// with timestamp 0. It is never cancelled.
     ///
     /// Requires the feature `test-util`.
     ///
@@ -59,7 +61,8 @@ impl DeliveryBuilder {
     /// Returns the delivery.
     ///
     /// # Panics
-    /// If no processor could deliver it: the attempt is 0, the partition or the offset is negative, or the offset is `i64::MAX`.
+    /// If no processor could deliver it: the attempt is 0, the partition or the offset is negative,
+    /// or the offset is `i64::MAX`.
     pub fn build(self) -> Delivery {
         assert!(self.attempt > 0, "attempts count from 1");
         let (partition, record) = self.message.into_parts();

@@ -28,7 +28,8 @@ pub enum ProcessorError {
     /// A setting of the processor is invalid.
     #[error("invalid processor setting: {0}")]
     InvalidSetting(&'static str),
-    /// The consumer could not start, failed in a way that needs an operator, or could not make the final commit.
+    /// The consumer could not start, failed in a way that needs an operator, or could not make the
+    /// final commit.
     #[error(transparent)]
     Consumer(#[from] Error),
     /// A record failed its last attempt.
@@ -57,12 +58,14 @@ pub enum ProcessorError {
         /// The sink's failure.
         cause: Failure,
     },
-    /// Outputs or transactions cannot be written until an operator acts: a topic or an ACL is missing, the brokers are too old, or
-    /// another instance has the transactional id. It also reports failures that outlast the final transaction of a shutdown, and a
-    /// transaction that the brokers have [committed only in part](crate::producer::FatalError::PartlyCommitted).
+    /// Outputs or transactions cannot be written until an operator acts: a topic or an ACL is
+    /// missing, the brokers are too old, or another instance has the transactional id. It also
+    /// reports failures that outlast the final transaction of a shutdown, and a transaction that
+    /// the brokers have [committed only in part](crate::producer::FatalError::PartlyCommitted).
     ///
-    /// For a missing or denied topic, the error names the input record, and its source is the producer's error.
-    /// [`on_unwritable_topic`](crate::processor::Processor::on_unwritable_topic) keeps the processor running instead.
+    /// For a missing or denied topic, the error names the input record, and its source is the
+    /// producer's error. [`on_unwritable_topic`](crate::processor::Processor::on_unwritable_topic)
+    /// keeps the processor running instead.
     #[error("cannot write the outputs: {0}")]
     CannotWrite(BoxError),
     /// An exactly-once processor cannot read which records the previous owner has written.
@@ -76,11 +79,12 @@ pub enum ProcessorError {
         /// Its committed offset.
         offset: i64,
     },
-    /// The actor has stopped, or the service's `poll_ready` has failed. No record is skipped or dead-lettered for that.
+    /// The actor has stopped, or the service's `poll_ready` has failed. No record is skipped or
+    /// dead-lettered for that.
     #[error("the handler is unavailable: {0}")]
     HandlerUnavailable(BoxError),
-    /// [`shutdown_on_signals`](crate::processor::Processor::shutdown_on_signals) has stopped a job before its end. The finished
-    /// records are committed, so another run continues it.
+    /// [`shutdown_on_signals`](crate::processor::Processor::shutdown_on_signals) has stopped a job
+    /// before its end. The finished records are committed, so another run continues it.
     #[error("a signal has stopped the job before the end of its topics; run it again to continue")]
     Interrupted,
 }
@@ -120,8 +124,9 @@ pub enum Failure {
     Panicked(String),
     /// The call exceeded this timeout.
     TimedOut(Duration),
-    /// A [`PendingDelivery`](crate::processor::PendingDelivery) was dropped without an acknowledgement, or an actor dropped its
-    /// reply because it restarted or its future panicked. The record may not be at fault, so it is never skipped for this.
+    /// A [`PendingDelivery`](crate::processor::PendingDelivery) was dropped without an
+    /// acknowledgement, or an actor dropped its reply because it restarted or its future panicked.
+    /// The record may not be at fault, so it is never skipped for this.
     Dropped,
 }
 
@@ -132,12 +137,14 @@ impl Failure {
         Self::Panicked(text.unwrap_or("no message").to_owned())
     }
 
-    /// Whether the error or one of its sources is [`Permanent`], or a [`NotDecodable`] without another mark.
+    /// Whether the error or one of its sources is [`Permanent`], or a [`NotDecodable`] without
+    /// another mark.
     pub fn is_permanent(&self) -> bool {
         self.mark() == Some(Mark::Permanent)
     }
 
-    /// The outermost mark. A decoding error that the handler has not marked is permanent, because a retry decodes the same bytes.
+    /// The outermost mark. A decoding error that the handler has not marked is permanent, because a
+    /// retry decodes the same bytes.
     pub(crate) fn mark(&self) -> Option<Mark> {
         match self.find::<Marked>() {
             Some(marked) => Some(marked.mark),
@@ -201,8 +208,9 @@ impl fmt::Display for Failure {
     }
 }
 
-/// Marks an error that a retry cannot resolve, which makes this attempt the record's last. It is also recognised as the source of
-/// another error, and inside `anyhow::Error`. A [`NotDecodable`] is permanent without it.
+/// Marks an error that a retry cannot resolve, which makes this attempt the record's last. It is
+/// also recognised as the source of another error, and inside `anyhow::Error`. A [`NotDecodable`]
+/// is permanent without it.
 ///
 /// [Report a failure](crate::processor#report-a-failure) compares it with the others.
 ///
@@ -227,8 +235,9 @@ impl Permanent {
     }
 }
 
-/// Marks an error that is not the record's fault, such as an unavailable database. The record is retried with backoff without using
-/// up its attempts, so an outage neither stops the processor nor fills the dead-letter topic. It is recognised like [`Permanent`].
+/// Marks an error that is not the record's fault, such as an unavailable database. The record is
+/// retried with backoff without using up its attempts, so an outage neither stops the processor nor
+/// fills the dead-letter topic. It is recognised like [`Permanent`].
 ///
 /// [Report a failure](crate::processor#report-a-failure) compares it with the others.
 #[derive(Debug, thiserror::Error)]
@@ -241,7 +250,8 @@ impl Outage {
         Self(Marked::new(error.into(), Mark::Outage))
     }
 
-    /// Starts no call of this handler for `delay`, as a `Retry-After` header demands of a client. Running calls continue.
+    /// Starts no call of this handler for `delay`, as a `Retry-After` header demands of a client.
+    /// Running calls continue.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -258,10 +268,11 @@ impl Outage {
     }
 }
 
-/// Marks an error by which the dependency rejects a call for lack of capacity, such as HTTP status 429 or 503. It lowers the limit of
-/// [`adaptive_concurrency`](crate::processor::Processor::adaptive_concurrency), and the record is retried with backoff without using an
-/// attempt. After 2 s of nothing but rejections, and without that setting, it counts as an [`Outage`].
-/// It is recognised like [`Permanent`].
+/// Marks an error by which the dependency rejects a call for lack of capacity, such as HTTP status
+/// 429 or 503. It lowers the limit of
+/// [`adaptive_concurrency`](crate::processor::Processor::adaptive_concurrency), and the record is
+/// retried with backoff without using an attempt. After 2 s of nothing but rejections, and without
+/// that setting, it counts as an [`Outage`]. It is recognised like [`Permanent`].
 ///
 /// [Report a failure](crate::processor#report-a-failure) compares it with the others.
 ///
@@ -291,9 +302,10 @@ impl Overloaded {
     }
 }
 
-/// An ordinary failure whose retry follows after `delay` instead of the backoff. Other keys continue; to hold them too, use
-/// [`Outage::retry_after`]. If the delay ends after the deadline of [`retry_for`](crate::processor::Processor::retry_for), this attempt is the last.
-/// It is recognised like [`Permanent`].
+/// An ordinary failure whose retry follows after `delay` instead of the backoff. Other keys
+/// continue; to hold them too, use [`Outage::retry_after`]. If the delay ends after the deadline of
+/// [`retry_for`](crate::processor::Processor::retry_for), this attempt is the last. It is
+/// recognised like [`Permanent`].
 ///
 /// [Report a failure](crate::processor#report-a-failure) compares it with the others.
 ///

@@ -60,7 +60,8 @@ const DEFAULT_CONCURRENCY: usize = 16;
 /// The attempts of a record, unless `max_attempts` or `retry_for` is set.
 const DEFAULT_ATTEMPTS: u32 = 5;
 
-/// Which records are handled one after another, in offset order. Different partitions are always independent.
+/// Which records are handled one after another, in offset order. Different partitions are always
+/// independent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Order {
@@ -159,7 +160,8 @@ impl Policy {
         self.last_resort = Some(LastResort::DeadLetter(Destination::Topic(topic.into())));
     }
 
-    /// Fills in what is not set. The attempts and the deadline are inherited together, since either one limits the other.
+    /// Fills in what is not set. The attempts and the deadline are inherited together, since either
+    /// one limits the other.
     pub(crate) fn inherit(&mut self, processor: &Self) {
         if self.max_attempts.is_none() && self.retry_for.is_none() {
             self.max_attempts = processor.max_attempts;
@@ -445,13 +447,15 @@ impl Settings {
         }
     }
 
-    /// Outputs become visible only with their commit, so transactions are more frequent than other commits by default.
+    /// Outputs become visible only with their commit, so transactions are more frequent than other
+    /// commits by default.
     pub(crate) fn commit_interval(&self) -> Duration {
         let default = Duration::from_millis(if self.is_transactional() { 100 } else { 1_000 });
         self.commit_interval.unwrap_or(default)
     }
 
-    /// The name by which a handle and the metrics identify a route: its topic or pattern, or nothing in a processor without routes.
+    /// The name by which a handle and the metrics identify a route: its topic or pattern, or
+    /// nothing in a processor without routes.
     pub(crate) fn name_of(&self, route: RouteId) -> String {
         match self.entry_point {
             EntryPoint::Routes => self.routes[route.index()].topics.to_string(),
@@ -480,7 +484,8 @@ impl Settings {
             .is_some()
     }
 
-    /// The first rule that the settings break. `routed` is the number of routes that have their own handler.
+    /// The first rule that the settings break. `routed` is the number of routes that have their own
+    /// handler.
     pub(crate) fn violation(&self, routed: usize) -> Option<&'static str> {
         let routes = || self.routes.iter();
         let names = BTreeSet::from_iter(routes().map(|route| route.topics.to_string()));
@@ -519,7 +524,8 @@ impl Settings {
         }
     }
 
-    /// Why the kind of group, the guarantee and the entry point do not combine with each other, or with another setting.
+    /// Why the kind of group, the guarantee and the entry point do not combine with each other, or
+    /// with another setting.
     fn conflict(&self) -> Option<&'static str> {
         let has_batches =
             self.has_kind(|kind| matches!(kind, HandlerKind::Batch(..) | HandlerKind::Sink(..)));

@@ -28,7 +28,8 @@ pub(crate) struct CommitState {
     /// For partitions whose metadata the broker has rejected: the lowered limit, and when it was
     /// lowered.
     limits: BTreeMap<TopicPartition, (usize, Instant)>,
-    /// Under transactions, what the group has stored for each partition. An offset that a takeover has found has no topic id at first.
+    /// Under transactions, what the group has stored for each partition. An offset that a takeover
+    /// has found has no topic id at first.
     pub(crate) stored: BoundOffsets,
     /// When unchanged offsets must be committed again, so that they do not expire.
     pub(crate) renewal: RenewalSchedule,
@@ -67,7 +68,8 @@ impl CommitState {
         (stored.topic_id == topic_id).then_some(&stored.next)
     }
 
-    /// The partitions whose limit rises with time, so that their commit can change although their records do not.
+    /// The partitions whose limit rises with time, so that their commit can change although their
+    /// records do not.
     pub(crate) fn limited(&self) -> impl Iterator<Item = &TopicPartition> {
         self.limits.keys()
     }

@@ -39,7 +39,8 @@ impl Exit {
         self.changed.notify_all();
     }
 
-    /// Blocks the thread, and returns whether the driver has ended within `limit` of the exit's beginning.
+    /// Blocks the thread, and returns whether the driver has ended within `limit` of the exit's
+    /// beginning.
     pub(crate) fn wait_for_driver(&self, limit: Duration) -> bool {
         let elapsed = self.began.get().map_or(Duration::ZERO, Instant::elapsed);
         let left = limit.saturating_sub(elapsed);

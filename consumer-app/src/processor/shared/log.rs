@@ -59,8 +59,8 @@ pub(crate) fn rebalance(shared: &Shared, event: &RebalanceEvent) {
     }
 }
 
-/// Logs an error that does not stop the processor. While brokers are down, polls and commits repeat the connection failure once per
-/// `default.api.timeout.ms`; those repeats are no new warnings.
+/// Logs an error that does not stop the processor. While brokers are down, polls and commits repeat
+/// the connection failure once per `default.api.timeout.ms`; those repeats are no new warnings.
 pub(super) fn tolerated(shared: &Shared, error: &Error) {
     let now = actor_kit::now();
     // Failures that are at most two such timeouts apart belong to one outage.

@@ -11,7 +11,8 @@ use tracing::warn;
 use super::{Shared, State};
 use crate::TopicPartition;
 
-/// Passes a jump of the consumer's position to the tracker. Returns false while the new position is being looked up.
+/// Passes a jump of the consumer's position to the tracker. Returns false while the new position is
+/// being looked up.
 pub(crate) fn follow_jump(state: &mut State, partition: &PartitionState) -> bool {
     if !state.commits.unchecked.is_empty() {
         check_log_end(state, partition);
@@ -23,7 +24,8 @@ pub(crate) fn follow_jump(state: &mut State, partition: &PartitionState) -> bool
     if jump.cause == JumpCause::Lookup {
         warn_of_deleted_record(state, partition.name(), to.offset);
     }
-    // Kafka has deleted the group's offset with the former topic, so the position must be committed even if it has the same value.
+    // Kafka has deleted the group's offset with the former topic, so the position must be committed
+    // even if it has the same value.
     if matches!(jump.cause, JumpCause::NewTopic | JumpCause::TopicIdChange) {
         state.commits.stored.remove(partition.name());
     }
@@ -58,15 +60,15 @@ fn check_log_end(state: &mut State, partition: &PartitionState) {
     }
 }
 
-/// Brings a partition's tracker up to date for a commit. Returns false if it has nothing to commit: during a lookup of the position,
-/// the tracker's offsets may name other records.
+/// Brings a partition's tracker up to date for a commit. Returns false if it has nothing to commit:
+/// during a lookup of the position, the tracker's offsets may name other records.
 pub(crate) fn synchronise(shared: &Shared, name: &TopicPartition) -> bool {
     let partition = shared.consumer.ports.shared.owned(name);
     partition.is_some_and(|partition| shared.with(|state| follow_jump(state, &partition)))
 }
 
-/// The partitions that a periodic commit must examine, in ascending order. The caller must [`synchronise`] each, and report those
-/// whose commit fails to the scheduler.
+/// The partitions that a periodic commit must examine, in ascending order. The caller must
+/// [`synchronise`] each, and report those whose commit fails to the scheduler.
 pub(crate) fn take_uncommitted(shared: &Shared) -> Vec<TopicPartition> {
     let jumps = shared.consumer.ports.shared.jumps();
     let mut partitions = shared.with(|state| {

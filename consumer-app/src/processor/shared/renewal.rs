@@ -1,4 +1,5 @@
-//! Runs the [schedule of renewals](coordinator_actor::RenewalSchedule) on the processor's clock, for plain commits and transactions.
+//! Runs the [schedule of renewals](coordinator_actor::RenewalSchedule) on the processor's clock,
+//! for plain commits and transactions.
 //!
 //! A *renewal* commits an unchanged offset again, so that the group's coordinator does not expire
 //! it.

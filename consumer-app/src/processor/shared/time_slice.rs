@@ -1,7 +1,8 @@
 //! Makes handlers that never wait share their thread, above all with the shutdown signal.
 //!
-//! Tokio makes a task yield after a number of operations, however long each takes. A worker here also yields after a time, so that
-//! the runtime can receive a signal, and as soon as the signal's task has been woken.
+//! Tokio makes a task yield after a number of operations, however long each takes. A worker here
+//! also yields after a time, so that the runtime can receive a signal, and as soon as the signal's
+//! task has been woken.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -16,7 +17,8 @@ use tokio::task::{coop, yield_now};
 /// The length of a time slice.
 const LENGTH: Duration = Duration::from_millis(5);
 
-/// A worker does not wait for the signal's task without limit, because the application may have stopped polling it.
+/// A worker does not wait for the signal's task without limit, because the application may have
+/// stopped polling it.
 const MAX_YIELDS: usize = 1000;
 
 /// The time for which a worker may run before it yields.

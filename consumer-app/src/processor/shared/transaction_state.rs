@@ -55,7 +55,8 @@ impl Transactions {
 pub(crate) struct Rounds {
     /// The latest round that has begun.
     pub(crate) begun: u64,
-    /// The latest round that left nothing to commit of what was staged when it began, except in `held`.
+    /// The latest round that left nothing to commit of what was staged when it began, except in
+    /// `held`.
     pub(crate) complete: u64,
     /// The partitions whose records the round `complete` has left for a retry.
     pub(crate) held: Vec<TopicPartition>,

@@ -1,4 +1,5 @@
-//! The task that commits an application's transaction. It runs on the producer's thread, and can outlast its caller.
+//! The task that commits an application's transaction. It runs on the producer's thread, and can
+//! outlast its caller.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use tracing::{error, warn};
 
 use crate::producer::inputs::Inputs;
 
-/// Commits, and leaves the consumer at the first uncommitted input. The next transaction opens only after that.
+/// Commits, and leaves the consumer at the first uncommitted input. The next transaction opens only
+/// after that.
 pub(super) async fn run(
     mut open: OpenTransaction,
     mut inputs: Inputs,
@@ -70,7 +72,8 @@ fn respond(
     }
 }
 
-/// Reports a partial commit. The caller of `commit` can stop waiting at any time, even after the result has been sent.
+/// Reports a partial commit. The caller of `commit` can stop waiting at any time, even after the
+/// result has been sent.
 fn report(open: &OpenTransaction, error: TransactionError) {
     error!(%error, "a commit with an unknown result has failed");
     open.fail_next_begin(error);

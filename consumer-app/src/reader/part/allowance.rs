@@ -10,8 +10,8 @@ pub(in crate::reader) struct Allowance {
     pub(in crate::reader) records: usize,
     /// The number of batches that may still be decompressed although the budget is full.
     pub(in crate::reader) overdraws: usize,
-    /// Whether to copy small batches out of their response, because the application held much memory before this poll.
-    /// This poll's own records do not count as held.
+    /// Whether to copy small batches out of their response, because the application held much
+    /// memory before this poll. This poll's own records do not count as held.
     pub(in crate::reader) copies: bool,
     /// Whether a batch was left compressed because the budget was full.
     pub(in crate::reader) lacked_memory: bool,
@@ -28,7 +28,8 @@ impl Allowance {
         }
     }
 
-    /// Spends one overdraft to decompress a batch beyond the budget. Returns `false` if none is left.
+    /// Spends one overdraft to decompress a batch beyond the budget. Returns `false` if none is
+    /// left.
     pub(super) const fn overdraw(&mut self) -> bool {
         let may = self.overdraws > 0;
         if may {

@@ -1,4 +1,5 @@
-//! Reading for a caller that copies records into limited memory, and may take only those that are due.
+//! Reading for a caller that copies records into limited memory, and may take only those that are
+//! due.
 
 use bytes::Bytes;
 use processor_machine::Due;
@@ -37,8 +38,9 @@ impl Room {
         self.records = self.records.saturating_sub(chunk.len());
     }
 
-    /// A run cannot be split, so it must be certain to fit: its data and its overhead each get half of the room. Returns the part of
-    /// `batches` that it may cover, which is none if a record may not be due.
+    /// A run cannot be split, so it must be certain to fit: its data and its overhead each get half
+    /// of the room. Returns the part of `batches` that it may cover, which is none if a record may
+    /// not be due.
     pub(super) fn limit_run(self, limits: &mut RunLimits, batches: &Bytes) -> Bytes {
         if self.due.is_some() {
             return Bytes::new();
@@ -90,7 +92,8 @@ impl Part {
             .count()
     }
 
-    /// The next record of the open batch and its cost, if that exceeds `room`. The position stays before it.
+    /// The next record of the open batch and its cost, if that exceeds `room`. The position stays
+    /// before it.
     pub(in crate::reader) fn oversized(&self, room: Room) -> Option<(Record<'_>, u64)> {
         let opened = self.batch.as_ref()?;
         let mut records = opened.batch.records_from(opened.cursor);
@@ -111,7 +114,8 @@ impl Part {
             .is_some_and(|opened| opened.claim.is_some())
     }
 
-    /// Frees the buffer of a partly delivered batch, which is decompressed again for its next record.
+    /// Frees the buffer of a partly delivered batch, which is decompressed again for its next
+    /// record.
     pub(in crate::reader) fn close_batch(&mut self) {
         if let Some(opened) = self.batch.take_if(|opened| opened.claim.is_some()) {
             self.counted = self.counted.max(self.at);

@@ -8,8 +8,9 @@ use record_batch::{Decoder, PackedRecord};
 use super::{Allowance, Found, Part};
 
 impl Part {
-    /// Like [`deliver`](Self::deliver), for one record. At the end of the part, at a corrupt batch and with a full budget it
-    /// returns `None`, and leaves the case to `deliver`. The position may still have passed markers or aborted records.
+    /// Like [`deliver`](Self::deliver), for one record. At the end of the part, at a corrupt batch
+    /// and with a full budget it returns `None`, and leaves the case to `deliver`. The position may
+    /// still have passed markers or aborted records.
     pub(in crate::reader) fn deliver_one(
         &mut self,
         now: Instant,

@@ -1,4 +1,5 @@
-//! Files in the shapes that providers and other clients use, with fake secrets. Only their ports are replaced.
+//! Files in the shapes that providers and other clients use, with fake secrets. Only their ports
+//! are replaced.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

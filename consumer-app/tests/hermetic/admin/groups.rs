@@ -12,7 +12,8 @@ use crate::support::crafted::body;
 use crate::support::log::logged;
 use crate::support::{older_broker, partitions};
 
-/// Joins the group that has the protocol's name, and polls in the background. The member stays after an error.
+/// Joins the group that has the protocol's name, and polls in the background. The member stays
+/// after an error.
 fn join(broker: &TestBroker, protocol: &str, client: &str) {
     if protocol == "share" {
         let builder = share_builder(broker, protocol).client_id(client);
@@ -177,8 +178,8 @@ fn the_offsets_of_many_groups_are_listed_in_a_few_round_trips() {
     });
 }
 
-/// franz-go#100: a Kafka Connect worker's assignment is not a consumer's, and failed to decode. Neither does the empty one of a
-/// member that has just joined (KAFKA-17733).
+/// franz-go#100: a Kafka Connect worker's assignment is not a consumer's, and failed to decode.
+/// Neither does the empty one of a member that has just joined (KAFKA-17733).
 #[test]
 fn foreign_empty_and_malformed_assignments_do_not_fail_a_description() {
     // Connect's format begins with a version, an error code and the leader's id.
@@ -212,7 +213,8 @@ fn foreign_empty_and_malformed_assignments_do_not_fail_a_description() {
     }
 }
 
-/// librdkafka#3705: `list_groups` hung while the cluster was down. Nor may a part of the groups pass for all.
+/// librdkafka#3705: `list_groups` hung while the cluster was down. Nor may a part of the groups
+/// pass for all.
 #[test]
 fn a_listing_fails_in_time_unless_every_broker_responds() {
     let no_brokers = Fault::answer_body(body(&MetadataResponse::default(), 13));

@@ -216,7 +216,8 @@ fn a_sensitive_value_is_neither_returned_nor_logged() {
     assert!(!log.is_empty() && !log.contains("hunter2"), "{log}");
 }
 
-/// confluent-kafka-python#1132 and kafka-python#1503: calls failed with NOT_CONTROLLER whenever they reached another broker.
+/// confluent-kafka-python#1132 and kafka-python#1503: calls failed with NOT_CONTROLLER whenever
+/// they reached another broker.
 #[test]
 fn topics_are_created_and_deleted_at_the_controller() {
     run(async {
@@ -238,7 +239,8 @@ fn topics_are_created_and_deleted_at_the_controller() {
     });
 }
 
-/// kaf#188 and redpanda#1502: changing one setting reset all others, so a compacted topic began to delete its records.
+/// kaf#188 and redpanda#1502: changing one setting reset all others, so a compacted topic began to
+/// delete its records.
 #[test]
 fn changing_one_setting_keeps_the_others() {
     for is_supported in [true, false] {
@@ -267,7 +269,8 @@ fn changing_one_setting_keeps_the_others() {
     }
 }
 
-/// confluent-kafka-python#459: the call after a creation failed, because its broker did not know the topic yet.
+/// confluent-kafka-python#459: the call after a creation failed, because its broker did not know
+/// the topic yet.
 #[test]
 fn a_new_topic_can_be_configured_before_every_broker_knows_it() {
     run(async {
@@ -289,7 +292,8 @@ fn a_new_topic_can_be_configured_before_every_broker_knows_it() {
     });
 }
 
-/// confluent-kafka-dotnet#2001: the admin client's Metadata request created a topic that it had just deleted.
+/// confluent-kafka-dotnet#2001: the admin client's Metadata request created a topic that it had
+/// just deleted.
 #[test]
 fn no_call_recreates_a_deleted_topic() {
     run(async {

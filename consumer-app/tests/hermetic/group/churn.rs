@@ -1,4 +1,5 @@
-//! While members join and leave, no record is lost. No record is delivered twice unless a member is killed.
+//! While members join and leave, no record is lost. No record is delivered twice unless a member is
+//! killed.
 
 use std::time::Duration;
 
@@ -41,10 +42,12 @@ async fn round(members: &mut [Consumer], tally: &mut Tally) {
     }
 }
 
-/// Lets members join and leave for minutes of simulated time while records are produced. A leaving member closes
-/// cleanly. With `kills`, some members are dropped or expelled instead, and the coordinator moves.
+/// Lets members join and leave for minutes of simulated time while records are produced. A leaving
+/// member closes cleanly. With `kills`, some members are dropped or expelled instead, and the
+/// coordinator moves.
 ///
-/// Returns the numbers of distinct records read, of records produced, and of records delivered more than once.
+/// Returns the numbers of distinct records read, of records produced, and of records delivered more
+/// than once.
 async fn churn(seed: u64, protocol: Protocol, kills: bool) -> (usize, usize, usize) {
     let mut random = fastrand::Rng::with_seed(seed);
     let broker = TestBroker::builder()
@@ -81,7 +84,8 @@ async fn churn(seed: u64, protocol: Protocol, kills: bool) -> (usize, usize, usi
                     broker.expel_member("g", id);
                 }
             }
-            // The new coordinator has only the persisted state, so it does not know members that were still joining.
+            // The new coordinator has only the persisted state, so it does not know members that
+            // were still joining.
             3 if kills => {
                 let node = random.i32(1..3);
                 broker.move_coordinator("g", node).unwrap();

@@ -123,7 +123,8 @@ fn a_commit_for_a_topic_that_never_existed_names_the_partition() {
     }
 }
 
-/// Returns a cooperative member with one partition, whose JoinGroup request waits for the second member to poll.
+/// Returns a cooperative member with one partition, whose JoinGroup request waits for the second
+/// member to poll.
 async fn waiting_for_a_busy_member(broker: &TestBroker) -> (Consumer, Consumer) {
     let builder = || manual(broker, Protocol::Cooperative);
     let mut waiting = joined(builder(), 2).await;

@@ -11,8 +11,8 @@ use super::support::{
 };
 use crate::support::{broker, broker_of, broker_with, poll, produce, run, settle, tp};
 
-/// Returns a broker with `total` records in one partition, and a member that has read `count` of them, one per poll.
-/// `builder` is [`manual`] or [`automatic`].
+/// Returns a broker with `total` records in one partition, and a member that has read `count` of
+/// them, one per poll. `builder` is [`manual`] or [`automatic`].
 async fn after_reading(
     count: usize,
     total: usize,
@@ -25,7 +25,8 @@ async fn after_reading(
     (broker, consumer)
 }
 
-/// Returns a broker with 30 records, and an auto-committing member whose latest poll has returned the first ten.
+/// Returns a broker with 30 records, and an auto-committing member whose latest poll has returned
+/// the first ten.
 async fn after_first_poll(protocol: Protocol) -> (TestBroker, Consumer) {
     let broker = broker_with(&[30]);
     let builder = automatic(&broker, protocol).set("max.poll.records", "10");
@@ -164,8 +165,8 @@ fn permanent_commit_errors_map_to_their_variants() {
     }
 }
 
-/// The member discards its old assignment and positions. It keeps its member id after `ILLEGAL_GENERATION`, and always
-/// under KIP-848, where the client generates the id.
+/// The member discards its old assignment and positions. It keeps its member id after
+/// `ILLEGAL_GENERATION`, and always under KIP-848, where the client generates the id.
 #[test]
 fn a_member_rejoins_when_a_commit_reveals_its_removal() {
     for (error, protocols, keeps_id) in [
@@ -272,8 +273,8 @@ fn auto_commit_covers_only_processed_records() {
     });
 }
 
-/// A manual commit can be ahead of the records that auto-commit considers processed. Auto-commit must not move the
-/// offset back.
+/// A manual commit can be ahead of the records that auto-commit considers processed. Auto-commit
+/// must not move the offset back.
 #[test]
 fn auto_commit_never_undoes_a_manual_commit() {
     each(|protocol| async move {
@@ -450,7 +451,8 @@ fn a_removed_member_cannot_commit_its_stale_position() {
         assert_eq!(read(&mut consumer, 1).await, [(tp(0), 0)]);
         assert!(broker.expel_member("g", &member_id(&broker)));
         broker.set_committed("g", "t", 0, 7).unwrap();
-        // A heartbeat reveals the removal. The member rejoins only after a poll has called its listener.
+        // A heartbeat reveals the removal. The member rejoins only after a poll has called its
+        // listener.
         tokio::time::sleep(Duration::from_secs(6)).await;
         assert_eq!(members(&broker), 0);
         let error = group_error(consumer.commit().await);
@@ -469,12 +471,13 @@ fn a_commit_uses_the_positions_at_the_time_of_the_call() {
     each(|protocol| async move {
         let (broker, mut consumer) = after_reading(2, 5, manual, protocol).await;
         let commit = consumer.commit();
-        // This poll is served from records that the reader holds, so no actor runs between it and the commit.
+        // This poll is served from records that the reader holds, so no actor runs between it and
+        // the commit.
         assert_eq!(poll(&mut consumer).await.len(), 1);
         commit.await.unwrap();
         assert_eq!(committed(&broker, 0), Some(2), "{protocol:?}");
-        // The `resume` makes the buffer actor run before the coordinator actor. The commit must still ignore the later
-        // seek.
+        // The `resume` makes the buffer actor run before the coordinator actor. The commit must
+        // still ignore the later seek.
         drop(consumer.resume([&tp(0)]));
         drop(consumer.commit());
         drop(consumer.seek(&tp(0), 0));
@@ -498,7 +501,8 @@ fn close_first_completes_earlier_calls() {
     });
 }
 
-/// A member with a listener keeps its partitions while it processes records, so it can still commit them.
+/// A member with a listener keeps its partitions while it processes records, so it can still commit
+/// them.
 #[test]
 fn a_member_with_a_listener_can_commit_during_a_rebalance() {
     struct Silent;
@@ -519,8 +523,8 @@ fn a_member_with_a_listener_can_commit_during_a_rebalance() {
     });
 }
 
-/// The check is local because a broker closes the connection on a request that it cannot parse, which fails the other
-/// requests on it.
+/// The check is local because a broker closes the connection on a request that it cannot parse,
+/// which fails the other requests on it.
 #[test]
 fn commit_metadata_too_long_to_encode_is_rejected_at_once() {
     each(|protocol| async move {

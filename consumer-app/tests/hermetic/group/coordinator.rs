@@ -88,7 +88,8 @@ fn no_record_is_delivered_from_the_end_of_the_session_until_its_renewal() {
     });
 }
 
-/// Polls one record per second, and returns how many of at most `limit` polls have had one before the first without.
+/// Polls one record per second, and returns how many of at most `limit` polls have had one before
+/// the first without.
 async fn seconds_of_delivery(consumer: &mut Consumer, broker: &TestBroker, limit: usize) -> usize {
     for second in 0..limit {
         produce(broker, 0, 1);
@@ -298,7 +299,8 @@ fn a_member_recovers_from_malformed_coordinator_responses() {
                 consumer.subscribe(["t"]).await.unwrap();
                 let mut commits = 0;
                 for _ in 0..600 {
-                    // The garbage may decode as a fatal error, which only a new subscription clears.
+                    // The garbage may decode as a fatal error, which only a new subscription
+                    // clears.
                     if consumer.poll(STEP).await.is_err() {
                         consumer.subscribe(["t"]).await.unwrap();
                     }
@@ -386,7 +388,8 @@ fn a_duplicate_instance_id_fences_the_older_classic_member() {
     });
 }
 
-/// Under KIP-848 the coordinator rejects the newer member, until the older one has left or its session has expired.
+/// Under KIP-848 the coordinator rejects the newer member, until the older one has left or its
+/// session has expired.
 #[test]
 fn a_duplicate_instance_id_rejects_the_newer_kip_848_member() {
     run(async {
@@ -405,7 +408,8 @@ fn a_duplicate_instance_id_rejects_the_newer_kip_848_member() {
         assert_reads_and_commits(&mut older, &broker).await;
         older.poll(Duration::from_secs(60)).await.unwrap();
         assert_eq!(members(&broker), 1);
-        // A static member leaves only temporarily, and the next member with its instance id takes over its assignment.
+        // A static member leaves only temporarily, and the next member with its instance id takes
+        // over its assignment.
         older.close(Duration::from_secs(5)).await.unwrap();
         newer.subscribe(["t"]).await.unwrap();
         assert_reads_and_commits(&mut newer, &broker).await;

@@ -1,5 +1,5 @@
-//! A full buffer (KIP-81) blocks only fetching. Heartbeats, commits and offset lookups have their own connections and
-//! memory.
+//! A full buffer (KIP-81) blocks only fetching. Heartbeats, commits and offset lookups have their
+//! own connections and memory.
 
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ fn heartbeats_commits_seeks_and_lookups_work_with_a_full_buffer() {
             .map(|&api| request_count(&broker, api))
             .sum();
         let fetches = request_count(&broker, ApiKey::Fetch);
-        // The application stops polling while another task commits. The 50 s are too short for a keep-alive Fetch.
+        // The application stops polling while another task commits. The 50 s are too short for a
+        // keep-alive Fetch.
         let handle = consumer.handle();
         for second in 0..50 {
             tokio::time::sleep(Duration::from_secs(1)).await;

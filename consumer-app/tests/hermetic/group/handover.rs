@@ -35,7 +35,8 @@ async fn working(broker: &TestBroker, builder: ConsumerBuilder) -> Consumer {
     consumer
 }
 
-/// Returns a second member that has subscribed, and has received no partition within the time of a rebalance.
+/// Returns a second member that has subscribed, and has received no partition within the time of a
+/// rebalance.
 async fn waiting(broker: &TestBroker, protocol: Protocol) -> Consumer {
     let second = subscribed(manual(broker, protocol)).await;
     sleep(REBALANCE).await;

@@ -1,4 +1,5 @@
-//! Commits carry a leader epoch, with which the partition's next owner detects a truncation (KIP-320).
+//! Commits carry a leader epoch, with which the partition's next owner detects a truncation
+//! (KIP-320).
 
 use std::time::Duration;
 
@@ -50,7 +51,8 @@ fn an_automatic_commit_during_a_record_has_the_epoch_of_the_record_before() {
     }
 }
 
-/// One poll delivers both epochs, so the commit has the later one. That must not pass for a truncation.
+/// One poll delivers both epochs, so the commit has the later one. That must not pass for a
+/// truncation.
 #[test]
 fn the_next_owner_finds_exactly_the_truncations_below_an_offset_that_was_stored_without_a_record() {
     for (log_end, reset, expected) in [(3, "latest", 3), (8, "none", 5), (15, "none", 5)] {

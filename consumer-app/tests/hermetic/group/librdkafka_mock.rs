@@ -1,4 +1,5 @@
-//! Classic groups on a broker that lists the versions of librdkafka's mock cluster. The `other_brokers` suite runs the real mock.
+//! Classic groups on a broker that lists the versions of librdkafka's mock cluster. The
+//! `other_brokers` suite runs the real mock.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

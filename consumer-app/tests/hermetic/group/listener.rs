@@ -23,7 +23,8 @@ async fn subscribed(broker: &TestBroker, protocol: Protocol, listener: &Listener
     consumer
 }
 
-/// Starts a broker with these record counts per partition, and subscribes a member whose listener `configure` sets up.
+/// Starts a broker with these record counts per partition, and subscribes a member whose listener
+/// `configure` sets up.
 async fn start(
     protocol: Protocol,
     records: &[usize],
@@ -156,8 +157,8 @@ fn the_next_owner_starts_at_the_offset_committed_in_revoked() {
         assert_eq!(committed(&broker, moved), Some(at));
         let others: Vec<_> = (at..100).map(|offset| (moved, offset)).collect();
         assert_eq!(received[1], others);
-        // The first member receives no records of the moved partition after its revocation, and reads the other one to
-        // its end.
+        // The first member receives no records of the moved partition after its revocation, and
+        // reads the other one to its end.
         let own: Vec<_> = received[0].iter().filter(|(p, _)| *p != moved).collect();
         assert!(own.iter().map(|(_, offset)| *offset).is_sorted());
         assert!(
@@ -169,7 +170,8 @@ fn the_next_owner_starts_at_the_offset_committed_in_revoked() {
     });
 }
 
-/// A member that was removed from the group has lost its partitions, and cannot commit their offsets.
+/// A member that was removed from the group has lost its partitions, and cannot commit their
+/// offsets.
 #[test]
 fn lost_is_called_after_removal_from_the_group() {
     each(|protocol| async move {
@@ -178,7 +180,8 @@ fn lost_is_called_after_removal_from_the_group() {
         read(&mut consumer, 2).await;
         listener.calls();
         assert!(broker.expel_member("g", &member_id(&broker)));
-        // The next heartbeat reveals the removal. No record is delivered before `lost` has been called.
+        // The next heartbeat reveals the removal. No record is delivered before `lost` has been
+        // called.
         tokio::time::sleep(Duration::from_secs(6)).await;
         let records = consumer.poll(Duration::from_secs(5)).await.unwrap();
         assert_eq!(listener.calls(), [("lost", vec![0]), ("assigned", vec![0])]);
@@ -233,7 +236,8 @@ fn close_calls_revoked_and_stores_its_commit() {
     });
 }
 
-/// The coordinator does not respond to the final commit, so the listener receives `lost` instead of `revoked`.
+/// The coordinator does not respond to the final commit, so the listener receives `lost` instead of
+/// `revoked`.
 #[test]
 fn close_calls_lost_when_it_times_out() {
     each(|protocol| async move {
@@ -330,7 +334,8 @@ impl RebalanceListener for Panics {
     }
 }
 
-/// An application that catches the panic can keep polling. The callback that panicked is not repeated.
+/// An application that catches the panic can keep polling. The callback that panicked is not
+/// repeated.
 #[test]
 fn the_consumer_stays_usable_after_a_listener_panics() {
     each(|protocol| async move {
@@ -351,7 +356,8 @@ fn the_consumer_stays_usable_after_a_listener_panics() {
     });
 }
 
-/// KIP-429: a blocked `revoked` callback delays the other members by at most `max.poll.interval.ms`.
+/// KIP-429: a blocked `revoked` callback delays the other members by at most
+/// `max.poll.interval.ms`.
 #[test]
 fn a_slow_revoked_delays_the_group_only_until_the_rebalance_timeout() {
     each(|protocol| async move {

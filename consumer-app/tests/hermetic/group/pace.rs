@@ -1,4 +1,5 @@
-//! `max.poll.interval.ms` and heartbeats, with applications that are slow, asleep or working through a large fetch.
+//! `max.poll.interval.ms` and heartbeats, with applications that are slow, asleep or working
+//! through a large fetch.
 
 use std::time::Duration;
 
@@ -100,8 +101,8 @@ fn polls_that_are_cancelled_at_their_first_wait_complete_a_rebalance() {
     });
 }
 
-/// The poll's future is neither dropped nor polled again. The application is stuck, so the member must give up its
-/// partitions.
+/// The poll's future is neither dropped nor polled again. The application is stuck, so the member
+/// must give up its partitions.
 #[test]
 fn the_poll_interval_starts_at_the_timeout_of_an_abandoned_poll() {
     each(|protocol| async move {
@@ -118,8 +119,8 @@ fn the_poll_interval_starts_at_the_timeout_of_an_abandoned_poll() {
     });
 }
 
-/// KIP-447: the broker must reject a transactional commit for a partition that has moved to another member. The group
-/// metadata therefore keeps the generation of the last poll.
+/// KIP-447: the broker must reject a transactional commit for a partition that has moved to another
+/// member. The group metadata therefore keeps the generation of the last poll.
 #[test]
 fn group_metadata_changes_only_during_a_poll() {
     each(|protocol| async move {
@@ -140,7 +141,8 @@ fn group_metadata_changes_only_during_a_poll() {
         one.poll(Duration::ZERO).await.unwrap();
         let after = one.group_metadata().await.unwrap();
         assert!(after.generation_id > before.generation_id, "{after:?}");
-        // The member exceeds `max.poll.interval.ms`, but its group metadata does not change without a poll.
+        // The member exceeds `max.poll.interval.ms`, but its group metadata does not change without
+        // a poll.
         tokio::time::sleep(Duration::from_secs(30)).await;
         assert_eq!(one.group_metadata().await.unwrap(), after);
     });
@@ -160,8 +162,8 @@ fn the_poll_interval_starts_at_the_subscription() {
 }
 
 sweep!(a_large_prefetch_delays_neither_a_rebalance_nor_a_seek);
-/// The application reads 50,000 prefetched records, one per 10 ms, which takes far longer than `max.poll.interval.ms`.
-/// It stays in the group, and still notices a rebalance and a seek.
+/// The application reads 50,000 prefetched records, one per 10 ms, which takes far longer than
+/// `max.poll.interval.ms`. It stays in the group, and still notices a rebalance and a seek.
 fn a_large_prefetch_delays_neither_a_rebalance_nor_a_seek(sweep: &Sweep) {
     each_of(
         &sweep.one_of(Protocol::INCREMENTAL),
@@ -180,7 +182,8 @@ fn a_large_prefetch_delays_neither_a_rebalance_nor_a_seek(sweep: &Sweep) {
             }
             assert_eq!(member_id(&broker), id, "the member rejoined");
             one.commit().await.unwrap();
-            // The first response contained all records, so the later requests are only idle long polls.
+            // The first response contained all records, so the later requests are only idle long
+            // polls.
             let more = request_count(&broker, ApiKey::Fetch) - fetches;
             assert!(more <= 802, "{more}");
             let mut two = manual(&broker, protocol).spawn_local().unwrap();
@@ -192,7 +195,8 @@ fn a_large_prefetch_delays_neither_a_rebalance_nor_a_seek(sweep: &Sweep) {
             let mut polls = 0;
             while one.assignment().len() == 2 {
                 let records = one.poll(Duration::from_secs(1)).await.unwrap();
-                // A poll returns only records of partitions that are still assigned when it returns.
+                // A poll returns only records of partitions that are still assigned when it
+                // returns.
                 let own = one.assignment();
                 for record in &records {
                     assert!(own.contains(record.topic_partition()));

@@ -29,7 +29,8 @@ const LONG: Duration = Duration::from_secs(60);
 /// A time in which several automatic commits take place.
 const COMMITS: Duration = Duration::from_secs(12);
 
-/// A consumer whose outer stream is polled by a task, which passes the partitions' streams to the test.
+/// A consumer whose outer stream is polled by a task, which passes the partitions' streams to the
+/// test.
 struct Split {
     handle: ConsumerHandle,
     streams: mpsc::UnboundedReceiver<PartitionStream>,
@@ -126,7 +127,8 @@ fn a_cancelled_request_loses_nothing_and_its_item_is_not_committed() {
         assert_eq!(committed(&broker, 0), Some(2));
         assert_eq!(next(&mut stream).await, [2, 3]);
 
-        // This item reaches the stream's slot, but the application does not receive it before the close.
+        // This item reaches the stream's slot, but the application does not receive it before the
+        // close.
         produce(&broker, 0, 2);
         assert!(stream.next().now_or_never().is_none());
         sleep(COMMITS).await;

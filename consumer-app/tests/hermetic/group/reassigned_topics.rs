@@ -1,4 +1,5 @@
-//! A member gets a partition of a recreated topic, for which the coordinator has a committed offset.
+//! A member gets a partition of a recreated topic, for which the coordinator has a committed
+//! offset.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ async fn former_owner(broker: &TestBroker, protocol: Protocol) -> Consumer {
     consumer
 }
 
-/// Recreates `t` with the committed `offset`, and returns the first offset that the member then reads.
+/// Recreates `t` with the committed `offset`, and returns the first offset that the member then
+/// reads.
 async fn resumes_at(broker: &TestBroker, mut consumer: Consumer, offset: i64) -> i64 {
     broker.recreate_topic("t").unwrap();
     produce(broker, 0, 25);

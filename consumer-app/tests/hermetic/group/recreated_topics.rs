@@ -1,4 +1,5 @@
-//! No commit carries an offset of a deleted topic to its successor, although no Fetch reveals the new topic id.
+//! No commit carries an offset of a deleted topic to its successor, although no Fetch reveals the
+//! new topic id.
 
 use std::future::poll_fn;
 use std::mem::take;
@@ -18,7 +19,8 @@ use crate::support::{broker, older_broker, produce, read, tp};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Runs a test under each protocol, with OffsetCommit by topic name (v9) and by topic id (v10). The topic has 10 records.
+/// Runs a test under each protocol, with OffsetCommit by topic name (v9) and by topic id (v10). The
+/// topic has 10 records.
 fn each_broker<F: Future>(test: impl Fn(TestBroker, Protocol) -> F) {
     sweep_brokers(&Sweep::exhaustive(), test);
 }
@@ -171,7 +173,8 @@ fn a_chosen_offset_of_the_same_topic_is_rejected_only_as_unassigned_during_a_new
     });
 }
 
-/// Commits from a task that is always runnable, so it also runs between the coordinator's assignment and the buffer's.
+/// Commits from a task that is always runnable, so it also runs between the coordinator's
+/// assignment and the buffer's.
 async fn commit_at_every_step(consumer: &Consumer, offset: i64) -> Vec<Result<(), Error>> {
     let (handle, mut calls) = (consumer.handle(), Vec::new());
     let caller = spawn_local(poll_fn(move |cx| {
@@ -317,7 +320,8 @@ fn only_a_commit_by_name_costs_a_metadata_request() {
     });
 }
 
-/// Under KIP-848 the coordinator assigns the new topic at once, because no member owns a partition with its id.
+/// Under KIP-848 the coordinator assigns the new topic at once, because no member owns a partition
+/// with its id.
 #[test]
 fn a_member_neither_reads_nor_commits_a_recreated_topic_before_it_is_assigned() {
     for (reset, is_pattern) in [("earliest", false), ("earliest", true), ("latest", false)] {
@@ -366,7 +370,8 @@ fn a_member_neither_reads_nor_commits_a_recreated_topic_before_it_is_assigned() 
     }
 }
 
-/// A transaction in `revoked` would commit the old position by topic name, and the new topic's owner would skip records.
+/// A transaction in `revoked` would commit the old position by topic name, and the new topic's
+/// owner would skip records.
 #[test]
 fn a_recreated_topic_is_lost_also_if_the_assignment_changes_before_the_metadata() {
     each_of(&[Protocol::Consumer], async |protocol| {
@@ -401,7 +406,8 @@ fn a_commit_succeeds_after_a_recreated_topic_was_lost_with_uncommitted_records()
     });
 }
 
-/// The request has passed the check of the topic id, and reaches the coordinator after the member has seen the new id.
+/// The request has passed the check of the topic id, and reaches the coordinator after the member
+/// has seen the new id.
 #[test]
 fn a_commit_by_name_that_a_recreation_overtakes_does_not_undo_the_reset() {
     each_of(&[Protocol::Eager, Protocol::Consumer], async |protocol| {

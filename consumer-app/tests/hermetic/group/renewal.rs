@@ -1,4 +1,5 @@
-//! The offset of a quiet partition outlasts the retention in every way of committing, and its renewal undoes no other commit.
+//! The offset of a quiet partition outlasts the retention in every way of committing, and its
+//! renewal undoes no other commit.
 
 use std::time::Duration;
 
@@ -37,7 +38,8 @@ async fn subscribed(builder: ConsumerBuilder, stores_manually: bool) -> Consumer
     consumer
 }
 
-/// The first run outlasts the retention. The later ones get no record, and the last is shorter than the commit interval.
+/// The first run outlasts the retention. The later ones get no record, and the last is shorter than
+/// the commit interval.
 async fn assert_renewed(broker: &TestBroker, consume_for: impl AsyncFn(Duration)) {
     for seconds in [100, 20, 3] {
         consume_for(SECOND * seconds).await;
@@ -141,7 +143,8 @@ fn an_offset_of_a_deleted_topic_is_not_renewed_in_its_successor() {
     });
 }
 
-/// A consumer that stores offsets manually, and either subscribes under KIP-848 or assigns the partition itself.
+/// A consumer that stores offsets manually, and either subscribes under KIP-848 or assigns the
+/// partition itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reader {
     Member,
@@ -306,7 +309,8 @@ async fn call<R: Request>(broker: &TestBroker, version: i16, request: R) -> R::R
     R::Response::decode(&mut frame, version).unwrap()
 }
 
-/// Sends an offset in a transaction of another client, and returns the request that commits the transaction.
+/// Sends an offset in a transaction of another client, and returns the request that commits the
+/// transaction.
 async fn send_offset(broker: &TestBroker, member: &GroupMetadata, offset: i64) -> EndTxnRequest {
     let id = || TransactionalId("own".into());
     let init = InitProducerIdRequest::default().with_transactional_id(Some(id()));
@@ -336,7 +340,8 @@ async fn send_offset(broker: &TestBroker, member: &GroupMetadata, offset: i64) -
         .with_committed(true)
 }
 
-/// The application may send an offset for its records at any time, also between a renewal's two requests.
+/// The application may send an offset for its records at any time, also between a renewal's two
+/// requests.
 #[test]
 fn an_offset_is_renewed_only_after_the_applications_transaction_has_covered_its_records() {
     each_reader(&Reader::ALL, async |broker, reader| {

@@ -1,5 +1,5 @@
-//! A rebalance does not disturb the fetching of retained partitions, and group membership adds no actor messages to a
-//! poll.
+//! A rebalance does not disturb the fetching of retained partitions, and group membership adds no
+//! actor messages to a poll.
 
 use std::time::Duration;
 
@@ -40,7 +40,8 @@ fn retained_partitions_keep_their_buffer_and_session_in_a_revocation() {
             assert!(polls < 300);
         }
         let two = joining.await.unwrap();
-        // The pending long poll ends, and the next Fetch removes the revoked partitions from the session.
+        // The pending long poll ends, and the next Fetch removes the revoked partitions from the
+        // session.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let kept = one.assignment();
         assert_eq!((kept.len(), two.assignment().len()), (2, 2));

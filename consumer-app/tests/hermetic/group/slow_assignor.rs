@@ -51,7 +51,8 @@ fn the_leader_stays_in_the_group_while_its_assignor_blocks() {
         started.notified().await;
         let joined = joins(&broker);
 
-        // The paused clock does not advance by itself while the assignor runs. More than the session of 45 s passes.
+        // The paused clock does not advance by itself while the assignor runs. More than the
+        // session of 45 s passes.
         for _ in 0..550 {
             tokio::time::advance(Duration::from_millis(100)).await;
         }

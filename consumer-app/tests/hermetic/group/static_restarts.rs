@@ -1,4 +1,5 @@
-//! Static members that restart within their session. The coordinator of a classic group returns the old assignment.
+//! Static members that restart within their session. The coordinator of a classic group returns the
+//! old assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -72,7 +73,8 @@ impl Group {
     async fn restart(&mut self, index: usize, topics: &[&str]) -> i32 {
         let before = self.generation();
         self.members[index].close(WHILE).await.unwrap();
-        // The result must not depend on whether the coordinator or the topics of a pattern are known first.
+        // The result must not depend on whether the coordinator or the topics of a pattern are
+        // known first.
         let delay = Fault::delay(Duration::from_secs(1));
         self.broker.inject(delay.on(self.late).times(2));
         self.broker.clear_requests();
@@ -172,7 +174,8 @@ fn a_changed_pattern_is_applied_whichever_response_comes_first(sweep: &Sweep) {
     }
 }
 
-/// The member `a` is stopped in its listener, after the first round has left a partition without an owner.
+/// The member `a` is stopped in its listener, after the first round has left a partition without an
+/// owner.
 #[test]
 fn a_restart_between_the_rounds_of_a_cooperative_rebalance_leaves_no_partition_unowned() {
     for (is_leader, is_described) in [(true, true), (false, true), (false, false)] {

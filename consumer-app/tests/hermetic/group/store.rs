@@ -120,8 +120,8 @@ fn an_automatic_commit_does_not_undo_the_commit_of_a_record() {
 
 #[test]
 fn one_warning_is_logged_when_automatic_commits_pass_held_records() {
-    // Each case lists: auto-commit, auto-store, whether records are held, whether they are committed manually, and the
-    // number of further polls.
+    // Each case lists: auto-commit, auto-store, whether records are held, whether they are
+    // committed manually, and the number of further polls.
     for (case, warnings) in [
         ((true, true, true, false, 3), 1),
         ((true, true, true, false, 0), 1),
@@ -180,7 +180,8 @@ fn an_offset_that_is_stored_during_revoked_is_committed() {
     });
 }
 
-/// Runs a test with both kinds of consumer whose commits carry only new offsets. It calls `finish` after each record.
+/// Runs a test with both kinds of consumer whose commits carry only new offsets. It calls `finish`
+/// after each record.
 fn with_new_offsets_only(test: impl AsyncFn(&TestBroker, Consumer, fn(&Consumer, i64))) {
     run(async {
         let broker = broker(1);

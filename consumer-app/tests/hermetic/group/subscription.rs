@@ -142,7 +142,8 @@ fn unsubscribe_followed_by_a_poll_leaves_after_the_listener_returns() {
     });
 }
 
-/// Another task unsubscribes while a poll is in progress, and the member waits for the slow listener.
+/// Another task unsubscribes while a poll is in progress, and the member waits for the slow
+/// listener.
 #[test]
 fn unsubscribe_during_a_poll_leaves_after_the_listener_returns() {
     each(|protocol| async move {
@@ -218,7 +219,8 @@ fn subscription_changes_apply_even_if_they_are_not_awaited() {
     });
 }
 
-/// The group's assignment is removed before the manual assignment is applied, even if neither call is awaited.
+/// The group's assignment is removed before the manual assignment is applied, even if neither call
+/// is awaited.
 #[test]
 fn assign_can_follow_an_unsubscribe_that_is_not_awaited() {
     each(|protocol| async move {
@@ -406,7 +408,8 @@ fn enforce_rebalance_advances_the_generation_in_the_group_metadata() {
     });
 }
 
-/// KIP-345: a static member that restarts within its session timeout regains its partitions in the same generation.
+/// KIP-345: a static member that restarts within its session timeout regains its partitions in the
+/// same generation.
 #[test]
 fn a_static_member_restarts_without_a_rebalance() {
     each(|protocol| async move {
@@ -465,8 +468,9 @@ fn close_honours_leave_option() {
     }
 }
 
-/// A new partition starts at the offset that `auto.offset.reset` selects when the consumer discovers it. `latest` skips
-/// the records produced until then, and `by_duration` (KIP-1106) does not.
+/// A new partition starts at the offset that `auto.offset.reset` selects when the consumer
+/// discovers it. `latest` skips the records produced until then, and `by_duration` (KIP-1106) does
+/// not.
 #[test]
 fn a_reset_by_duration_delivers_the_first_records_of_a_new_partition() {
     each(|protocol| async move {
@@ -549,7 +553,8 @@ fn a_replaced_pattern_is_removed_even_if_a_heartbeat_is_lost() {
     });
 }
 
-/// librdkafka's mock cluster aborts its process at a heartbeat that has only one of the two. Version 0 has no pattern.
+/// librdkafka's mock cluster aborts its process at a heartbeat that has only one of the two.
+/// Version 0 has no pattern.
 #[test]
 fn a_heartbeat_carries_the_topics_and_the_pattern_together() {
     for (version, no_pattern) in [(0, None), (1, Some(""))] {

@@ -98,7 +98,8 @@ pub(crate) fn heartbeats(broker: &TestBroker) -> usize {
     request_count(broker, ApiKey::Heartbeat) + request_count(broker, ApiKey::ConsumerGroupHeartbeat)
 }
 
-/// Returns a member that is subscribed to `t`, owns `count` partitions, and receives one record per poll.
+/// Returns a member that is subscribed to `t`, owns `count` partitions, and receives one record per
+/// poll.
 pub(crate) async fn joined(builder: ConsumerBuilder, count: usize) -> Consumer {
     let mut consumer = builder.set("max.poll.records", "1").spawn_local().unwrap();
     consumer.subscribe(["t"]).await.unwrap();

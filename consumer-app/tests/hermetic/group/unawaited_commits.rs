@@ -44,7 +44,8 @@ fn a_poll_waits_while_the_actors_are_far_behind_the_commits() {
         let mut consumer = joined(manual(&broker, Protocol::Eager), 1).await;
         poll(&mut consumer).await;
         settle().await;
-        // The actor rejects an unassigned partition without a request, so a result shows that it has read the commit.
+        // The actor rejects an unassigned partition without a request, so a result shows that it
+        // has read the commit.
         let commits = Vec::from_iter((0..5_000).map(|_| consumer.commit_offsets([(tp(9), 1)])));
         assert_eq!(poll(&mut consumer).await.len(), 1);
         let results = commits

@@ -60,7 +60,8 @@ async fn after_a_commit(
     (broker, consumer)
 }
 
-/// Produces and reads one record for each entry of `partitions`, and stores its offset if the consumer needs that.
+/// Produces and reads one record for each entry of `partitions`, and stores its offset if the
+/// consumer needs that.
 async fn advance(broker: &TestBroker, consumer: &mut Consumer, partitions: &[i32]) {
     for partition in partitions {
         produce(broker, *partition, 1);

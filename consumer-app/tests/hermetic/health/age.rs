@@ -169,7 +169,8 @@ fn a_processor_reports_its_lowest_unfinished_record() {
     });
 }
 
-/// kafka-lag-exporter's issues 37 and 45: a quiet partition without a commit, or with expired records, had a huge lag.
+/// kafka-lag-exporter's issues 37 and 45: a quiet partition without a commit, or with expired
+/// records, had a huge lag.
 #[test]
 fn old_records_before_the_position_have_no_age() {
     for (reset, log_start) in [("latest", 0), ("earliest", 2)] {

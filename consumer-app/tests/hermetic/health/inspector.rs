@@ -1,4 +1,5 @@
-//! The inspector's routes. `integration-tests/inspector` tests the page in a browser and the metrics in Prometheus.
+//! The inspector's routes. `integration-tests/inspector` tests the page in a browser and the
+//! metrics in Prometheus.
 
 use std::io::ErrorKind;
 

@@ -1,4 +1,5 @@
-//! The lag of partitions that are not being fetched, and the lag of the commits. The broker's log is the oracle.
+//! The lag of partitions that are not being fetched, and the lag of the commits. The broker's log
+//! is the oracle.
 
 use consumer_app::ConsumerHandle;
 use test_broker::{ApiKey, BatchBuilder, Fault, ResponseError, TestBroker};

@@ -201,7 +201,8 @@ fn a_handlers_error_appears_only_in_the_snapshot_of_an_inspector_that_shows_it()
 }
 
 actor_kit::long_test!(a_paused_processor_stays_ready_and_its_lag_grows);
-/// SmallRye's issues 3238 and 3274: a paused channel failed its probes, above all one that was paused from the start.
+/// SmallRye's issues 3238 and 3274: a paused channel failed its probes, above all one that was
+/// paused from the start.
 fn a_paused_processor_stays_ready_and_its_lag_grows() {
     for is_paused_at_start in [false, true] {
         run(async {

@@ -11,7 +11,8 @@ use crate::support::{
     broker, broker_of, broker_with, poll, produce, produce_batches, reader_of, run, tp,
 };
 
-/// Partition 1 keeps this status across retries and the polls that return its errors, while partition 0 is unaffected.
+/// Partition 1 keeps this status across retries and the polls that return its errors, while
+/// partition 0 is unaffected.
 async fn assert_status(consumer: &mut Consumer, status: PartitionStatus, detail: &str) {
     poll_for(consumer, 7).await;
     for _ in 0..10 {

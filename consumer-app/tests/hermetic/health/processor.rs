@@ -13,7 +13,8 @@ use tokio::time::sleep;
 use super::{SECOND, assert_problem, statuses};
 use crate::support::{broker, broker_with, builder, produce_batches, run};
 
-/// Starts a processor that shuts down after 100 s. `duration` maps an offset to the time that its handler takes.
+/// Starts a processor that shuts down after 100 s. `duration` maps an offset to the time that its
+/// handler takes.
 async fn start(broker: &TestBroker, duration: fn(i64) -> Duration) -> ConsumerHandle {
     let builder = builder(broker)
         .group_id("g")

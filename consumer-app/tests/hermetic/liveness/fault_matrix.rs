@@ -1,7 +1,9 @@
-//! The fault matrix: every API that a consumer or a pipeline sends, with every way in which it can fail, once and permanently.
+//! The fault matrix: every API that a consumer or a pipeline sends, with every way in which it can
+//! fail, once and permanently.
 //!
-//! `table` generates the cells; `scenario` and `pipeline` run one and define what must hold. `FAULT_MATRIX` selects the cells whose
-//! names contain all of its words, and prints their errors and requests:
+//! `table` generates the cells; `scenario` and `pipeline` run one and define what must hold.
+//! `FAULT_MATRIX` selects the cells whose names contain all of its words, and prints their errors
+//! and requests:
 //!
 //! ```text
 //! FAULT_MATRIX='Heartbeat Classic Once' cargo hermetic fault_matrix -- --nocapture

@@ -32,8 +32,8 @@ fn an_idle_consumer_sends_two_fetches_per_second_and_node() {
             assert!(requests <= NODES * 121, "{requests} requests");
             let others = broker.requests().len() - requests;
             assert!(others <= 4, "{others} other requests");
-            // Each request costs five actor messages: Reserve, Granted, StartJob, FetchDone and LaneIdle. The watchdog
-            // adds eight checks.
+            // Each request costs five actor messages: Reserve, Granted, StartJob, FetchDone and
+            // LaneIdle. The watchdog adds eight checks.
             let messages = consumer.metrics().await.unwrap().messages - before.messages;
             let allowed = 5 * requests as u64 + 30;
             assert!(messages <= allowed, "{messages} messages");

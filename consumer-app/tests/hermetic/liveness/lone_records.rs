@@ -1,5 +1,5 @@
-//! A partition that becomes fetchable during its node's long poll is not part of that request. The second fetch
-//! connection (lane 2) serves it, so it does not wait for the long poll to end.
+//! A partition that becomes fetchable during its node's long poll is not part of that request. The
+//! second fetch connection (lane 2) serves it, so it does not wait for the long poll to end.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ enum Event {
     InErrorBefore,
 }
 
-/// Returns a consumer with a pending long poll for partition 0, and with partition 1 prepared for `event`.
+/// Returns a consumer with a pending long poll for partition 0, and with partition 1 prepared for
+/// `event`.
 async fn world(event: Event) -> (TestBroker, Consumer) {
     let broker = broker(2);
     let mut consumer = consumer(&broker);
@@ -54,7 +55,8 @@ async fn happen(event: Event, broker: &TestBroker, consumer: &mut Consumer) {
     }
 }
 
-/// Returns the sorted delivery delays for many timings of the event and the record relative to the long poll.
+/// Returns the sorted delivery delays for many timings of the event and the record relative to the
+/// long poll.
 fn delays(sweep: &Sweep, event: Event) -> Vec<Duration> {
     let mut delays = Vec::new();
     for happens_after in (10..500).step_by(70) {
@@ -112,7 +114,8 @@ fn a_partition_on_the_second_connection_soon_returns_to_the_session() {
     }
 }
 
-/// While the two partitions are fetched on different connections, neither delays the other's records.
+/// While the two partitions are fetched on different connections, neither delays the other's
+/// records.
 #[test]
 fn records_are_not_delayed_while_a_resumed_partition_rejoins_the_session() {
     run(async {

@@ -1,4 +1,5 @@
-//! One of three nodes is idle, slow or frozen. This does not delay the records of the other two at all.
+//! One of three nodes is idle, slow or frozen. This does not delay the records of the other two at
+//! all.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Applies a seeded random sequence of pauses, resumes, seeks and appends. Afterwards every unpaused partition must
-//! have a Fetch in flight, so that its next record is delivered at once.
+//! Applies a seeded random sequence of pauses, resumes, seeks and appends. Afterwards every
+//! unpaused partition must have a Fetch in flight, so that its next record is delivered at once.
 
 use std::time::Duration;
 
@@ -64,7 +64,8 @@ impl World {
                 self.paused[partition as usize] = false;
             }
             6 => {
-                // The seek goes to the current position, so that each record is still delivered once.
+                // The seek goes to the current position, so that each record is still delivered
+                // once.
                 let here = self.delivered.next(&name);
                 self.consumer.seek(&name, here).await.unwrap();
             }

@@ -24,7 +24,8 @@ fn slow_consumer(broker: &TestBroker) -> Consumer {
         .unwrap()
 }
 
-/// Partition 0 has a backlog of small batches, buffered up to its read-ahead. Then partition 1 receives large batches.
+/// Partition 0 has a backlog of small batches, buffered up to its read-ahead. Then partition 1
+/// receives large batches.
 async fn behind_a_backlog(nodes: i32, batches: usize, size: usize) -> (TestBroker, Consumer) {
     let broker = broker_of_large_batches(nodes, 4);
     produce_batches(&broker, 0, BACKLOG, SMALL);
@@ -69,7 +70,8 @@ fn a_large_batch_is_discarded_at_most_once_and_alternates_with_the_backlog(sweep
                 format!("{nodes} nodes, {size} bytes: {discarded} discarded, turns {turns:?}");
             println!("{case}");
             assert!(discarded <= LARGE_BATCHES as u64, "{case}");
-            // A broker rotates a session's partitions only in incremental responses, so the first of a new session is served twice.
+            // A broker rotates a session's partitions only in incremental responses, so the first
+            // of a new session is served twice.
             assert!(turns.windows(2).all(|pair| pair != [0, 0]), "{case}");
             assert!(turns.iter().all(|turn| *turn <= BUDGET / SMALL), "{case}");
         });
@@ -135,7 +137,8 @@ fn a_large_batch_is_discarded_at_most_once_among_busy_partitions() {
     }
 }
 
-/// Returns the bytes of other records that are delivered between a 16 MiB batch's production and its delivery, with the default budget.
+/// Returns the bytes of other records that are delivered between a 16 MiB batch's production and
+/// its delivery, with the default budget.
 async fn wait_behind(busy: i32, large: i32, read_first: usize, pace: Duration) -> usize {
     let broker = broker_of_large_batches(1, busy + 1);
     for partition in (0..=busy).filter(|partition| *partition != large) {
@@ -171,7 +174,8 @@ fn a_large_batch_waits_for_about_one_budget_of_other_records(sweep: &Sweep) {
             "partition {large} of {busy} after {read_first} records, {pace:?} each: {waited} bytes"
         );
         println!("{case}");
-        // Half a budget drains before the request that reveals the batch, and at most one more before the batch fits.
+        // Half a budget drains before the request that reveals the batch, and at most one more
+        // before the batch fits.
         assert!(waited <= DEFAULT_BUDGET * 3 / 2, "{case}");
     }
 }

@@ -1,9 +1,10 @@
-//! Truncated and evicted batches are transferred again, which must remain a small part of the traffic.
+//! Truncated and evicted batches are transferred again, which must remain a small part of the
+//! traffic.
 
 use super::*;
 
-/// Appends `rounds` times `small` batches of 2 KB and one of `large` bytes to each partition. Returns the number of records and
-/// their bytes.
+/// Appends `rounds` times `small` batches of 2 KB and one of `large` bytes to each partition.
+/// Returns the number of records and their bytes.
 fn bursts(
     broker: &TestBroker,
     count: i32,
@@ -24,7 +25,8 @@ fn bursts(
 
 #[test]
 fn large_batches_are_transferred_about_once_whatever_precedes_them() {
-    // The memory, the partitions, the rounds, the small batches before each large one, and its size.
+    // The memory, the partitions, the rounds, the small batches before each large one, and its
+    // size.
     for (memory, count, rounds, small, large) in [
         (MIB, 1, 20, 2, 300_000),
         (MIB, 4, 10, 40, 400_000),

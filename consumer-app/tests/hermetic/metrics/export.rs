@@ -20,7 +20,8 @@ async fn scrape(
     text.lines().map(str::to_owned).collect()
 }
 
-/// Prometheus computes rates from counters, so a new consumer with the same client id must continue them.
+/// Prometheus computes rates from counters, so a new consumer with the same client id must continue
+/// them.
 #[test]
 fn counters_continue_across_consumers_and_gauges_end_with_their_exporter() {
     run(async {

@@ -1,4 +1,5 @@
-//! The connection, traffic and latency metrics, compared with the counts of the broker and of the transport.
+//! The connection, traffic and latency metrics, compared with the counts of the broker and of the
+//! transport.
 
 use std::sync::Arc;
 use std::time::Duration;

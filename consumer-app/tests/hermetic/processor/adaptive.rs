@@ -1,4 +1,5 @@
-//! Adaptive concurrency against simulated dependencies. The clock is paused, so every rate is a count.
+//! Adaptive concurrency against simulated dependencies. The clock is paused, so every rate is a
+//! count.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
@@ -117,7 +118,8 @@ fn four_processors_share_a_dependency_fairly() {
 }
 
 actor_kit::long_test!(a_dependency_that_queues_is_kept_busy_at_the_target_time);
-/// Also concurrency-limits #134 and #165, in which a learned baseline drifts up under a lasting load.
+/// Also concurrency-limits #134 and #165, in which a learned baseline drifts up under a lasting
+/// load.
 fn a_dependency_that_queues_is_kept_busy_at_the_target_time() {
     run(async {
         let (broker, slots) = (backlog(60_000), Arc::new(tokio::sync::Semaphore::new(50)));

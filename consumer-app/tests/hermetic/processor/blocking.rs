@@ -17,7 +17,8 @@ enum Entry {
     Stream,
 }
 
-/// Each call blocks the only thread for 10 ms, and the 40th sends the signal from another thread. Returns how many calls follow it.
+/// Each call blocks the only thread for 10 ms, and the 40th sends the signal from another thread.
+/// Returns how many calls follow it.
 #[expect(clippy::disallowed_methods, reason = "the handler must block")]
 fn calls_after_the_signal(entry: Entry, concurrency: usize) -> usize {
     let servers = Builder::new_multi_thread()

@@ -13,7 +13,8 @@ fn guarded(processor: Processor) -> Processor {
     processor.circuit_breaker().dead_letter_topic("dead")
 }
 
-/// At another offset in each partition, because poison that blocks all partitions at once looks like an outage.
+/// At another offset in each partition, because poison that blocks all partitions at once looks
+/// like an outage.
 fn is_poison(record: &Delivery) -> bool {
     record.offset() % 50 == 7 + 10 * i64::from(record.partition())
 }

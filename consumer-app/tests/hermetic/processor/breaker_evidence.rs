@@ -5,7 +5,8 @@ use consumer_app::processor::Permanent;
 use super::*;
 use crate::support::run;
 
-/// Offset 0 succeeds after 20 s. Each odd offset is excluded from the breaker, and the others fail during `outage`.
+/// Offset 0 succeeds after 20 s. Each odd offset is excluded from the breaker, and the others fail
+/// during `outage`.
 fn start(broker: &TestBroker, outage: std::ops::Range<Instant>) -> Service {
     let processor = processor(broker)
         .circuit_breaker()

@@ -282,7 +282,8 @@ fn a_processor_stopped_by_a_denied_commit_releases_its_partitions() {
             println!("{}", first.error().await);
             broker.clear_faults();
             let second = start();
-            // Less than the session timeout, after which the broker would remove the first member itself.
+            // Less than the session timeout, after which the broker would remove the first member
+            // itself.
             sleep(SECOND * 15).await;
             assert_eq!(committed(&broker, 0), 15);
             let mut offsets = second.stop().await.offsets(0);

@@ -95,8 +95,8 @@ impl Ages {
     }
 }
 
-/// Fills the partitions with `budgets` times the budget, in batches of one record that become due within `span`, after `wait`. Returns the
-/// number of records, and their bytes.
+/// Fills the partitions with `budgets` times the budget, in batches of one record that become due
+/// within `span`, after `wait`. Returns the number of records, and their bytes.
 fn fill(
     broker: &TestBroker,
     partitions: i32,
@@ -132,7 +132,8 @@ sweep!(
     long,
     a_backlog_of_many_budgets_starts_on_time_and_is_fetched_once
 );
-/// Also Pulsar #10169, early deliveries, and KafkaFlow #111, a membership that ends during the wait.
+/// Also Pulsar #10169, early deliveries, and KafkaFlow #111, a membership that ends during the
+/// wait.
 fn a_backlog_of_many_budgets_starts_on_time_and_is_fetched_once(sweep: &Sweep) {
     assert_backlog_is_prompt_and_fetched_once(sweep, 6, &[4 << 10], BUDGET);
 }
@@ -200,7 +201,8 @@ sweep!(
     long,
     restarts_and_rebalances_make_no_call_early_and_repeat_none
 );
-/// Also Pulsar #12091, records that become due while no consumer runs, and franz-go #507, a pause that outlasts its assignment.
+/// Also Pulsar #12091, records that become due while no consumer runs, and franz-go #507, a pause
+/// that outlasts its assignment.
 fn restarts_and_rebalances_make_no_call_early_and_repeat_none(sweep: &Sweep) {
     for (key, value) in sweep.one_of(PROTOCOLS) {
         run_timed(async {

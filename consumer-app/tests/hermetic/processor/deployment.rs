@@ -81,7 +81,8 @@ fn the_health_reports_a_key_that_fills_the_memory_but_not_a_backlog() {
     }
 }
 
-/// Later records have overtaken the hanging ones, and another partition has caught up. Neither shows that work is possible.
+/// Later records have overtaken the hanging ones, and another partition has caught up. Neither
+/// shows that work is possible.
 #[test]
 fn a_member_is_not_ready_while_all_its_slots_hang() {
     for member in [processor, share_group::worker] {

@@ -1,7 +1,7 @@
 //! Transactions under faults.
 //!
-//! Other clients have had the faults below. The names of these tests, and of those in `producer-actor`, carry their
-//! ids.
+//! Other clients have had the faults below. The names of these tests, and of those in
+//! `producer-actor`, carry their ids.
 //!
 //! | id | what must hold |
 //! |---|---|
@@ -271,7 +271,8 @@ fn t09_outputs_whose_offsets_the_metadata_cannot_list_are_withheld() {
     });
 }
 
-/// A resumed partition commits its first record alone. The second has failed once, and the metadata has no room for that time.
+/// A resumed partition commits its first record alone. The second has failed once, and the metadata
+/// has no room for that time.
 #[test]
 fn t09_a_successor_commits_records_that_have_failed_although_the_metadata_is_full() {
     run(async {

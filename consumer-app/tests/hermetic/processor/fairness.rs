@@ -24,7 +24,8 @@ sweep!(
     p07_p08_stuck_partitions_with_large_records_leave_room_for_a_healthy_one
 );
 fn p07_p08_stuck_partitions_with_large_records_leave_room_for_a_healthy_one(sweep: &Sweep) {
-    // The memory, the number of stuck partitions, their record size, and the size of the healthy records.
+    // The memory, the number of stuck partitions, their record size, and the size of the healthy
+    // records.
     for (memory, stuck, size, healthy_size) in sweep.one_in(
         3,
         [
@@ -123,7 +124,8 @@ fn p07_p08_a_partition_assigned_later_finds_room_beside_a_full_one() {
 
 sweep!(long, bursts_of_large_records_are_downloaded_about_once);
 fn bursts_of_large_records_are_downloaded_about_once(sweep: &Sweep) {
-    // The memory, the partitions, the batches of each, the record size in a burst, and the time of a call.
+    // The memory, the partitions, the batches of each, the record size in a burst, and the time of
+    // a call.
     for (memory, partitions, rounds, large, call) in sweep.one_of([
         (64 * MIB, 32, 20, 30_000, SECOND / 20),
         (64 * MIB, 8, 60, 30_000, SECOND / 5),

@@ -112,7 +112,8 @@ async fn behind_a_slow_member(
     busy
 }
 
-/// Returns when the processor's request has been pending for a few seconds. It stays pending for 20 s or more.
+/// Returns when the processor's request has been pending for a few seconds. It stays pending for
+/// 20 s or more.
 async fn rebalancing(broker: &TestBroker, pending: Pending) -> Busy {
     let (busy, state) = match pending {
         Pending::JoinGroup => {
@@ -179,7 +180,8 @@ fn a_join_whose_connection_died_silently_is_repeated() {
         let broker = broker(PARTITIONS);
         let busy = rebalancing(&broker, Pending::JoinGroup).await;
         busy.network.cut_open();
-        // The slow member leaves before then, but the request's own timeout of 305 s has not passed.
+        // The slow member leaves before then, but the request's own timeout of 305 s has not
+        // passed.
         sleep(SECOND * 230).await;
         assert!(busy.longest_pause(SECOND * 10).await < SECOND);
         assert_eq!(broker.group("g").unwrap().members.len(), 2);
@@ -297,7 +299,8 @@ fn outputs_wait_for_an_unconfirmed_membership_without_expiring() {
     }
 }
 
-/// One batch has the outputs of a partition that moves and of one that stays. Its request times out after the move.
+/// One batch has the outputs of a partition that moves and of one that stays. Its request times out
+/// after the move.
 #[test]
 fn the_retry_of_a_batch_omits_the_outputs_of_a_revoked_partition() {
     for was_appended in [false, true] {
@@ -348,7 +351,8 @@ fn the_retry_of_a_batch_omits_the_outputs_of_a_revoked_partition() {
     }
 }
 
-/// The broker has neither the batch nor the latest attempt for the remaining outputs, but the attempt between them.
+/// The broker has neither the batch nor the latest attempt for the remaining outputs, but the
+/// attempt between them.
 #[test]
 fn outputs_in_doubt_are_written_once_after_two_withdrawals() {
     run(async {

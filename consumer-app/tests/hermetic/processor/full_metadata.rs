@@ -164,7 +164,8 @@ fn waiting_at_full_metadata_repeats_nothing_after_a_restart() {
     });
 }
 
-/// The commit cannot list the last record, so the drain keeps starting those of the slow key before it.
+/// The commit cannot list the last record, so the drain keeps starting those of the slow key before
+/// it.
 #[test]
 fn a_drain_starts_no_call_whose_outputs_would_be_acknowledged_too_late() {
     run(async {

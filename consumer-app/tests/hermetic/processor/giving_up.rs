@@ -1,4 +1,5 @@
-//! `give_up_when_full` keeps a partition running while some of its keys fail, and waits in a full outage.
+//! `give_up_when_full` keeps a partition running while some of its keys fail, and waits in a full
+//! outage.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,5 @@
-//! What hosted services and mirrors do to a processor: ambiguous error codes, refused authentications and copied commits.
+//! What hosted services and mirrors do to a processor: ambiguous error codes, refused
+//! authentications and copied commits.
 
 use actor_kit::{Sweep, sweep};
 use consumer_app::OffsetAndMetadata;
@@ -119,7 +120,8 @@ fn an_ambiguous_code_is_named_and_outlasted_in_every_request(sweep: &Sweep) {
                 health(&service).await,
                 kafka_types::ErrorCode(code.code()).to_string(),
             );
-            // A Metadata response can still have its topics, and outputs can be written without a producer id.
+            // A Metadata response can still have its topics, and outputs can be written without a
+            // producer id.
             let has_fallback = matches!(api, ApiKey::Metadata | ApiKey::InitProducerId)
                 && committed(&broker, 0) == 6;
             assert!(
@@ -195,7 +197,8 @@ fn a_refusal_is_final_at_the_start_and_later_only_if_it_lasts(sweep: &Sweep) {
     }
 }
 
-/// A cluster with `records` records, whose commit says that all offsets below 30 but 10 are finished.
+/// A cluster with `records` records, whose commit says that all offsets below 30 but 10 are
+/// finished.
 async fn with_copied_commit(records: i64) -> TestBroker {
     let source = keyed(1, 30, 30);
     let _service = Service::start(processor(&source), |record| hang_if(record.offset() == 10));

@@ -1,4 +1,5 @@
-//! A sink's trouble with some records delays no others, and neither does a slow output or dead letter.
+//! A sink's trouble with some records delays no others, and neither does a slow output or dead
+//! letter.
 
 use std::collections::BTreeSet;
 

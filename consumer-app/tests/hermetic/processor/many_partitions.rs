@@ -31,7 +31,8 @@ sweep!(
     waiting_partitions_continue_after_a_pause_and_a_rebalance
 );
 fn waiting_partitions_continue_after_a_pause_and_a_rebalance(sweep: &Sweep) {
-    // The records fit a partition's share, need the pool, or exceed the buffer once they are decompressed.
+    // The records fit a partition's share, need the pool, or exceed the buffer once they are
+    // decompressed.
     for (size, codec) in sweep.one_of([(1, Compression::None), (1000, Compression::Lz4)]) {
         run(async {
             let (broker, journal) = (broker(PARTITIONS), Journal::default());

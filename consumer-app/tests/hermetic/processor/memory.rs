@@ -95,7 +95,8 @@ fn p08_unexpectedly_large_records_overdraw_by_one_at_most_and_none_is_lost() {
     }
 }
 
-/// The records that do not fit take turns beyond the budget. Once memory is free, they arrive again as ordinary small records.
+/// The records that do not fit take turns beyond the budget. Once memory is free, they arrive again
+/// as ordinary small records.
 #[test]
 fn small_records_that_failed_beyond_the_budget_are_handled_after_an_outage() {
     run(async {

@@ -203,7 +203,8 @@ fn an_outage_of_all_keys_fails_readiness() {
     });
 }
 
-/// Appends distinct keys to six partitions for some minutes. Returns the longest wait of the records for which the handler succeeds.
+/// Appends distinct keys to six partitions for some minutes. Returns the longest wait of the
+/// records for which the handler succeeds.
 async fn longest_healthy_wait<F: Future<Output = Handled> + Send + 'static>(
     broker: &TestBroker,
     processor: Processor,

@@ -242,7 +242,8 @@ fn a_backlog_leaves_memory_for_its_outputs() {
         processor.run_transform(handler).await.unwrap();
         let round_trips = began.elapsed().as_millis() / 100;
         assert_eq!(letters(&broker), 1_200);
-        // The start and the close take about 20, and each of the others must carry a tenth of the records' memory.
+        // The start and the close take about 20, and each of the others must carry a tenth of the
+        // records' memory.
         assert!(round_trips <= 50, "{round_trips}");
     });
 }

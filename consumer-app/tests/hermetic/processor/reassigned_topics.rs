@@ -18,7 +18,8 @@ fn instance(broker: &TestBroker, id: &str, is_exactly_once: bool) -> Processor {
     }
 }
 
-/// A guest handles the 20 records of the new topic, except the one at offset 3. Returns those that the resident handles after it.
+/// A guest handles the 20 records of the new topic, except the one at offset 3. Returns those that
+/// the resident handles after it.
 async fn handled_on_return(builder: test_broker::Builder, is_exactly_once: bool) -> Vec<i64> {
     let broker = cluster(builder, 1, 10);
     let resident = start(instance(&broker, "b", is_exactly_once), succeed);
@@ -61,7 +62,8 @@ fn the_new_topic_is_read_from_its_start_if_transactions_commit_by_topic_name() {
     }
 }
 
-/// Returns the records of the new topic that a new member handles, although the deleted topic's commit lists most as finished.
+/// Returns the records of the new topic that a new member handles, although the deleted topic's
+/// commit lists most as finished.
 async fn handled_beside_orphaned_commit(
     protocol: &str,
     is_exactly_once: bool,

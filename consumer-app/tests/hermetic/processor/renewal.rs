@@ -156,7 +156,8 @@ fn an_idle_processor_renews_all_partitions_in_one_transaction_every_ten_seconds(
     });
 }
 
-/// TxnOffsetCommit v5 names the topic without its id, and a full buffer sends no Fetch that would reveal the change.
+/// TxnOffsetCommit v5 names the topic without its id, and a full buffer sends no Fetch that would
+/// reveal the change.
 #[test]
 fn a_renewal_commits_no_offset_of_a_deleted_topic_to_its_successor() {
     run(async {

@@ -143,7 +143,8 @@ fn it_waits_for_failing_records_and_brokers_and_needs_no_partition() {
     });
 }
 
-/// A second crash leaves a member that is owed half of the partitions when the first one's session expires.
+/// A second crash leaves a member that is owed half of the partitions when the first one's session
+/// expires.
 #[test]
 fn a_job_that_is_restarted_after_crashes_finishes_the_partitions_of_its_predecessors() {
     for (key, value) in PROTOCOLS {

@@ -1,4 +1,5 @@
-//! Retries neither starve new records nor exceed a limit, and their budget neither runs dry nor grows without end.
+//! Retries neither starve new records nor exceed a limit, and their budget neither runs dry nor
+//! grows without end.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,8 @@ use consumer_app::processor::with_state;
 use super::*;
 use crate::support::run;
 
-/// astubbs/parallel-consumer#487: records that fail for good filled the intake, and all successes stopped within a minute.
+/// astubbs/parallel-consumer#487: records that fail for good filled the intake, and all successes
+/// stopped within a minute.
 #[test]
 fn records_that_always_fail_do_not_stop_the_intake() {
     run(async {
@@ -26,7 +28,8 @@ fn records_that_always_fail_do_not_stop_the_intake() {
     });
 }
 
-/// confluentinc/parallel-consumer#582: one failing key of five stopped the others after 504 records.
+/// confluentinc/parallel-consumer#582: one failing key of five stopped the others after 504
+/// records.
 #[test]
 fn one_failing_key_of_five_does_not_stop_the_others() {
     run(async {
@@ -57,7 +60,8 @@ fn retries_obey_the_rate_limit() {
     });
 }
 
-/// aws/aws-sdk-java-v2#5345 and linkedin/venice#1498: the budget stayed empty after it had run out, and after a time without traffic.
+/// aws/aws-sdk-java-v2#5345 and linkedin/venice#1498: the budget stayed empty after it had run out,
+/// and after a time without traffic.
 #[test]
 fn the_budget_recovers_after_each_outage_and_each_rest() {
     run(async {
@@ -76,7 +80,8 @@ fn the_budget_recovers_after_each_outage_and_each_rest() {
     });
 }
 
-/// grpc/proposal#27: the successes of a long healthy time would pay for the retries of the next outage.
+/// grpc/proposal#27: the successes of a long healthy time would pay for the retries of the next
+/// outage.
 #[test]
 fn earlier_successes_do_not_pay_for_an_outage() {
     run(async {

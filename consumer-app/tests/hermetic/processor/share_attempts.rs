@@ -1,4 +1,5 @@
-//! In a share group, a stop or a quota must not use up the delivery attempts of records that no handler has seen.
+//! In a share group, a stop or a quota must not use up the delivery attempts of records that no
+//! handler has seen.
 
 use consumer_app::health::ProblemKind;
 use consumer_app::processor::Permanent;

@@ -1,4 +1,5 @@
-//! In a share group, one partition's failing or slow records leave room for the others, and failing records do not pile up.
+//! In a share group, one partition's failing or slow records leave room for the others, and failing
+//! records do not pile up.
 
 use consumer_app::health::PartitionStatus;
 use consumer_app::processor::{Outage, Permanent};
@@ -10,7 +11,8 @@ use super::*;
 use crate::share::{attempts, in_state};
 use crate::support::run;
 
-/// Lets partition 0 meet its trouble first, and then requires that partition 1 finishes 100 records within `limit`.
+/// Lets partition 0 meet its trouble first, and then requires that partition 1 finishes 100 records
+/// within `limit`.
 async fn assert_bystander_finishes(broker: &TestBroker, service: &Service, limit: Duration) {
     sleep(SECOND * 5).await;
     append(broker, 1, 0..100, 1);

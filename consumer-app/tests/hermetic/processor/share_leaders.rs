@@ -1,4 +1,5 @@
-//! In a share group with several leaders, each leader waits for records by itself, and whatever it acquires can start.
+//! In a share group with several leaders, each leader waits for records by itself, and whatever it
+//! acquires can start.
 
 use std::ops::Range;
 
@@ -22,8 +23,9 @@ fn three_leaders() -> TestBroker {
     broker
 }
 
-/// Starts a processor whose calls take `call_time`, and returns it with the journal of their starts. It has already handled a record
-/// of partition 2, because a processor acquires its first record singly.
+/// Starts a processor whose calls take `call_time`, and returns it with the journal of their
+/// starts. It has already handled a record of partition 2, because a processor acquires its first
+/// record singly.
 async fn warm(
     broker: &TestBroker,
     processor: Processor,
@@ -137,7 +139,8 @@ fn a_short_drain_runs_the_records_of_idle_leaders() {
             let broker = three_leaders();
             let processor = worker(&broker).drain_timeout(MILLISECOND * 50);
             let (service, started) = warm(&broker, processor, MILLISECOND).await;
-            // The record of the first leader ends the last poll, while the second leader still waits.
+            // The record of the first leader ends the last poll, while the second leader still
+            // waits.
             let stop = spawn_local(service.stop());
             sleep(MILLISECOND).await;
             append(&broker, 0, [0], 1);

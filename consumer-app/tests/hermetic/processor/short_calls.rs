@@ -1,4 +1,5 @@
-//! Handlers that return at once. On the paused clock their calls take no time, so turns are long and deliveries are reused.
+//! Handlers that return at once. On the paused clock their calls take no time, so turns are long
+//! and deliveries are reused.
 
 use super::*;
 use crate::support::run;

@@ -415,7 +415,8 @@ fn a_fast_store_that_hangs_above_a_size_rarely_gets_that_size() {
             }
         }));
         until(|| (0..4).all(|partition| committed(&broker, partition) == 2000)).await;
-        // Three halvings reach a size that works, and one more attempt shows that the size was the cause.
+        // Three halvings reach a size that works, and one more attempt shows that the size was the
+        // cause.
         assert_eq!(timeouts.get(), 4);
     });
 }

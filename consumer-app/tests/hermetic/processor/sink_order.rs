@@ -1,4 +1,5 @@
-//! After a write that has failed in part, the last write of a key is still that of its highest offset.
+//! After a write that has failed in part, the last write of a key is still that of its highest
+//! offset.
 
 use consumer_app::processor::{BadRecords, Order, Outage, Permanent, RetryAfter};
 use test_broker::{ApiKey, Fault};
@@ -148,8 +149,8 @@ fn later_records_of_a_key_stay_unfinished_until_the_dead_letter_is_written() {
     }
 }
 
-/// Runs batches over six records of two alternating keys, and names offset 2 in its first two calls. Returns each call's offsets
-/// and its time since the first call.
+/// Runs batches over six records of two alternating keys, and names offset 2 in its first two
+/// calls. Returns each call's offsets and its time since the first call.
 async fn batches_with_a_bad_record(
     others: fn() -> BadRecords,
     error: Rejection,

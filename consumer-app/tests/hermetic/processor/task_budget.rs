@@ -1,4 +1,5 @@
-//! Tokio makes a task yield after 128 operations, even if each of them is ready. That can happen anywhere in a handler.
+//! Tokio makes a task yield after 128 operations, even if each of them is ready. That can happen
+//! anywhere in a handler.
 
 use std::time::Duration;
 

@@ -65,8 +65,8 @@ impl Trouble {
     }
 }
 
-/// Runs a test at least once, exactly once in both versions of the protocol, and exactly once in order. The broker creates no
-/// topics, and has `tenant` besides those of a [`cluster`].
+/// Runs a test at least once, exactly once in both versions of the protocol, and exactly once in
+/// order. The broker creates no topics, and has `tenant` besides those of a [`cluster`].
 fn in_each_mode(sweep: &Sweep, test: impl AsyncFn(TestBroker, Mode)) {
     for (index, version) in sweep.one_of([(1, 2), (0, 2), (1, 1), (2, 2)]) {
         println!("mode {index}, version {version}");
@@ -86,7 +86,8 @@ fn with_each_trouble(sweep: &Sweep, test: impl AsyncFn(TestBroker, Mode, Trouble
     }
 }
 
-/// The records that `is_tenants` selects by partition and offset have one output for `tenant`, and the others their usual ones.
+/// The records that `is_tenants` selects by partition and offset have one output for `tenant`, and
+/// the others their usual ones.
 fn start_routing(processor: Processor, is_tenants: fn(i32, i64) -> bool) -> Service {
     start_with(processor, move |record| {
         std::future::ready(Ok(match is_tenants(record.partition(), record.offset()) {

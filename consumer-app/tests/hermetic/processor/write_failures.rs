@@ -1,4 +1,5 @@
-//! Failed writes beyond the cells of the fault matrix: old brokers, rebalances, and what an operator sees of a lasting failure.
+//! Failed writes beyond the cells of the fault matrix: old brokers, rebalances, and what an
+//! operator sees of a lasting failure.
 
 use consumer_app::health::{HealthStatus, ProblemKind};
 use test_broker::{ApiKey, Fault, ResponseError};
@@ -37,7 +38,8 @@ fn corrupt_message_fails_the_record_only_if_the_broker_has_no_other_code_for_it(
     }
 }
 
-/// A cluster with fewer brokers than `transaction.state.log.replication.factor` never has a transaction coordinator.
+/// A cluster with fewer brokers than `transaction.state.log.replication.factor` never has a
+/// transaction coordinator.
 #[test]
 fn a_missing_transaction_coordinator_shows_in_the_health() {
     for (api, status) in [
@@ -154,7 +156,8 @@ fn a_missing_output_topic_is_named_before_it_stops_the_processor() {
     assert!(log.lines().any(is_warning), "{log}");
 }
 
-/// A member keeps its epoch from one revocation to the next (KIP-848), so the broker accepts its offsets of released partitions.
+/// A member keeps its epoch from one revocation to the next (KIP-848), so the broker accepts its
+/// offsets of released partitions.
 #[test]
 fn t11_a_transaction_that_outlasts_a_revocation_does_not_commit() {
     for version in [1, 2] {
@@ -162,7 +165,8 @@ fn t11_a_transaction_that_outlasts_a_revocation_does_not_commit() {
             let builder = TestBroker::builder().transaction_version(version);
             let broker = cluster(builder.group_consumer_heartbeat_interval(SECOND / 2), 4, 10);
             let join = || {
-                // Each revocation waits for 11 s: the drain's timeout, and a quarter of the poll interval.
+                // Each revocation waits for 11 s: the drain's timeout, and a quarter of the poll
+                // interval.
                 let builder = member(&broker)
                     .set("group.protocol", "consumer")
                     .set("max.poll.interval.ms", "40000")

@@ -1,4 +1,5 @@
-//! Connections that close, fall silent or are slow. A closed connection does not prove a size limit.
+//! Connections that close, fall silent or are slow. A closed connection does not prove a size
+//! limit.
 
 use super::tally::Tally;
 use super::*;
@@ -70,7 +71,8 @@ fn two_crashes_do_not_fail_a_producers_first_large_record() {
     });
 }
 
-/// Sends this many records of 1,000 bytes to each partition of a broker with [`REQUEST_LIMIT`]. All must be written once.
+/// Sends this many records of 1,000 bytes to each partition of a broker with [`REQUEST_LIMIT`]. All
+/// must be written once.
 async fn burst_through_the_limit(counts: &[i32], keys: &[(&str, &str)]) {
     let broker = TestBroker::builder()
         .topic("t", counts.len() as i32)
@@ -91,7 +93,8 @@ async fn burst_through_the_limit(counts: &[i32], keys: &[(&str, &str)]) {
 #[test]
 fn a_batch_below_the_brokers_request_limit_does_not_fail_as_too_large() {
     run(async {
-        // The short backoff keeps the partitions' retries together. Its jitter differs between the bursts.
+        // The short backoff keeps the partitions' retries together. Its jitter differs between the
+        // bursts.
         for _ in 0..8 {
             burst_through_the_limit(&[900, 500, 900, 900], &[("retry.backoff.ms", "1")]).await;
         }
@@ -153,7 +156,8 @@ fn a_low_request_limit_costs_one_connection_per_halving_and_not_per_part() {
         let producer = start(&broker, &[]);
         assert_eq!(Tally::of(&producer, outputs).await, Tally::new(900, 0));
         assert_eq!(numbers(&broker), Vec::from_iter(0..900));
-        // The broker closes five at the whole batch, one at a half and one at a quarter. Eight parts would need four more.
+        // The broker closes five at the whole batch, one at a half and one at a quarter. Eight
+        // parts would need four more.
         let connections = broker.requests_of(ApiKey::ApiVersions).len();
         assert!(connections <= 9, "{connections}");
     });

@@ -66,7 +66,8 @@ fn the_first_write_after_a_late_acl_is_idempotent() {
 
 #[test]
 fn no_record_is_written_twice_once_a_refusal_has_ended() {
-    // Directly after the refusal, the first attempt has no sequence number, so it cannot be repeated.
+    // Directly after the refusal, the first attempt has no sequence number, so it cannot be
+    // repeated.
     for (wait, expected) in [
         (Duration::ZERO, Err(Outcome::Unknown)),
         (10 * SECOND, Ok(())),
@@ -154,7 +155,8 @@ fn a_written_batch_whose_retry_is_out_of_order_is_unknown_and_not_repeated() {
     }
 }
 
-/// KAFKA-15591 for a partition's first batch, and librdkafka #4438 for one that has others behind it.
+/// KAFKA-15591 for a partition's first batch, and librdkafka #4438 for one that has others behind
+/// it.
 #[test]
 fn no_batch_overtakes_an_unwritten_one() {
     for (code, after) in [

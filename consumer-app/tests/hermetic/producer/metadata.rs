@@ -4,7 +4,8 @@ use super::*;
 
 const PARTITIONS: i32 = 90;
 
-/// Makes the partitions unwritable, gives each a record at a different time, and clears the broker's requests once they back off fully.
+/// Makes the partitions unwritable, gives each a record at a different time, and clears the
+/// broker's requests once they back off fully.
 async fn with_waiting_records(fail: impl AsyncFnOnce(&TestBroker)) -> (TestBroker, Producer) {
     let builder = TestBroker::builder().nodes(3).replication_factor(1);
     let builder = builder.auto_create_topics(false).topic("t", PARTITIONS);

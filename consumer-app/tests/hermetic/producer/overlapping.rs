@@ -8,7 +8,8 @@ use super::unknown_outcomes::{cluster, redelivered, with_inputs};
 use super::*;
 use crate::support::poll;
 
-/// The first transaction has three inputs. The second belongs to another producer, and has none yet.
+/// The first transaction has three inputs. The second belongs to another producer, and has none
+/// yet.
 async fn overlapping() -> (
     TestBroker,
     Consumer,
@@ -95,7 +96,8 @@ fn a_drop_counts_before_the_buffer_has_handled_its_seek() {
     });
 }
 
-/// A task that polls into a queue continues after the rewind, while its earlier polls still wait for their transactions.
+/// A task that polls into a queue continues after the rewind, while its earlier polls still wait
+/// for their transactions.
 #[test]
 fn a_poll_from_before_an_abort_neither_commits_nor_rewinds() {
     run(async {

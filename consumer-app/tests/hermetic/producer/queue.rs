@@ -117,7 +117,8 @@ fn flood(producer: &Producer, partitions: i32) {
     });
 }
 
-/// A producer whose memory a bulk load for `t` keeps full. The topics `uploads` and `events` are idle.
+/// A producer whose memory a bulk load for `t` keeps full. The topics `uploads` and `events` are
+/// idle.
 async fn flooded(broker: &TestBroker, partitions: i32, limit: (&str, &str)) -> Producer {
     let link = Link::default().round_trip(SECOND / 50);
     broker.set_link(link.bytes_per_second(500_000));
@@ -281,7 +282,8 @@ fn a_keyless_record_that_waits_for_its_topics_backlog_limits_no_other_topic() {
     });
 }
 
-/// A producer whose records for partitions 1 and 2 of `t` wait for frozen brokers, and leave about a quarter of its memory.
+/// A producer whose records for partitions 1 and 2 of `t` wait for frozen brokers, and leave about
+/// a quarter of its memory.
 async fn with_stalled_partitions(broker: &TestBroker) -> Producer {
     broker.set_link(Link::default().round_trip(SECOND / 500));
     broker.create_topic("healthy", 1).unwrap();

@@ -24,8 +24,8 @@ fn keyless() -> Output {
     Output::to("t").partition(0).value(vec![0; VALUE_BYTES])
 }
 
-/// Sends `count` records, of which those that `is_valid` accepts have their number as their key. Fails as soon as the
-/// traffic exceeds `factor` times their values.
+/// Sends `count` records, of which those that `is_valid` accepts have their number as their key.
+/// Fails as soon as the traffic exceeds `factor` times their values.
 async fn send_within(
     factor: usize,
     broker: &TestBroker,
@@ -262,7 +262,8 @@ fn splitting_ends_although_the_batch_size_far_exceeds_the_topics_limit() {
     });
 }
 
-/// The first attempts for `sizes` end in doubt, and are not written. Returns the numbers of the records that fail.
+/// The first attempts for `sizes` end in doubt, and are not written. Returns the numbers of the
+/// records that fail.
 async fn failures_after_doubt(
     doubt: Option<Fault>,
     keys: &[(&str, &str)],

@@ -96,7 +96,8 @@ fn senders_that_await_a_slow_broker_do_not_take_turns() {
     });
 }
 
-/// The records of one request share its result, so a request of `max.request.size` would take 16 s here.
+/// The records of one request share its result, so a request of `max.request.size` would take 16 s
+/// here.
 #[test]
 fn a_slow_link_gets_requests_that_arrive_within_a_short_deadline() {
     run(async {

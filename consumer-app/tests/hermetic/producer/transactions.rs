@@ -342,7 +342,8 @@ fn a_sequence_error_commits_no_part_of_its_transaction() {
     });
 }
 
-/// The batches have equal record counts, so the broker takes one with a reused sequence for a duplicate.
+/// The batches have equal record counts, so the broker takes one with a reused sequence for a
+/// duplicate.
 #[test]
 fn batches_that_are_acknowledged_behind_a_failed_one_keep_their_sequence_numbers() {
     for (version, error) in [

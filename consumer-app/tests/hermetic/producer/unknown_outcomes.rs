@@ -64,7 +64,8 @@ async fn lose_commits(broker: &TestBroker, fault: Fault, time: Duration) {
     broker.remove_fault(lost);
 }
 
-/// Imitates a coordinator that writes commit markers, and a successor that has aborted the transaction.
+/// Imitates a coordinator that writes commit markers, and a successor that has aborted the
+/// transaction.
 async fn tear(broker: &TestBroker, outage: Duration, code: ResponseError) {
     lose_commits(broker, Fault::close().after_applying(), outage).await;
     broker.inject(Fault::error(code).on(ApiKey::EndTxn).times(1));
@@ -143,7 +144,8 @@ fn a_successor_after_a_whole_commit_is_not_taken_for_a_partial_commit() {
     });
 }
 
-/// The inputs of partition 0 end at the offset that the group had before, so that offset proves nothing.
+/// The inputs of partition 0 end at the offset that the group had before, so that offset proves
+/// nothing.
 #[test]
 fn a_replay_is_delivered_again_exactly_if_it_was_aborted() {
     for (version, partitions) in [(1, 1), (2, 1), (2, 2)] {

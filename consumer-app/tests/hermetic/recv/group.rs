@@ -197,8 +197,8 @@ fn automatic_commits_warn_about_a_message_that_is_still_held() {
     }
 }
 
-/// confluentinc/confluent-kafka-python#618, fede1024/rust-rdkafka#276: one call that waited on an empty topic exceeded
-/// `max.poll.interval.ms`.
+/// confluentinc/confluent-kafka-python#618, fede1024/rust-rdkafka#276: one call that waited on an
+/// empty topic exceeded `max.poll.interval.ms`.
 #[test]
 fn one_long_wait_on_an_empty_topic_keeps_the_membership() {
     each(|protocol| async move {
@@ -217,7 +217,8 @@ fn one_long_wait_on_an_empty_topic_keeps_the_membership() {
     });
 }
 
-/// apache/kafka#206: the iterator let an automatic commit pass the record that was being processed, so a crash lost it.
+/// apache/kafka#206: the iterator let an automatic commit pass the record that was being processed,
+/// so a crash lost it.
 #[test]
 fn a_crash_during_a_message_leaves_it_uncommitted() {
     each(|protocol| async move {
@@ -232,7 +233,8 @@ fn a_crash_during_a_message_leaves_it_uncommitted() {
     });
 }
 
-/// dpkp/kafka-python#675: consumers that stopped after a fixed number of records left the partitions' lags uneven.
+/// dpkp/kafka-python#675: consumers that stopped after a fixed number of records left the
+/// partitions' lags uneven.
 #[test]
 fn a_consumer_that_stops_early_has_read_its_partitions_evenly() {
     each(|protocol| async move {

@@ -110,7 +110,8 @@ fn a_topic_that_is_recreated_before_its_first_assignment_is_read_from_the_start(
     });
 }
 
-/// confluent_kafka_helpers' pull request 48: a crash on the first record of a partition skipped that record.
+/// confluent_kafka_helpers' pull request 48: a crash on the first record of a partition skipped
+/// that record.
 #[test]
 fn a_restart_repeats_a_partitions_first_record_if_only_another_partition_was_committed() {
     each(async |protocol| {
@@ -144,7 +145,8 @@ fn the_start_of_every_partition_is_committed_before_the_join() {
 #[test]
 fn records_that_are_written_while_the_coordinator_loads_are_delivered() {
     each(async |protocol| {
-        // The second outage outlasts `default.api.timeout.ms`. In the third, partition 1 looks like an added one.
+        // The second outage outlasts `default.api.timeout.ms`. In the third, partition 1 looks like
+        // an added one.
         for (seconds, committed, first) in [(5, None, 7), (70, None, 7), (5, Some(5), 0)] {
             let broker = broker_with(&[5, 7]);
             if let Some(offset) = committed {

@@ -1,4 +1,5 @@
-//! The id of a topic changes (KIP-516): it is recreated, or the address now leads to another cluster.
+//! The id of a topic changes (KIP-516): it is recreated, or the address now leads to another
+//! cluster.
 
 use std::sync::Arc;
 use std::time::Duration;

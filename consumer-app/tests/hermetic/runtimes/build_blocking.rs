@@ -62,7 +62,8 @@ fn it_works_on_a_thread_without_a_runtime() {
     block_on(create_read_and_write());
 }
 
-/// fede1024/rust-rdkafka#302: a consumer panicked, because it found no timer in the caller's runtime.
+/// fede1024/rust-rdkafka#302: a consumer panicked, because it found no timer in the caller's
+/// runtime.
 #[test]
 fn it_works_in_a_runtime_without_timers_and_sockets() {
     let runtime = Builder::new_current_thread().build().unwrap();
@@ -80,7 +81,8 @@ fn it_works_in_a_task_that_has_used_up_its_budget() {
     });
 }
 
-/// nats-io/nats.rs#1025: a client in a static stopped with the runtime of the first test that used it.
+/// nats-io/nats.rs#1025: a client in a static stopped with the runtime of the first test that used
+/// it.
 #[test]
 fn clients_outlive_the_runtime_that_created_them() {
     let (broker, shared) = (tcp(), OnceLock::new());
@@ -95,7 +97,8 @@ fn clients_outlive_the_runtime_that_created_them() {
     assert_eq!(ends[&tp(0)], 13);
 }
 
-/// getsentry/relay#2420: an invalid setting dropped a runtime inside another, whose panic hid the error.
+/// getsentry/relay#2420: an invalid setting dropped a runtime inside another, whose panic hid the
+/// error.
 #[test]
 fn a_failed_start_and_a_drop_do_not_panic_in_a_runtime() {
     let broker = tcp();

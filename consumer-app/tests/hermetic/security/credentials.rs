@@ -1,4 +1,5 @@
-//! Credentials from librdkafka's keys and from the typed methods, and the selection of token providers.
+//! Credentials from librdkafka's keys and from the typed methods, and the selection of token
+//! providers.
 
 use consumer_app::ConsumerConfig;
 
@@ -129,7 +130,8 @@ fn a_cloud_provider_names_its_missing_feature_or_checks_its_options() {
     }
 }
 
-/// MSK rejects a re-authentication when the role session name has changed, but accepts a new connection.
+/// MSK rejects a re-authentication when the role session name has changed, but accepts a new
+/// connection.
 #[test]
 fn a_rejected_reauthentication_is_followed_by_a_new_connection() {
     struct Replaced(Tokens);

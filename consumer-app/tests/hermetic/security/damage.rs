@@ -69,7 +69,8 @@ impl AsyncRead for Damaged {
         match self.damage {
             Some(Damage::Cut) => buf.set_filled(before + length.min(self.left)),
             Some(Damage::Flip(bits)) if length > self.left => {
-                // Only the handshake is damaged, because without TLS a corrupt Metadata response can be undetectable.
+                // Only the handshake is damaged, because without TLS a corrupt Metadata response
+                // can be undetectable.
                 if self.broker.requests_of(ApiKey::Metadata).is_empty() {
                     buf.filled_mut()[before + self.left] ^= bits;
                 }
@@ -82,8 +83,8 @@ impl AsyncRead for Damaged {
     }
 }
 
-/// Asserts that all records are read despite the damage to the first connection. With `allows_errors`, polls may return
-/// errors first.
+/// Asserts that all records are read despite the damage to the first connection. With
+/// `allows_errors`, polls may return errors first.
 fn assert_reads_despite_damage(
     protocol: &str,
     mechanism: &str,

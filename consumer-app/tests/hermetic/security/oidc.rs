@@ -318,7 +318,8 @@ async fn https_verifies_the_endpoint_with_each_dialects_trust_store() {
 
 #[tokio::test]
 async fn only_a_tls_error_that_would_recur_makes_a_token_request_fail_for_good() {
-    // These are the fatal alerts `internal_error`, `record_overflow` and `handshake_failure`, and a server without TLS.
+    // These are the fatal alerts `internal_error`, `record_overflow` and `handshake_failure`, and a
+    // server without TLS.
     let cases: [(&[u8], bool); 4] = [
         (&[21, 3, 3, 0, 2, 2, 80], true),
         (&[21, 3, 3, 0, 2, 2, 22], true),

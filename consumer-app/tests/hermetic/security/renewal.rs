@@ -1,4 +1,5 @@
-//! Re-authentication, for brokers that limit the lifetime of a SASL session (`connections.max.reauth.ms`, KIP-368).
+//! Re-authentication, for brokers that limit the lifetime of a SASL session
+//! (`connections.max.reauth.ms`, KIP-368).
 
 use actor_kit::{Sweep, sweep};
 
@@ -55,8 +56,9 @@ fn reauthentication_keeps_the_connections_and_loses_nothing(sweep: &Sweep) {
             }
             // No connection was closed, so no request was lost.
             assert_eq!(Some(closed(&broker)), closed_before, "{mechanism}");
-            // Over 870 s, each busy connection re-authenticates every 51 to 57 s. The coordinator connection and one
-            // fetch connection per node are always busy, and the others only at times.
+            // Over 870 s, each busy connection re-authenticates every 51 to 57 s. The coordinator
+            // connection and one fetch connection per node are always busy, and the others only at
+            // times.
             let handshakes = handshakes(&broker);
             assert!(
                 (3 * 14..=6 * 18).contains(&handshakes),
@@ -70,8 +72,8 @@ fn reauthentication_keeps_the_connections_and_loses_nothing(sweep: &Sweep) {
     }
 }
 
-/// A broker closes a connection with an expired session only when a request arrives, so the client can re-authenticate
-/// first.
+/// A broker closes a connection with an expired session only when a request arrives, so the client
+/// can re-authenticate first.
 #[test]
 fn a_connection_whose_sasl_session_expired_while_idle_is_reused() {
     run(async {

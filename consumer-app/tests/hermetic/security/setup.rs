@@ -1,4 +1,5 @@
-//! Connection setup through the TLS and SASL wrappers: slow peers, bad addresses and Kafka-compatible services.
+//! Connection setup through the TLS and SASL wrappers: slow peers, bad addresses and
+//! Kafka-compatible services.
 
 use std::io;
 use std::net::SocketAddr;
@@ -16,7 +17,8 @@ use super::*;
 use crate::support::broker;
 use crate::support::pipes::Pipe;
 
-/// Subscribes, reads the three records of partition 0 and commits. This uses metadata, fetch and coordinator connections.
+/// Subscribes, reads the three records of partition 0 and commits. This uses metadata, fetch and
+/// coordinator connections.
 async fn read_in_a_group(builder: ConsumerBuilder) {
     let mut consumer = builder.group_id("g").spawn_local().unwrap();
     consumer.subscribe(["t"]).await.unwrap();

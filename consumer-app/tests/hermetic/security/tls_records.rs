@@ -24,7 +24,8 @@ const USER_CANCELED: u8 = 90;
 enum Accident {
     /// A bit flips in the content type of this record from the broker.
     ContentType(usize),
-    /// A bit flips in the length of this record from the client, so that the broker ends the connection.
+    /// A bit flips in the length of this record from the client, so that the broker ends the
+    /// connection.
     Length(usize),
     /// The broker requests another key share, and then sends these alerts as warnings.
     AlertsAfterHelloRetry(&'static [u8]),

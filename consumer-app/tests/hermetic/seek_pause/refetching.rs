@@ -88,7 +88,8 @@ fn a_forward_seek_in_buffered_records_still_omits_aborted_ones() {
 
 sweep!(random_pauses_fetch_little_more_than_is_delivered);
 fn random_pauses_fetch_little_more_than_is_delivered(sweep: &Sweep) {
-    // Bytes per batch and batches per poll, and whether the consumer has time to prefetch between polls.
+    // Bytes per batch and batches per poll, and whether the consumer has time to prefetch between
+    // polls.
     for (size, per_poll, is_slow) in sweep.one_of([
         (16_000, "3", true),
         (16_000, "30", false),

@@ -170,7 +170,8 @@ fn acknowledgements_in_flight_do_not_starve_short_polls() {
 #[test]
 fn a_backlog_keeps_no_partition_waiting_when_the_rotation_falls_in_step() {
     run(async {
-        // Each commit advances the session's epoch, so every ShareFetch would begin with the same one or two partitions.
+        // Each commit advances the session's epoch, so every ShareFetch would begin with the same
+        // one or two partitions.
         for count in [2, 4] {
             let broker = broker(count);
             produce_each(&broker, 0..count, 200);

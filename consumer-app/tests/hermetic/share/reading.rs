@@ -11,7 +11,8 @@ use test_broker::{BatchBuilder, Fault};
 use super::*;
 use crate::support::{broker, produce_many, run};
 
-/// Appends transactions, compacted and empty batches and holes. Returns the committed offsets, which are also the values.
+/// Appends transactions, compacted and empty batches and holes. Returns the committed offsets,
+/// which are also the values.
 fn irregular_log(broker: &TestBroker, random: &mut fastrand::Rng) -> Vec<i64> {
     let (mut base, mut committed) = (0, Vec::new());
     for producer in 0..30 {
@@ -174,7 +175,8 @@ fn offsets_without_a_record_before_a_partial_batch_are_gaps() {
     run(async {
         let broker = broker(1);
         let large = || BatchBuilder::new().record_at(0, vec![0_u8; 3000]);
-        // A marker, a batch whose last records were compacted, and an empty one. Each is read with the start of a large batch.
+        // A marker, a batch whose last records were compacted, and an empty one. Each is read with
+        // the start of a large batch.
         for batch in [
             large().producer(1, 0, 0).transactional(),
             BatchBuilder::end_transaction(1, 0, true).base_offset(1),

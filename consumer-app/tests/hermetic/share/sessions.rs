@@ -188,7 +188,8 @@ fn random_faults_lose_nothing_and_redeliver_nothing_that_was_confirmed() {
                 let fault = match if step < 50 { random.u8(0..16) } else { u8::MAX } {
                     0 => Some(Fault::close().after_applying()),
                     1 => Some(Fault::silence()),
-                    // No client can detect a leader change during a delayed response, so each seed uses only one of these faults.
+                    // No client can detect a leader change during a delayed response, so each seed
+                    // uses only one of these faults.
                     2 if seed % 2 == 0 => Some(Fault::delay(SECOND).after_applying()),
                     3 => Some(Fault::error(ResponseError::UnknownServerError).after_applying()),
                     4 if seed % 2 == 1 => broker

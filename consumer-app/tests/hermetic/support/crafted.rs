@@ -1,4 +1,5 @@
-//! Builds responses that a correct broker never sends, for [`Fault::answer_body`](test_broker::Fault::answer_body).
+//! Builds responses that a correct broker never sends, for
+//! [`Fault::answer_body`](test_broker::Fault::answer_body).
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::fetch_response::{
@@ -8,7 +9,8 @@ use kafka_protocol::messages::{FetchResponse, ProducerId, TopicName};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use test_broker::BatchBuilder;
 
-/// The newest Fetch version that identifies topics by name. Brokers that send crafted responses are limited to it.
+/// The newest Fetch version that identifies topics by name. Brokers that send crafted responses are
+/// limited to it.
 pub(crate) const FETCH_BY_NAME: i16 = 12;
 
 /// Encodes the body of a response.

@@ -1,4 +1,5 @@
-//! Tracks the records delivered to the application, and checks that each partition's offsets rise without a gap.
+//! Tracks the records delivered to the application, and checks that each partition's offsets rise
+//! without a gap.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ pub(crate) struct Delivered {
 }
 
 impl Delivered {
-    /// Counts the records, and asserts that each has its partition's next offset. Partitions start at offset 0.
+    /// Counts the records, and asserts that each has its partition's next offset. Partitions start
+    /// at offset 0.
     pub(crate) fn take(&mut self, records: &Records) {
         for record in records {
             let partition = record.topic_partition();

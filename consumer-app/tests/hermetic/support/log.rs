@@ -28,7 +28,8 @@ impl io::Write for Lines {
 
 /// Sets the subscriber of this thread.
 pub(crate) fn subscribe(subscriber: impl Subscriber + Send + Sync) -> DefaultGuard {
-    // With only one dispatcher, tracing caches the interest of whichever thread reaches a call site first, and other tests have none.
+    // With only one dispatcher, tracing caches the interest of whichever thread reaches a call site
+    // first, and other tests have none.
     static SECOND: OnceLock<Dispatch> = OnceLock::new();
     SECOND.get_or_init(|| Dispatch::new(NoSubscriber::new()));
     tracing::subscriber::set_default(subscriber)

@@ -1,4 +1,5 @@
-//! In-memory connectors to the test broker that add latency, reset connections, or drop or count their traffic.
+//! In-memory connectors to the test broker that add latency, reset connections, or drop or count
+//! their traffic.
 
 use std::collections::VecDeque;
 use std::io;
@@ -149,7 +150,8 @@ impl AsyncWrite for MortalStream {
     }
 }
 
-/// Connections that can become black holes: they stay open, and discard all bytes in both directions.
+/// Connections that can become black holes: they stay open, and discard all bytes in both
+/// directions.
 pub(crate) struct CuttablePipe {
     pipe: Pipe,
     opened: AtomicU64,
@@ -198,8 +200,8 @@ pub(crate) enum Operation {
     Write,
 }
 
-/// Wraps a stream so that it is a black hole while `is_cut` returns true: reads stay pending, and writes succeed but are
-/// discarded. `is_cut` is called before each operation.
+/// Wraps a stream so that it is a black hole while `is_cut` returns true: reads stay pending, and
+/// writes succeed but are discarded. `is_cut` is called before each operation.
 pub(crate) fn cuttable(
     inner: Stream,
     is_cut: impl FnMut(Operation) -> bool + Send + 'static,
@@ -254,8 +256,8 @@ impl AsyncWrite for CuttableStream {
 pub(crate) struct Calls {
     pub(crate) writes: u64,
     pub(crate) reads: u64,
-    /// The reads that filled their buffer. After such a read, Tokio needs another one, which fails with EAGAIN, to learn
-    /// that the socket is empty.
+    /// The reads that filled their buffer. After such a read, Tokio needs another one, which fails
+    /// with EAGAIN, to learn that the socket is empty.
     pub(crate) full_reads: u64,
 }
 

@@ -16,8 +16,8 @@ pub(crate) const CODECS: [Compression; 5] = [
     Compression::Zstd,
 ];
 
-/// Returns a broker whose first Fetch response for partition 0 contains `bytes`. Its real log has one record, at offset
-/// `next`.
+/// Returns a broker whose first Fetch response for partition 0 contains `bytes`. Its real log has
+/// one record, at offset `next`.
 pub(crate) fn serving(bytes: &Bytes, next: i64) -> TestBroker {
     let broker = broker(2);
     let tail = BatchBuilder::new().base_offset(next).record("tail");

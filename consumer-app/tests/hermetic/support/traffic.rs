@@ -57,7 +57,8 @@ pub(crate) fn count(broker: &TestBroker, node: i32, api: ApiKey) -> usize {
     requests.iter().filter(|r| r.node == node).count()
 }
 
-/// A summary of one node's fetch sessions: their ids, the forgotten partitions and the request counts.
+/// A summary of one node's fetch sessions: their ids, the forgotten partitions and the request
+/// counts.
 #[derive(Debug, Default)]
 pub(crate) struct SessionHistory {
     pub(crate) ids: BTreeSet<i32>,
@@ -83,8 +84,9 @@ pub(crate) fn sessions(broker: &TestBroker) -> BTreeMap<i32, SessionHistory> {
     histories
 }
 
-/// Counts the partitions that an incremental Fetch listed although their offset, leader epoch and byte limit were
-/// unchanged. Such a partition was either forgotten and added again, or listed needlessly.
+/// Counts the partitions that an incremental Fetch listed although their offset, leader epoch and
+/// byte limit were unchanged. Such a partition was either forgotten and added again, or listed
+/// needlessly.
 pub(crate) fn redundant_session_entries(broker: &TestBroker) -> usize {
     let mut known: BTreeMap<(i32, TopicPartition), FetchPartitionSummary> = BTreeMap::new();
     let mut again = 0;

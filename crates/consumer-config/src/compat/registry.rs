@@ -152,10 +152,12 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("spring.json.*", SERDE),
 ];
 
-/// Registry clients read their own keys, and copies of the client's connection keys, under this prefix.
+/// Registry clients read their own keys, and copies of the client's connection keys, under this
+/// prefix.
 pub(crate) static NAMESPACE: ConfigKey = skipped("schema.registry.", REGISTRY).typed("password");
 
-/// The prefix key that covers `name` and the rest of the name, if the value is kept for the registry client.
+/// The prefix key that covers `name` and the rest of the name, if the value is kept for the
+/// registry client.
 pub(crate) fn family(name: &str) -> Option<(&'static str, &str)> {
     let prefixed = name.strip_prefix(NAMESPACE.name);
     if let Some(header) = prefixed.unwrap_or(name).strip_prefix("request.header.") {

@@ -1,4 +1,5 @@
-//! TLS keys that have no field of their own. Each accepts only the values that describe what this client does.
+//! TLS keys that have no field of their own. Each accepts only the values that describe what this
+//! client does.
 
 use super::{NONE, rejected};
 use crate::key::ConfigKey;

@@ -215,7 +215,8 @@ impl Kind for Span {
     }
 }
 
-/// A number for which -1 means no limit or the operating system's default. For a duration, any negative number does.
+/// A number for which -1 means no limit or the operating system's default. For a duration, any
+/// negative number does.
 pub(crate) struct OrMinusOne<K> {
     kind: K,
     minus_one: &'static str,

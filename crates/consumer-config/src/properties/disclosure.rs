@@ -1,4 +1,5 @@
-//! Decides whether an error may name an unknown key. A secret that was wrapped onto the next line is parsed as such a key.
+//! Decides whether an error may name an unknown key. A secret that was wrapped onto the next line
+//! is parsed as such a key.
 
 use std::collections::HashSet;
 use std::sync::LazyLock;
@@ -78,8 +79,8 @@ fn is_phrase(name: &str) -> bool {
     name.contains('.') && name.split('.').all(|word| WORDS.contains(word))
 }
 
-/// Whether the entry looks like `some.key=value`, `log4j.rootLogger=value` or `SOME_KEY=value`, and not like a stray word, Base64 or
-/// a JWT.
+/// Whether the entry looks like `some.key=value`, `log4j.rootLogger=value` or `SOME_KEY=value`, and
+/// not like a stray word, Base64 or a JWT.
 fn is_well_formed(entry: &Entry<'_>) -> bool {
     const LONGEST_PART: usize = 24;
     let name = entry.key.as_str();

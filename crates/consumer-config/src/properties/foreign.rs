@@ -1,4 +1,5 @@
-//! Recognizes lines that are written in another syntax, so that an error can name the cause without quoting the line.
+//! Recognizes lines that are written in another syntax, so that an error can name the cause without
+//! quoting the line.
 
 use super::syntax::Entry;
 use crate::key;

@@ -4,7 +4,8 @@
 
 use crate::ConfigError;
 
-/// The characters that Java treats as white space here. Others, like the no-break space, are ordinary text.
+/// The characters that Java treats as white space here. Others, like the no-break space, are
+/// ordinary text.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
 pub(super) struct Entry<'a> {
@@ -18,7 +19,8 @@ pub(super) struct Entry<'a> {
     pub(super) lost_backslash: bool,
 }
 
-/// The entries of a text, in order. Where `is_literal` holds for the key and value on a line, a backslash neither escapes nor continues.
+/// The entries of a text, in order. Where `is_literal` holds for the key and value on a line, a
+/// backslash neither escapes nor continues.
 pub(super) fn parse(
     text: &str,
     is_literal: impl Fn(&str, &str) -> bool,
@@ -83,7 +85,8 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns the line without its continuation backslash; `None` if it does not continue on the next line.
+/// Returns the line without its continuation backslash; `None` if it does not continue on the next
+/// line.
 fn continued(line: &str) -> Option<&str> {
     let backslashes = line.len() - line.trim_end_matches('\\').len();
     // Each pair of backslashes is an escaped backslash.
@@ -111,7 +114,8 @@ fn split(line: &str) -> (&str, &str) {
     (key, value)
 }
 
-/// Resolves the escapes. A `\u` escape is a UTF-16 unit, so a character outside the basic plane takes two.
+/// Resolves the escapes. A `\u` escape is a UTF-16 unit, so a character outside the basic plane
+/// takes two.
 fn unescape(text: &str) -> Result<String, &'static str> {
     if !text.contains('\\') {
         return Ok(text.to_owned());

@@ -1,4 +1,5 @@
-//! Parses `sasl.jaas.config` as the Java client does: a login module, a flag, options and a semicolon.
+//! Parses `sasl.jaas.config` as the Java client does: a login module, a flag, options and a
+//! semicolon.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -139,7 +140,8 @@ impl Tokens<'_> {
         Err("a quotation mark is not closed on its line".to_owned())
     }
 
-    /// Reads the rest of an escape sequence, as in C. A character without a special meaning stands for itself.
+    /// Reads the rest of an escape sequence, as in C. A character without a special meaning stands
+    /// for itself.
     fn escaped(&mut self) -> Option<char> {
         let first = self.0.next()?;
         let Some(mut code) = first.to_digit(8) else {

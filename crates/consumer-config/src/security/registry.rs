@@ -78,7 +78,8 @@ fn filled(text: Option<&str>) -> Option<&str> {
     text.filter(|text| !text.is_empty())
 }
 
-/// This includes `TopicRecordNameStrategy`. Such a subject is unknown until the schema has been read.
+/// This includes `TopicRecordNameStrategy`. Such a subject is unknown until the schema has been
+/// read.
 fn names_records(strategy: Option<&str>) -> bool {
     strategy.is_some_and(|class| class.ends_with("RecordNameStrategy"))
 }

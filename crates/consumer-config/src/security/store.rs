@@ -1,6 +1,7 @@
 //! Parses key stores, trust stores and CRLs. The format is detected from the content.
 //!
-//! The configured type is no guide, because Kafka's default, JKS, is wrong for most stores since Java 9.
+//! The configured type is no guide, because Kafka's default, JKS, is wrong for most stores since
+//! Java 9.
 
 #[cfg(feature = "tls")]
 mod all_formats;
@@ -96,8 +97,8 @@ pub(super) fn pem_text(store: &[u8]) -> Result<String, String> {
     Ok(restore_line_breaks(&text.replace('\u{feff}', "")))
 }
 
-/// Restores the line breaks of PEM text that was joined into one line, as in an environment variable. Java reads both
-/// forms.
+/// Restores the line breaks of PEM text that was joined into one line, as in an environment
+/// variable. Java reads both forms.
 fn restore_line_breaks(text: &str) -> String {
     let text = text
         .replace("----- ", "-----\n")
@@ -154,7 +155,8 @@ fn at_least_one<T>(found: Vec<T>, otherwise: &str) -> Result<Vec<T>, String> {
 
 /// The certificates of a PEM text; at least one.
 pub(super) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    // The parser rejects the headers of a traditionally encrypted key, even when it looks for certificates.
+    // The parser rejects the headers of a traditionally encrypted key, even when it looks for
+    // certificates.
     let lines: Vec<_> = text
         .lines()
         .filter(|line| !line.starts_with("Proc-Type:") && !line.starts_with("DEK-Info:"))
@@ -192,7 +194,8 @@ pub(super) fn private_key(
     }
 }
 
-/// Whether PEM text, a Base64 key or a JWT was pasted in place of its path, so that no error may quote it.
+/// Whether PEM text, a Base64 key or a JWT was pasted in place of its path, so that no error may
+/// quote it.
 pub(crate) fn is_content(path: &str) -> bool {
     let is_encoded = ["LS0tLS1CRUdJTi", "MII", "MIG", "eyJ"]
         .iter()

@@ -44,7 +44,8 @@ pub(super) fn around(
     Ok(connector)
 }
 
-/// The starting point for an HTTPS client's settings. Of the brokers' settings, only the crypto provider applies to it.
+/// The starting point for an HTTPS client's settings. Of the brokers' settings, only the crypto
+/// provider applies to it.
 #[cfg(any(feature = "oidc", feature = "schema-registry"))]
 pub(super) fn https_defaults(config: &ConsumerConfig) -> ConsumerConfig {
     ConsumerConfig {

@@ -1,4 +1,5 @@
-//! Configurations written for librdkafka or shared with other clients. librdkafka's readings are those of `kcat -F FILE -X dump`.
+//! Configurations written for librdkafka or shared with other clients. librdkafka's readings are
+//! those of `kcat -F FILE -X dump`.
 
 use super::{errors_of, given, parse, rejection, warnings, with};
 use crate::internal::ProducerSettings;

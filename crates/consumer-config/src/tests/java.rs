@@ -1,5 +1,5 @@
-//! Comparisons with the Java client 4.4.0 and the JDK. `java/ConfigOracle.java` recorded their results for the same
-//! input.
+//! Comparisons with the Java client 4.4.0 and the JDK. `java/ConfigOracle.java` recorded their
+//! results for the same input.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -180,7 +180,8 @@ fn values_are_accepted_or_rejected_as_in_java() {
 #[derive(serde::Deserialize)]
 struct JavaProperties {
     text: String,
-    /// Null if Java throws an exception, or returns half a surrogate pair, which a Rust string cannot hold.
+    /// Null if Java throws an exception, or returns half a surrogate pair, which a Rust string
+    /// cannot hold.
     pairs: Option<Vec<(String, String)>>,
 }
 

@@ -1,5 +1,5 @@
-//! One table row per key: its default, its valid values (with their normalized form where that differs) and invalid
-//! ones.
+//! One table row per key: its default, its valid values (with their normalized form where that
+//! differs) and invalid ones.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,8 +8,8 @@ use super::{given, sasl, tls, with};
 use crate::key::{Slot, find};
 use crate::*;
 
-/// The columns are key | default | accepted | rejected. `~` separates values, `->` precedes the normalized form, and
-/// `∅` is the empty value.
+/// The columns are key | default | accepted | rejected. `~` separates values, `->` precedes the
+/// normalized form, and `∅` is the empty value.
 const SUPPORTED: &str = "
 bootstrap.servers | | a:9092 ~ a:9092, b:9093 -> a:9092,b:9093 | a ~ ∅ ~ ,
 share.acknowledgement.mode | implicit | explicit ~ IMPLICIT -> implicit | auto ~ ∅

@@ -1,5 +1,5 @@
-//! Tests of the rules that involve several keys. Rules that the Java client shares follow the observed behaviour of
-//! 4.4.0.
+//! Tests of the rules that involve several keys. Rules that the Java client shares follow the
+//! observed behaviour of 4.4.0.
 
 use super::errors_of;
 use crate::{ConfigError, ConfigWarning, ConsumerConfig};
@@ -137,7 +137,8 @@ fn a_missing_cargo_feature_is_named_in_the_released_variant() {
     assert!(error.to_string().contains(expected), "{error}");
 }
 
-/// Java accepts these keys too. The warning helps a user who has copied a file from another environment.
+/// Java accepts these keys too. The warning helps a user who has copied a file from another
+/// environment.
 #[test]
 fn keys_unused_by_the_security_protocol_cause_a_warning() {
     let without_effect = |pairs: Pairs| {
@@ -225,7 +226,8 @@ fn a_backoff_or_timeout_above_its_maximum_causes_a_warning() {
 
 #[test]
 fn contradictory_fetch_limits_are_accepted() {
-    // A broker returns a batch that exceeds a limit anyway (KIP-74), and waits for no more bytes than the limit.
+    // A broker returns a batch that exceeds a limit anyway (KIP-74), and waits for no more bytes
+    // than the limit.
     let pairs = [
         ("fetch.max.bytes", "0"),
         ("max.partition.fetch.bytes", "0"),

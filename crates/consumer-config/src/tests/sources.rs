@@ -1,4 +1,5 @@
-//! Tests of `.properties` text and environment variables. The module `java` compares the syntax with Java's.
+//! Tests of `.properties` text and environment variables. The module `java` compares the syntax
+//! with Java's.
 
 use std::ffi::OsString;
 

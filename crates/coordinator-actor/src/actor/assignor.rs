@@ -1,4 +1,5 @@
-//! Runs a long assignment off the actors' thread, so that heartbeats and fetches continue meanwhile.
+//! Runs a long assignment off the actors' thread, so that heartbeats and fetches continue
+//! meanwhile.
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{AsyncContext, Context};
@@ -8,7 +9,8 @@ use crate::assign::{AssignError, Job};
 use crate::model::JobId;
 
 impl CoordinatorActor {
-    /// Tokio's paused clock does not advance by itself while a blocking task runs, so the job takes no time in a test.
+    /// Tokio's paused clock does not advance by itself while a blocking task runs, so the job takes
+    /// no time in a test.
     pub(super) fn compute(id: JobId, job: Job, ctx: &mut Context<Self>) {
         let assignor = job.assignor.name().to_owned();
         let span = tracing::Span::current();

@@ -1,4 +1,5 @@
-//! Passes the application's commits to the state machine, and returns their outcomes to the callers.
+//! Passes the application's commits to the state machine, and returns their outcomes to the
+//! callers.
 
 use std::time::{Duration, Instant};
 
@@ -20,9 +21,9 @@ use crate::renewal::RENEWAL_TIMEOUT;
 /// A commit call of the application that has not finished yet, with the channel for its result.
 pub(super) struct CommitCall {
     reply: Reply,
-    /// Whether the application passed explicit offsets, rather than committing all delivered records. An explicit
-    /// offset of a topic that was deleted and recreated fails the commit. Otherwise such an offset is skipped with a
-    /// warning.
+    /// Whether the application passed explicit offsets, rather than committing all delivered
+    /// records. An explicit offset of a topic that was deleted and recreated fails the commit.
+    /// Otherwise such an offset is skipped with a warning.
     is_chosen: bool,
     settlement: Settlement,
 }
@@ -101,7 +102,8 @@ impl CoordinatorActor {
         });
     }
 
-    /// Reads the offsets of an automatic commit: of these revoked partitions, or else of the assigned ones.
+    /// Reads the offsets of an automatic commit: of these revoked partitions, or else of the
+    /// assigned ones.
     pub(super) fn collect(
         &mut self,
         partitions: Option<&[TopicPartition]>,
@@ -122,8 +124,9 @@ impl CoordinatorActor {
             .collected(now, partitions, prepared.offsets, effects);
     }
 
-    /// Renews the offsets that the last `commit()` has omitted, because their retention would otherwise count from an earlier one. It
-    /// leaves half of the `timeout` for leaving. An automatic commit covers them itself.
+    /// Renews the offsets that the last `commit()` has omitted, because their retention would
+    /// otherwise count from an earlier one. It leaves half of the `timeout` for leaving. An
+    /// automatic commit covers them itself.
     pub(super) fn renew_before_leaving(&mut self, timeout: Duration, ctx: &mut Context<Self>) {
         if self.config.auto_commit.is_some() {
             return;
@@ -138,7 +141,8 @@ impl CoordinatorActor {
         }
     }
 
-    /// `close` returns `Ok` at its timeout, as in Java, so only the log shows that its commit was not made.
+    /// `close` returns `Ok` at its timeout, as in Java, so only the log shows that its commit was
+    /// not made.
     pub(super) fn warn_of_lost_commit(&self) {
         let partitions = self.holdings.processed_but_uncommitted();
         if (self.config.auto_commit.is_some() || !self.commits.is_empty()) && !partitions.is_empty()
@@ -167,9 +171,10 @@ impl CoordinatorActor {
         };
         settlement.apply(&outcome);
         if !is_chosen {
-            // When the application commits all delivered records, offsets of a topic that was deleted and recreated are
-            // skipped with a warning and do not fail the commit. Committing them just before the deletion would have
-            // made no difference, because Kafka deletes a topic's committed offsets with the topic.
+            // When the application commits all delivered records, offsets of a topic that was
+            // deleted and recreated are skipped with a warning and do not fail the commit.
+            // Committing them just before the deletion would have made no difference, because Kafka
+            // deletes a topic's committed offsets with the topic.
             let recreated = outcome.failed.extract_if(.., |_, error| {
                 matches!(error, GroupError::TopicRecreated { .. })
             });

@@ -1,5 +1,5 @@
-//! Handles [`Inspect`] messages, which request the coordinator actor's diagnostic report or the state of its group
-//! session.
+//! Handles [`Inspect`] messages, which request the coordinator actor's diagnostic report or the
+//! state of its group session.
 
 use actix::{Context, Handler, MessageResult};
 use actor_kit::Inspect;

@@ -1,15 +1,18 @@
-//! The algorithm of the sticky assignors. It optimizes for balance, then for rack locality, then for the fewest moved
-//! partitions.
+//! The algorithm of the sticky assignors. It optimizes for balance, then for rack locality, then
+//! for the fewest moved partitions.
 //!
-//! If all subscriptions are equal and racks do not matter, [`equal`] finds the best assignment greedily. Otherwise:
+//! If all subscriptions are equal and racks do not matter, [`equal`] finds the best assignment
+//! greedily. Otherwise:
 //!
-//! 1. [`pools`] groups the partitions that are interchangeable, so that the next steps only decide counts.
-//! 2. [`quotas`] finds how many partitions each member has in the best-balanced assignments, which are those with the
-//!    lowest sum of squared loads.
-//! 3. [`placement`] finds, among those assignments, the one with the fewest *far* partitions (without a replica in
-//!    their member's rack), and then the fewest moves.
+//! 1. [`pools`] groups the partitions that are interchangeable, so that the next steps only decide
+//!    counts.
+//! 2. [`quotas`] finds how many partitions each member has in the best-balanced assignments, which
+//!    are those with the lowest sum of squared loads.
+//! 3. [`placement`] finds, among those assignments, the one with the fewest *far* partitions
+//!    (without a replica in their member's rack), and then the fewest moves.
 //!
-//! The last two steps are flows through a [`network`], whose size is linear in the subscriptions and the partitions.
+//! The last two steps are flows through a [`network`], whose size is linear in the subscriptions
+//! and the partitions.
 
 mod equal;
 mod network;
@@ -29,13 +32,13 @@ use self::quotas::Quotas;
 use super::owners::{Owner, Owners};
 use super::subscribers::{SubscribedTopic, Subscribers};
 
-/// The steps after which a search for the best placement gives up. The limit is a count and not a time, so that every
-/// leader computes the same assignment. A group of 1,000 members with 10,000 partitions in three racks needs under 1 %
-/// of it.
+/// The steps after which a search for the best placement gives up. The limit is a count and not a
+/// time, so that every leader computes the same assignment. A group of 1,000 members with 10,000
+/// partitions in three racks needs under 1 % of it.
 const STEP_LIMIT: usize = 50_000_000;
 
-/// Computes the sticky assignment. Returns the partitions of each member, indexed by the member's rank, which is its
-/// position in the sorted member list of [`Subscribers`].
+/// Computes the sticky assignment. Returns the partitions of each member, indexed by the member's
+/// rank, which is its position in the sorted member list of [`Subscribers`].
 pub(super) fn balance(group: &Subscribers<'_>, owners: &Owners<'_>) -> Vec<Vec<TopicPartition>> {
     balance_within(group, owners, &mut Steps::new(STEP_LIMIT))
 }
@@ -56,8 +59,9 @@ fn balance_within(
     steps.renew();
     let mut placement = Placement::new(&pools, &quotas, Goal::LocalThenSticky);
     if !placement.optimize(steps) {
-        // The unfinished placement is discarded, because it may take partitions from a group that is balanced already.
-        // A cooperative group rebalances after each revocation, and so might never settle.
+        // The unfinished placement is discarded, because it may take partitions from a group that
+        // is balanced already. A cooperative group rebalances after each revocation, and so might
+        // never settle.
         steps.renew();
         placement = Placement::new(&pools, &quotas, Goal::Sticky);
         if !placement.optimize(steps) {

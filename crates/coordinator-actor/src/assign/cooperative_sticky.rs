@@ -11,8 +11,9 @@ use super::protocol::decode_generation;
 use super::subscribers::Subscribers;
 use super::{Assignor, Member, RebalanceProtocol, TopicsMetadata};
 
-/// `cooperative-sticky`: like [`Sticky`](super::Sticky), but a partition that moves is first left unassigned. Its owner revokes
-/// it, and a second rebalance assigns it. Members keep consuming their other partitions (KIP-429).
+/// `cooperative-sticky`: like [`Sticky`](super::Sticky), but a partition that moves is first left
+/// unassigned. Its owner revokes it, and a second rebalance assigns it. Members keep consuming
+/// their other partitions (KIP-429).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CooperativeSticky;
 
@@ -25,8 +26,8 @@ impl Assignor for CooperativeSticky {
         &[RebalanceProtocol::Cooperative, RebalanceProtocol::Eager]
     }
 
-    /// Encodes the generation of the member's last assignment. A group leader whose client predates version 2 of the
-    /// subscription format reads the generation from the user data.
+    /// Encodes the generation of the member's last assignment. A group leader whose client predates
+    /// version 2 of the subscription format reads the generation from the user data.
     fn user_data(
         &self,
         _owned: &[TopicPartition],
@@ -45,8 +46,8 @@ impl Assignor for CooperativeSticky {
             partitions.retain(|partition| match owners.of(partition) {
                 None => true,
                 Some(Owner::Member(owner)) => owner == rank,
-                // A partition that several members claim stays unassigned in this rebalance, because each of them may
-                // still be reading it.
+                // A partition that several members claim stays unassigned in this rebalance,
+                // because each of them may still be reading it.
                 Some(Owner::Contested) => false,
             });
         }

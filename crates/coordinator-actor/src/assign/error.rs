@@ -1,6 +1,7 @@
 use thiserror::Error;
 
-/// Assignors are incompatible or failed, or a subscription or assignment cannot be encoded or decoded.
+/// Assignors are incompatible or failed, or a subscription or assignment cannot be encoded or
+/// decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum AssignError {
@@ -21,7 +22,8 @@ pub enum AssignError {
     Nonsense {
         /// The assignor's name.
         assignor: String,
-        /// A description of what was wrong with the assignor's result, or that the assignor panicked.
+        /// A description of what was wrong with the assignor's result, or that the assignor
+        /// panicked.
         reason: String,
     },
     /// An encoded subscription or assignment ends before one of its fields is complete.
@@ -60,8 +62,8 @@ pub enum AssignError {
         /// The name of the field that is not valid UTF-8.
         field: &'static str,
     },
-    /// The version of a subscription or assignment is negative, or encoding was requested in a version newer than this
-    /// client knows. Newer versions can still be decoded.
+    /// The version of a subscription or assignment is negative, or encoding was requested in a
+    /// version newer than this client knows. Newer versions can still be decoded.
     #[error("unsupported {message} version {version}")]
     UnsupportedVersion {
         /// The kind of message that was being encoded or decoded: `Subscription` or `Assignment`.

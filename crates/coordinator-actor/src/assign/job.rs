@@ -10,8 +10,8 @@ use super::{
     RoundRobin, Sticky, TopicsMetadata, verified,
 };
 
-/// The most members, subscribed topics, claimed partitions and partitions that a brief job has in all. The built-in
-/// assignors need a few milliseconds at most for that many.
+/// The most members, subscribed topics, claimed partitions and partitions that a brief job has in
+/// all. The built-in assignors need a few milliseconds at most for that many.
 const BRIEF: usize = 1_000;
 
 /// Each member's id and encoded assignment, for the SyncGroup request.
@@ -26,8 +26,8 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// Whether the job is sure to end too soon to delay a heartbeat or a fetch. A custom assignor can take any time,
-    /// even for a small group, for example if it looks up each partition's lag.
+    /// Whether the job is sure to end too soon to delay a heartbeat or a fetch. A custom assignor
+    /// can take any time, even for a small group, for example if it looks up each partition's lag.
     pub(crate) fn is_brief(&self) -> bool {
         let assignor: &dyn Any = &*self.assignor;
         let is_built_in = assignor.is::<Range>()

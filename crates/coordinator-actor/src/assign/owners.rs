@@ -9,23 +9,24 @@ use kafka_types::TopicPartition;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Claims {
     pub(super) partitions: Vec<TopicPartition>,
-    /// The generation in which the claimed partitions were assigned to the member, or -1 if it is unknown.
+    /// The generation in which the claimed partitions were assigned to the member, or -1 if it is
+    /// unknown.
     pub(super) generation: i32,
 }
 
 /// The previous owner of one partition, as determined from all members that claim to have owned it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// The one member that claims the partition in the highest generation, identified by its position in the sorted
-    /// member list.
+    /// The one member that claims the partition in the highest generation, identified by its
+    /// position in the sorted member list.
     Member(usize),
-    /// Several members claim to have owned the partition in the same, highest generation. No member is treated as the
-    /// owner, since it is unknown which claim is right.
+    /// Several members claim to have owned the partition in the same, highest generation. No member
+    /// is treated as the owner, since it is unknown which claim is right.
     Contested,
 }
 
-/// The previous owner of each partition. A member that missed a rebalance claims partitions that others own by now, so
-/// the highest generation wins (KIP-792).
+/// The previous owner of each partition. A member that missed a rebalance claims partitions that
+/// others own by now, so the highest generation wins (KIP-792).
 #[derive(Debug)]
 pub(super) struct Owners<'a> {
     owners: HashMap<&'a TopicPartition, Claim>,
@@ -39,8 +40,8 @@ struct Claim {
 }
 
 impl<'a> Owners<'a> {
-    /// Determines each partition's previous owner. `claims` has one entry per member, with the partitions that the
-    /// member reports having owned.
+    /// Determines each partition's previous owner. `claims` has one entry per member, with the
+    /// partitions that the member reports having owned.
     pub(super) fn new(claims: &'a [Claims]) -> Self {
         let mut owners: HashMap<&TopicPartition, Claim> = HashMap::new();
         for (rank, claims) in claims.iter().enumerate() {

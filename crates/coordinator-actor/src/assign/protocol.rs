@@ -1,7 +1,9 @@
-//! The embedded consumer protocol: subscriptions and assignments, which the coordinator relays as opaque bytes.
+//! The embedded consumer protocol: subscriptions and assignments, which the coordinator relays as
+//! opaque bytes.
 //!
-//! The `kafka-protocol` crate encodes them. This module decodes them itself, because the bytes can come from any client
-//! in the group, and that crate allocates memory for an array's declared length without checking it.
+//! The `kafka-protocol` crate encodes them. This module decodes them itself, because the bytes can
+//! come from any client in the group, and that crate allocates memory for an array's declared
+//! length without checking it.
 
 mod reader;
 
@@ -52,12 +54,13 @@ impl Subscription {
         }
     }
 
-    /// Encodes the subscription for a JoinGroup request, prefixed with `version`. Topics and partitions are sorted as
-    /// in Java, and fields newer than `version` are omitted.
+    /// Encodes the subscription for a JoinGroup request, prefixed with `version`. Topics and
+    /// partitions are sorted as in Java, and fields newer than `version` are omitted.
     ///
     /// # Errors
     ///
-    /// [`AssignError::UnsupportedVersion`] if `version` is not in 0..=3; [`AssignError::Unwritable`] if a string is longer than 32767 bytes.
+    /// [`AssignError::UnsupportedVersion`] if `version` is not in 0..=3;
+    /// [`AssignError::Unwritable`] if a string is longer than 32767 bytes.
     pub fn encode(&self, version: i16) -> Result<Bytes, AssignError> {
         let mut topics: Vec<&Arc<str>> = self.topics.iter().collect();
         topics.sort_unstable();
@@ -126,11 +129,13 @@ impl Assignment {
         }
     }
 
-    /// Encodes the assignment for a SyncGroup request, prefixed with `version` and with the partitions sorted.
+    /// Encodes the assignment for a SyncGroup request, prefixed with `version` and with the
+    /// partitions sorted.
     ///
     /// # Errors
     ///
-    /// [`AssignError::UnsupportedVersion`] if `version` is not in 0..=3; [`AssignError::Unwritable`] if a topic is longer than 32767 bytes.
+    /// [`AssignError::UnsupportedVersion`] if `version` is not in 0..=3;
+    /// [`AssignError::Unwritable`] if a topic is longer than 32767 bytes.
     pub fn encode(&self, version: i16) -> Result<Bytes, AssignError> {
         let assigned = by_topic(&self.partitions).map(|(topic, partitions)| {
             consumer_protocol_assignment::TopicPartition::default()
@@ -143,9 +148,9 @@ impl Assignment {
         write(&message, version, Self::VERSION, Self::NAME)
     }
 
-    /// Decodes an assignment, ignoring fields newer than [`VERSION`](Self::VERSION). Zero bytes decode as an assignment
-    /// without partitions, because the coordinator sends zero bytes to a member that the group leader left out of its
-    /// SyncGroup request.
+    /// Decodes an assignment, ignoring fields newer than [`VERSION`](Self::VERSION). Zero bytes
+    /// decode as an assignment without partitions, because the coordinator sends zero bytes to a
+    /// member that the group leader left out of its SyncGroup request.
     ///
     /// # Errors
     /// [`AssignError`] names the malformed field.
@@ -162,8 +167,8 @@ impl Assignment {
     }
 }
 
-/// The user data of the `sticky` assignor: the member's previous assignment and its generation. That assignor predates
-/// the subscription's own fields for owned partitions and generation.
+/// The user data of the `sticky` assignor: the member's previous assignment and its generation.
+/// That assignor predates the subscription's own fields for owned partitions and generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StickyUserData {
     pub(super) partitions: Vec<TopicPartition>,
@@ -173,8 +178,8 @@ pub(super) struct StickyUserData {
 impl StickyUserData {
     const NAME: &'static str = "Subscription of the sticky assignor";
 
-    /// Encodes the assignment and its generation in version 1 of Java's schema. Returns `None` if a topic name is too
-    /// long to encode.
+    /// Encodes the assignment and its generation in version 1 of Java's schema. Returns `None` if a
+    /// topic name is too long to encode.
     pub(super) fn encode(partitions: &[TopicPartition], generation: i32) -> Option<Bytes> {
         let topics: Vec<_> = by_topic(partitions).collect();
         let mut bytes = BytesMut::new();
@@ -190,7 +195,8 @@ impl StickyUserData {
         Some(bytes.freeze())
     }
 
-    /// Decodes the `sticky` assignor's user data in version 1, or in version 0, which lacks the generation.
+    /// Decodes the `sticky` assignor's user data in version 1, or in version 0, which lacks the
+    /// generation.
     pub(super) fn decode(bytes: &Bytes) -> Result<Self, AssignError> {
         let mut reader = Reader::new(bytes, Self::NAME);
         Ok(Self {
@@ -200,15 +206,16 @@ impl StickyUserData {
     }
 }
 
-/// Decodes the generation from the user data of `cooperative-sticky`, where clients put it before the subscription had
-/// a generation field.
+/// Decodes the generation from the user data of `cooperative-sticky`, where clients put it before
+/// the subscription had a generation field.
 pub(super) fn decode_generation(bytes: &Bytes) -> Option<i32> {
     Reader::new(bytes, Subscription::NAME)
         .i32("generation")
         .ok()
 }
 
-/// Groups partitions by topic, with the topics and each topic's partition numbers in ascending order.
+/// Groups partitions by topic, with the topics and each topic's partition numbers in ascending
+/// order.
 fn by_topic(partitions: &[TopicPartition]) -> impl Iterator<Item = (&str, Vec<i32>)> {
     let mut sorted: Vec<&TopicPartition> = partitions.iter().collect();
     sorted.sort_unstable();

@@ -1,11 +1,12 @@
-//! Decides whether racks affect an assignment, and whether a consumer shares a rack with a partition's replica
-//! (KIP-881).
+//! Decides whether racks affect an assignment, and whether a consumer shares a rack with a
+//! partition's replica (KIP-881).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Member, PartitionMetadata};
 
-/// A small integer that identifies a rack, so that the assignors compare numbers instead of rack names.
+/// A small integer that identifies a rack, so that the assignors compare numbers instead of rack
+/// names.
 pub(super) type Rack = u32;
 
 /// Maps rack names to numbers.
@@ -20,8 +21,8 @@ impl<'a> Racks<'a> {
         *self.numbers.entry(rack).or_insert(next)
     }
 
-    /// Returns the number of the member's rack, or `None` if `client.rack` is unset or empty. A member without a rack
-    /// counts as local to every partition.
+    /// Returns the number of the member's rack, or `None` if `client.rack` is unset or empty. A
+    /// member without a rack counts as local to every partition.
     pub(super) fn of_member(&mut self, member: &'a Member) -> Option<Rack> {
         let rack = member.subscription.rack_id.as_deref()?;
         (!rack.is_empty()).then(|| self.number(rack))
@@ -36,8 +37,8 @@ impl<'a> Racks<'a> {
     }
 }
 
-/// Whether racks affect the assignment. They do not if no consumer has a rack, if no replica is in a consumer's rack,
-/// or if every partition has replicas in all racks.
+/// Whether racks affect the assignment. They do not if no consumer has a rack, if no replica is in
+/// a consumer's rack, or if every partition has replicas in all racks.
 pub(super) fn matter<'a>(
     consumers: impl Iterator<Item = Option<Rack>>,
     partitions: impl Iterator<Item = &'a BTreeSet<Rack>> + Clone,

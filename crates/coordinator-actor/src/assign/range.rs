@@ -8,12 +8,14 @@ use super::racks::{self, Rack, Racks};
 use super::subscribers::{SubscribedTopic, Subscribers};
 use super::{Assignor, Member, TopicsMetadata};
 
-/// `range`: splits each topic into consecutive ranges, one per subscriber. With equal partition counts and subscribers, a member
-/// gets the same partitions of each topic (*co-partitioning*).
+/// `range`: splits each topic into consecutive ranges, one per subscriber. With equal partition
+/// counts and subscribers, a member gets the same partitions of each topic (*co-partitioning*).
 ///
-/// With `client.rack`, it prefers members in a replica's rack, while preserving range sizes and co-partitioning (KIP-881).
+/// With `client.rack`, it prefers members in a replica's rack, while preserving range sizes and
+/// co-partitioning (KIP-881).
 ///
-/// The first members get one extra partition of each topic that does not divide evenly, so many topics can unbalance a group.
+/// The first members get one extra partition of each topic that does not divide evenly, so many
+/// topics can unbalance a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Range;
 
@@ -52,13 +54,13 @@ impl Assignor for Range {
     }
 }
 
-/// Assigns partitions to members in a replica's rack. Topics with the same subscribers and partition count are assigned
-/// together.
+/// Assigns partitions to members in a replica's rack. Topics with the same subscribers and
+/// partition count are assigned together.
 fn assign_near(topics: &mut [TopicSplit<'_>]) {
     let mut alike: HashMap<(&[usize], usize), Vec<usize>> = HashMap::new();
     for (place, split) in topics.iter().enumerate() {
-        // A topic whose subscribers have no racks is left out of the rack-aware pass, and is split into plain ranges
-        // afterwards.
+        // A topic whose subscribers have no racks is left out of the rack-aware pass, and is split
+        // into plain ranges afterwards.
         if !split.partition_racks.is_empty() {
             let key = (&*split.topic.subscribers, split.partition_racks.len());
             alike.entry(key).or_default().push(place);
@@ -76,9 +78,10 @@ fn assign_near(topics: &mut [TopicSplit<'_>]) {
     }
 }
 
-/// Assigns topics with the same subscribers and partition count by rack, keeping them co-partitioned. Partition N of
-/// all these topics goes to one member. That member's rack must hold a replica of each of those partitions, and the
-/// member must not yet have its full share of any of the topics.
+/// Assigns topics with the same subscribers and partition count by rack, keeping them
+/// co-partitioned. Partition N of all these topics goes to one member. That member's rack must hold
+/// a replica of each of those partitions, and the member must not yet have its full share of any of
+/// the topics.
 fn assign_alike(topics: &mut [TopicSplit<'_>], places: &[usize]) {
     let Some(&first) = places.first() else { return };
     let mut remaining: Vec<usize> = (0..topics[first].counts.len()).collect();
@@ -102,8 +105,8 @@ fn assign_alike(topics: &mut [TopicSplit<'_>], places: &[usize]) {
     }
 }
 
-/// The `range` assignor's working state for one topic. Partitions are identified by their number, and subscribers by
-/// their position in the topic's subscriber list.
+/// The `range` assignor's working state for one topic. Partitions are identified by their number,
+/// and subscribers by their position in the topic's subscriber list.
 #[derive(Debug)]
 struct TopicSplit<'a> {
     topic: &'a SubscribedTopic<'a>,
@@ -111,11 +114,11 @@ struct TopicSplit<'a> {
     owners: Vec<Option<usize>>,
     /// How many partitions each subscriber has.
     counts: Vec<usize>,
-    /// The minimum number of partitions per subscriber: the topic's partition count divided by its subscriber count,
-    /// rounded down.
+    /// The minimum number of partitions per subscriber: the topic's partition count divided by its
+    /// subscriber count, rounded down.
     length: usize,
-    /// How many more subscribers may get one partition above the minimum share. It starts as the remainder of the
-    /// topic's partition count divided by its subscriber count.
+    /// How many more subscribers may get one partition above the minimum share. It starts as the
+    /// remainder of the topic's partition count divided by its subscriber count.
     longer: usize,
     /// The rack of each subscriber.
     subscriber_racks: Vec<Option<Rack>>,
@@ -179,8 +182,9 @@ impl<'a> TopicSplit<'a> {
         }
     }
 
-    /// Goes through the subscribers in order, and assigns each the lowest unassigned partitions until it has its full
-    /// share. The predicate `may_have` decides whether a subscriber may get a partition.
+    /// Goes through the subscribers in order, and assigns each the lowest unassigned partitions
+    /// until it has its full share. The predicate `may_have` decides whether a subscriber may get a
+    /// partition.
     fn assign_ranges(&mut self, may_have: impl Fn(&Self, usize, usize) -> bool) {
         let mut free: Vec<usize> = (0..self.owners.len())
             .filter(|partition| self.owners[*partition].is_none())

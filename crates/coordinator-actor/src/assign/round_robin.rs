@@ -5,7 +5,8 @@ use kafka_types::TopicPartition;
 use super::subscribers::Subscribers;
 use super::{Assignor, Member, TopicsMetadata};
 
-/// `roundrobin`: assigns the partitions of all topics to the members in turn, skipping those not subscribed to the topic.
+/// `roundrobin`: assigns the partitions of all topics to the members in turn, skipping those not
+/// subscribed to the topic.
 ///
 /// The result is balanced if all subscriptions are equal.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -19,8 +20,8 @@ impl Assignor for RoundRobin {
     fn assign(&self, cluster: &TopicsMetadata, group: &[Member]) -> Vec<Vec<TopicPartition>> {
         let group = Subscribers::new(cluster, group);
         let mut assigned = vec![Vec::new(); group.members.len()];
-        // `turn` is the position, in the sorted member list, of the member that gets the next partition. After the last
-        // member, the rotation wraps to the first.
+        // `turn` is the position, in the sorted member list, of the member that gets the next
+        // partition. After the last member, the rotation wraps to the first.
         let mut turn = 0;
         for topic in &group.topics {
             let first = topic.subscribers.partition_point(|rank| *rank < turn);

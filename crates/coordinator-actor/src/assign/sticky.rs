@@ -11,13 +11,14 @@ use super::protocol::StickyUserData;
 use super::subscribers::Subscribers;
 use super::{Assignor, Member, TopicsMetadata};
 
-/// `sticky`: optimizes first for balance, then for members whose `client.rack` holds a replica (KIP-881), then for the fewest
-/// moved partitions (KIP-54).
+/// `sticky`: optimizes first for balance, then for members whose `client.rack` holds a replica
+/// (KIP-881), then for the fewest moved partitions (KIP-54).
 ///
-/// The result is optimal even if subscriptions differ, whereas Java uses a heuristic in that case. Time and memory grow
-/// about linearly with the partitions and the subscriptions. The search is limited to a fixed number of steps, which only
-/// a huge group with hundreds of different subscriptions reaches. That group's assignment is as balanced, but less
-/// local, and at worst less sticky.
+/// The result is optimal even if subscriptions differ, whereas Java uses a heuristic in that case.
+/// Time and memory grow about linearly with the partitions and the subscriptions. The search is
+/// limited to a fixed number of steps, which only a huge group with hundreds of different
+/// subscriptions reaches. That group's assignment is as balanced, but less local, and at worst less
+/// sticky.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sticky;
 
@@ -26,8 +27,8 @@ impl Assignor for Sticky {
         "sticky"
     }
 
-    /// Encodes the member's previous assignment and its generation. The leader needs them in the user data, because an
-    /// eager member revokes all its partitions before it joins.
+    /// Encodes the member's previous assignment and its generation. The leader needs them in the
+    /// user data, because an eager member revokes all its partitions before it joins.
     fn user_data(
         &self,
         owned: &[TopicPartition],
@@ -48,8 +49,9 @@ impl Assignor for Sticky {
     }
 }
 
-/// Decodes the partitions that a member previously owned from its user data. Undecodable data counts as no partitions
-/// instead of an error, since it may come from another client's assignor of the same name.
+/// Decodes the partitions that a member previously owned from its user data. Undecodable data
+/// counts as no partitions instead of an error, since it may come from another client's assignor of
+/// the same name.
 fn claims(member: &Member) -> Claims {
     let user_data = member.subscription.user_data.as_ref();
     let previous = user_data.and_then(|bytes| StickyUserData::decode(bytes).ok());

@@ -1,4 +1,5 @@
-//! Tests the assignors on fixed examples. `integration-tests` compares random assignments with the Java client's.
+//! Tests the assignors on fixed examples. `integration-tests` compares random assignments with the
+//! Java client's.
 
 use std::sync::Arc;
 
@@ -101,8 +102,9 @@ fn range_assigns_each_partition_to_a_member_whose_rack_holds_a_replica() {
     assert_eq!(assigned(&Range, &cluster, &group), ["t-0 t-1", "t-2 t-3"]);
 }
 
-/// Partition `t-0` is in the rack of member `a`, and `t-1`, `u-0` and `u-1` are in the rack of member `b`. Rack
-/// locality alone would assign `u-0` to `b`, but co-partitioning keeps it with `t-0` on `a`.
+/// Partition `t-0` is in the rack of member `a`, and `t-1`, `u-0` and `u-1` are in the rack of
+/// member `b`. Rack locality alone would assign `u-0` to `b`, but co-partitioning keeps it with
+/// `t-0` on `a`.
 #[test]
 fn range_prefers_co_partitioning_to_rack_locality() {
     let mut cluster = TopicsMetadata::default();
@@ -204,8 +206,9 @@ fn sticky_moves_the_fewest_partitions_needed_for_balance() {
     );
 }
 
-/// Member `c` subscribes only to topic `u`, so it takes over a partition of `u` from member `a`. Member `b` keeps both
-/// partitions of topic `t`, since moving one to `a` would not improve the balance.
+/// Member `c` subscribes only to topic `u`, so it takes over a partition of `u` from member `a`.
+/// Member `b` keeps both partitions of topic `t`, since moving one to `a` would not improve the
+/// balance.
 #[test]
 fn sticky_balances_the_partition_counts_of_members_that_subscribe_to_different_topics() {
     let cluster = cluster([("t", 2), ("u", 2)]);
@@ -228,8 +231,8 @@ fn sticky_leaves_a_partition_that_two_members_claim_with_the_member_of_the_highe
         former_owner("b", 5, "t-2 t-3", &["t"]),
     ];
     assert_eq!(assigned(&Sticky, &cluster, &group), ["t-0 t-1", "t-2 t-3"]);
-    // Members `a` and `b` both claim `t-2` and `t-3` in the same generation, so only `t-0`, which `b` alone claims, is
-    // sure to stay with its owner.
+    // Members `a` and `b` both claim `t-2` and `t-3` in the same generation, so only `t-0`, which
+    // `b` alone claims, is sure to stay with its owner.
     let group = [
         former_owner("a", 5, "t-2 t-3", &["t"]),
         former_owner("b", 5, "t-0 t-2 t-3 t-3", &["t"]),
@@ -258,7 +261,8 @@ fn sticky_assignors_ignore_owned_partitions_that_are_nonexistent_unsubscribed_or
     );
 }
 
-/// The new member `b` gets its partitions only in the second rebalance, after member `a` has revoked them (KIP-429).
+/// The new member `b` gets its partitions only in the second rebalance, after member `a` has
+/// revoked them (KIP-429).
 #[test]
 fn cooperative_sticky_moves_a_partition_in_two_rebalances() {
     let cluster = cluster([("t", 4)]);
@@ -296,8 +300,8 @@ fn cooperative_sticky_leaves_a_partition_that_two_members_claim_unassigned() {
     );
 }
 
-/// Clients that use a subscription format older than version 2 send their generation in the user data, because the
-/// subscription has no field for it.
+/// Clients that use a subscription format older than version 2 send their generation in the user
+/// data, because the subscription has no field for it.
 #[test]
 fn cooperative_sticky_reads_the_generation_from_user_data_if_the_subscription_has_none() {
     let cluster = cluster([("t", 2)]);
@@ -475,7 +479,8 @@ fn an_invalid_assignment_is_rejected_with_the_assignors_name() {
     );
 }
 
-/// The test prints how long each assignment takes, because computing it blocks the group leader's other work.
+/// The test prints how long each assignment takes, because computing it blocks the group leader's
+/// other work.
 #[expect(clippy::disallowed_methods, reason = "a time that is printed")]
 #[test]
 fn every_assignor_distributes_1000_partitions_among_200_members_and_again_after_one_leaves() {
@@ -492,8 +497,8 @@ fn every_assignor_distributes_1000_partitions_among_200_members_and_again_after_
             let assigned = assignor.assign(&cluster, group);
             println!("{}, {left} members: {:?}", assignor.name(), begin.elapsed());
             let total = assigned.iter().map(Vec::len).sum::<usize>();
-            // `cooperative-sticky` leaves a partition that changes its owner unassigned until a second rebalance, so a
-            // few partitions may be missing from its result.
+            // `cooperative-sticky` leaves a partition that changes its owner unassigned until a
+            // second rebalance, so a few partitions may be missing from its result.
             let moves = if assignor.name() == "cooperative-sticky" {
                 5
             } else {

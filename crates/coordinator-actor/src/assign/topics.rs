@@ -13,7 +13,8 @@ pub struct TopicsMetadata {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionMetadata {
-    /// The racks (`broker.rack`) of the partition's replicas. Replicas on brokers without a rack are left out.
+    /// The racks (`broker.rack`) of the partition's replicas. Replicas on brokers without a rack
+    /// are left out.
     pub racks: Vec<Arc<str>>,
 }
 

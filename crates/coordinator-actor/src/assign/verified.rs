@@ -1,4 +1,5 @@
-//! Calls an assignor, which may be the application's own code, and validates its result before the group uses it.
+//! Calls an assignor, which may be the application's own code, and validates its result before the
+//! group uses it.
 
 use std::collections::HashSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -43,8 +44,8 @@ pub(crate) fn user_data(
     catch_panic(assignor, || assignor.user_data(owned, generation, topics))
 }
 
-/// Runs a call into the assignor, and converts its panic into an error. Asserting unwind safety is sound, because only
-/// the call's return value is kept.
+/// Runs a call into the assignor, and converts its panic into an error. Asserting unwind safety is
+/// sound, because only the call's return value is kept.
 fn catch_panic<T>(assignor: &dyn Assignor, call: impl FnOnce() -> T) -> Result<T, AssignError> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|_| nonsense(assignor, "it panicked".into()))
 }

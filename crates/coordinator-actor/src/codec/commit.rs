@@ -1,8 +1,9 @@
-//! Sends OffsetCommit so that an offset of a deleted topic is not committed to a new topic of the same name.
+//! Sends OffsetCommit so that an offset of a deleted topic is not committed to a new topic of the
+//! same name.
 //!
-//! OffsetCommit version 10 carries topic ids, and the coordinator checks them. With older versions, the client first
-//! checks the ids with a Metadata request on the same connection, so only a recreation within that one round trip goes
-//! unnoticed.
+//! OffsetCommit version 10 carries topic ids, and the coordinator checks them. With older versions,
+//! the client first checks the ids with a Metadata request on the same connection, so only a
+//! recreation within that one round trip goes unnoticed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,8 +33,8 @@ const STATIC_MEMBERS: i16 = 7;
 /// A topic's name, and the topic id for which the offsets to commit are valid, if it is known.
 type Topic = (Arc<str>, Option<Uuid>);
 
-/// Sends an OffsetCommit request. The lock guard `turn` is held while the topic ids are checked with a Metadata
-/// request, so that no other request to the coordinator overtakes the commit.
+/// Sends an OffsetCommit request. The lock guard `turn` is held while the topic ids are checked
+/// with a Metadata request, so that no other request to the coordinator overtakes the commit.
 pub(super) async fn send(
     client: &ControlClient,
     turn: MutexGuard<'_, ()>,
@@ -120,9 +121,9 @@ fn by_topic(
     topics
 }
 
-/// Detects deleted or recreated topics before a commit, by requesting their current topic ids with a Metadata request.
-/// Returns each topic whose id does not match or cannot be read, with the error code that OffsetCommit version 10,
-/// which carries topic ids, would have returned.
+/// Detects deleted or recreated topics before a commit, by requesting their current topic ids with
+/// a Metadata request. Returns each topic whose id does not match or cannot be read, with the error
+/// code that OffsetCommit version 10, which carries topic ids, would have returned.
 async fn mismatches<'a>(
     client: &ControlClient,
     topics: impl Iterator<Item = &'a Topic>,

@@ -1,7 +1,8 @@
-//! Sends OffsetFetch so that an offset of a deleted topic is not taken for one of a new topic of the same name.
+//! Sends OffsetFetch so that an offset of a deleted topic is not taken for one of a new topic of
+//! the same name.
 //!
-//! A coordinator deletes such offsets some time after the topic. Only version 10 hides them until then, because it
-//! carries topic ids.
+//! A coordinator deletes such offsets some time after the topic. Only version 10 hides them until
+//! then, because it carries topic ids.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,7 +44,8 @@ pub(super) struct OffsetFetchSender<'a> {
 }
 
 impl OffsetFetchSender<'_> {
-    /// Requests the offsets of `partitions`, or of all. A request carries either ids or names, so this may take two.
+    /// Requests the offsets of `partitions`, or of all. A request carries either ids or names, so
+    /// this may take two.
     pub(super) async fn send(
         &self,
         partitions: Option<Vec<TopicPartition>>,

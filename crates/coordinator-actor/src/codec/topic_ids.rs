@@ -1,4 +1,5 @@
-//! Requests the current ids of topics from the coordinator, whose metadata is never older than its assignments.
+//! Requests the current ids of topics from the coordinator, whose metadata is never older than its
+//! assignments.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Decides whether the group's commits carry topic ids. A member takes the others to commit in the same way as itself.
+//! Decides whether the group's commits carry topic ids. A member takes the others to commit in the
+//! same way as itself.
 
 use buffer_actor::CommitBinding;
 use kafka_wire::control::ControlClient;

@@ -1,8 +1,9 @@
 //! Chooses the offsets of a commit, and decides which partitions later commits may omit.
 //!
-//! A commit omits a partition only after this member's own commit of the same offset has succeeded under the current assignment, and
-//! only until its [renewal](crate::renewal) is due. It omits none if another client may commit for the consumer: under a manual
-//! assignment, or once the application has the group metadata.
+//! A commit omits a partition only after this member's own commit of the same offset has succeeded
+//! under the current assignment, and only until its [renewal](crate::renewal) is due. It omits none
+//! if another client may commit for the consumer: under a manual assignment, or once the
+//! application has the group metadata.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -25,7 +26,8 @@ pub(crate) struct Prepared {
     pub(crate) settlement: Settlement,
 }
 
-/// The partitions that later commits may omit if this one succeeds, each with the time at which that ends.
+/// The partitions that later commits may omit if this one succeeds, each with the time at which
+/// that ends.
 #[derive(Default)]
 pub(crate) struct Settlement(Vec<(Stamp, Option<Instant>)>);
 
@@ -43,7 +45,8 @@ impl Holdings {
     /// Prepares a commit call: of explicit offsets, or of all delivered records.
     ///
     /// # Errors
-    /// The application chose a partition that this member does not own, or metadata that is too long for a request.
+    /// The application chose a partition that this member does not own, or metadata that is too
+    /// long for a request.
     pub(crate) fn commit(
         &mut self,
         wanted: Selection,
@@ -56,7 +59,8 @@ impl Holdings {
                 return Ok(self.prepare_unstamped(offsets, &[], now));
             }
             Selection::Delivered(mut offsets) => {
-                // Partitions that are being revoked deliver no more records, so their offsets are final and safe to read now.
+                // Partitions that are being revoked deliver no more records, so their offsets are
+                // final and safe to read now.
                 for (name, offset) in BoundOffset::delivered(self.leaving.values()) {
                     offsets.entry(name).or_insert(offset);
                 }
@@ -74,15 +78,16 @@ impl Holdings {
         Ok(self.prepare_changes(changes, |_, _| true, now))
     }
 
-    /// Prepares an automatic commit of all assigned partitions. `has_manual_commit` selects those that a call of the
-    /// application has pending.
+    /// Prepares an automatic commit of all assigned partitions. `has_manual_commit` selects those
+    /// that a call of the application has pending.
     pub(crate) fn processed(
         &mut self,
         has_manual_commit: impl Fn(&TopicPartition) -> bool,
         now: Instant,
     ) -> Prepared {
         let mut changes = Changes::processed(&self.shared, now);
-        // The machine drops the offsets of these partitions, so only the call's result may settle them.
+        // The machine drops the offsets of these partitions, so only the call's result may settle
+        // them.
         for reading in [&mut changes.unsettled, &mut changes.probe] {
             reading
                 .stamps
@@ -114,7 +119,8 @@ impl Holdings {
         self.prepare_unstamped(BoundOffsets::new(), &states, now)
     }
 
-    /// Returns the renewals that the last call has postponed, for a member that is about to leave without an automatic commit.
+    /// Returns the renewals that the last call has postponed, for a member that is about to leave
+    /// without an automatic commit.
     pub(crate) fn postponed(&mut self, now: Instant) -> BoundOffsets {
         let mut offsets = BoundOffsets::new();
         if let Some(called_at) = self.last_call.take() {
@@ -126,7 +132,8 @@ impl Holdings {
                 if let Some(tenure) = self.tenure(state.name())
                     && self.renewals.recent_until(state.name()) <= Some(called_at)
                 {
-                    // The partitions are released before a lookup could end, so an offset that needs one keeps its last renewal.
+                    // The partitions are released before a lookup could end, so an offset that
+                    // needs one keeps its last renewal.
                     let lookups = &mut Lookups::new();
                     self.renewals
                         .add(&state, tenure, &mut offsets, lookups, now);
@@ -141,7 +148,8 @@ impl Holdings {
         self.shared.all().iter().for_each(|state| state.unsettle());
     }
 
-    /// Prepares a commit whose offsets may differ from those that the next commit of all partitions would send.
+    /// Prepares a commit whose offsets may differ from those that the next commit of all partitions
+    /// would send.
     fn prepare_unstamped(
         &mut self,
         mut offsets: BoundOffsets,
@@ -173,8 +181,8 @@ impl Holdings {
         prepared
     }
 
-    /// Adds a reading and its renewals to a commit that has no offsets yet. `is_complete` is true for an offset whose success leaves
-    /// nothing to commit for its partition.
+    /// Adds a reading and its renewals to a commit that has no offsets yet. `is_complete` is true
+    /// for an offset whose success leaves nothing to commit for its partition.
     fn add(
         &mut self,
         prepared: &mut Prepared,
@@ -202,7 +210,8 @@ impl Holdings {
                     state.unsettle();
                     continue;
                 }
-                // The result of the last renewal is not known here, so the next one must not wait for a whole period.
+                // The result of the last renewal is not known here, so the next one must not wait
+                // for a whole period.
                 None if self.omits_quiet() => self.renewals.recent_until(name),
                 None => None,
             };
@@ -221,8 +230,8 @@ impl Holdings {
         !is_subscribed || self.assigned.contains(name) || self.leaving.contains_key(name)
     }
 
-    /// Drops the partitions whose revocation has ended, because another member may own them. They can still appear in the state shared
-    /// with the buffer, which removes them asynchronously.
+    /// Drops the partitions whose revocation has ended, because another member may own them. They
+    /// can still appear in the state shared with the buffer, which removes them asynchronously.
     fn retain_owned(&self, offsets: &mut BoundOffsets, is_subscribed: bool) {
         let is_released = |name: &TopicPartition| {
             !self.leaving.contains_key(name)

@@ -1,8 +1,10 @@
-//! Chooses the offset with which a partition that has nothing stored is [renewed](crate::renewal), so that no newer one is overwritten.
+//! Chooses the offset with which a partition that has nothing stored is [renewed](crate::renewal),
+//! so that no newer one is overwritten.
 //!
-//! A commit of positions has an offset for every partition, but one of stored offsets, which partition streams use too, would omit a
-//! quiet partition indefinitely. If only this member commits for the partition, the commit repeats the last offset. If another client
-//! may do so too, the machine looks the offset up first, and writes back what the group has.
+//! A commit of positions has an offset for every partition, but one of stored offsets, which
+//! partition streams use too, would omit a quiet partition indefinitely. If only this member
+//! commits for the partition, the commit repeats the last offset. If another client may do so too,
+//! the machine looks the offset up first, and writes back what the group has.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +18,9 @@ use crate::commit::{BoundOffset, BoundOffsets, GroupOffset, Lookups};
 use crate::model::OffsetAndMetadata;
 use crate::renewal::RenewalSchedule;
 
-/// How long an offset is left to another client that has changed it. Kafka has no conditional commit, so a renewal would overwrite a
-/// commit that follows its lookup. The value is half of the shortest retention.
+/// How long an offset is left to another client that has changed it. Kafka has no conditional
+/// commit, so a renewal would overwrite a commit that follows its lookup. The value is half of the
+/// shortest retention.
 const GIVE_WAY: Duration = Duration::from_secs(30);
 
 /// What a renewal needs to know of an owned partition.
@@ -39,7 +42,8 @@ pub(super) enum Tenure {
     Member,
     /// The application has assigned it, and any process may commit for it.
     Manual,
-    /// Like `Manual`, but as with librdkafka, the consumer writes no offset that it has not committed itself.
+    /// Like `Manual`, but as with librdkafka, the consumer writes no offset that it has not
+    /// committed itself.
     Reader,
 }
 
@@ -67,7 +71,8 @@ pub(super) struct Renewals {
     /// The latest offset of each owned partition, with its metadata.
     last: BTreeMap<TopicPartition, LastOffset>,
     schedule: RenewalSchedule,
-    /// The application has taken the group metadata, with which a transactional producer commits for this consumer.
+    /// The application has taken the group metadata, with which a transactional producer commits
+    /// for this consumer.
     pub(super) is_identity_shared: bool,
 }
 
@@ -109,12 +114,14 @@ impl Renewals {
         self.schedule.retain(is_owned);
     }
 
-    /// The time from which the partition's offset is due; `None` if it was never committed or renewed.
+    /// The time from which the partition's offset is due; `None` if it was never committed or
+    /// renewed.
     pub(super) fn recent_until(&self, name: &TopicPartition) -> Option<Instant> {
         self.schedule.recent_until(name)
     }
 
-    /// Whether an acknowledgement is that of a renewal, which must not cover records that a seek has delivered again.
+    /// Whether an acknowledgement is that of a renewal, which must not cover records that a seek
+    /// has delivered again.
     pub(super) fn is_renewal(&self, name: &TopicPartition, offset: &BoundOffset) -> bool {
         self.last.get(name).is_some_and(|last| {
             last.is_repeated
@@ -123,7 +130,8 @@ impl Renewals {
         })
     }
 
-    /// Renews a partition that the commit `offsets` lacks, if it is due: in that commit, or else after one of the `lookups`.
+    /// Renews a partition that the commit `offsets` lacks, if it is due: in that commit, or else
+    /// after one of the `lookups`.
     pub(super) fn add(
         &mut self,
         state: &impl OwnedPartition,
@@ -161,7 +169,8 @@ impl Renewals {
         }
     }
 
-    /// Notes the result of a renewal's lookup, and returns the offset to write back, if that is safe.
+    /// Notes the result of a renewal's lookup, and returns the offset to write back, if that is
+    /// safe.
     pub(super) fn looked_up(
         &mut self,
         state: &impl OwnedPartition,
@@ -174,8 +183,9 @@ impl Renewals {
             return None;
         }
         let last = self.last.get_mut(state.name())?;
-        // A manual assignment leaves the group empty, so its offset can expire before the first commit, which then restores it.
-        // Without a topic id, the offset may instead have been deleted with its topic.
+        // A manual assignment leaves the group empty, so its offset can expire before the first
+        // commit, which then restores it. Without a topic id, the offset may instead have been
+        // deleted with its topic.
         let has_expired = found.next.is_none() && topic_id.is_some() && last.is_confirmed(state);
         // An unchanged offset keeps its leader epoch, which brokers do not always return.
         if !has_expired && !last.has(found.next.as_ref()) {
@@ -227,7 +237,8 @@ impl LastOffset {
         !may_be_outdated && self.is_confirmed(state)
     }
 
-    /// Whether the partition's current assignment has started from this offset, or has committed it successfully.
+    /// Whether the partition's current assignment has started from this offset, or has committed it
+    /// successfully.
     fn is_confirmed(&self, state: &impl OwnedPartition) -> bool {
         self.offset.topic_id == state.topic_id()
             && state.group_offset() == self.offset.next.as_ref().map(|next| next.offset)

@@ -1,4 +1,5 @@
-//! Schedules automatic commits: one at a time, every `auto.commit.interval.ms`, and sooner after a retriable failure.
+//! Schedules automatic commits: one at a time, every `auto.commit.interval.ms`, and sooner after a
+//! retriable failure.
 
 use std::time::{Duration, Instant};
 
@@ -27,8 +28,9 @@ impl AutoCommit {
         self.next
     }
 
-    /// Whether to start an automatic commit now. If the previous automatic commit is still pending (`is_busy`), returns
-    /// false and marks the new commit as overdue, so that it starts when the previous commit ends.
+    /// Whether to start an automatic commit now. If the previous automatic commit is still pending
+    /// (`is_busy`), returns false and marks the new commit as overdue, so that it starts when the
+    /// previous commit ends.
     pub(super) fn is_due(&mut self, now: Instant, is_busy: bool) -> bool {
         if now < self.next {
             return false;
@@ -38,9 +40,9 @@ impl AutoCommit {
         !is_busy
     }
 
-    /// Records that an automatic commit has ended. If it failed with a retriable error, `retry` is the time at which to
-    /// commit again. Returns true if the next automatic commit must start at once, because it became due while this one
-    /// was pending.
+    /// Records that an automatic commit has ended. If it failed with a retriable error, `retry` is
+    /// the time at which to commit again. Returns true if the next automatic commit must start at
+    /// once, because it became due while this one was pending.
     pub(super) fn ended(&mut self, retry: Option<Instant>) -> bool {
         if let Some(retry) = retry {
             self.next = self.next.min(retry);

@@ -1,10 +1,10 @@
-//! Membership under the classic group protocol, eager or cooperative (KIP-429): JoinGroup, SyncGroup, Heartbeat and
-//! LeaveGroup.
+//! Membership under the classic group protocol, eager or cooperative (KIP-429): JoinGroup,
+//! SyncGroup, Heartbeat and LeaveGroup.
 //!
-//! This module implements [`Membership`], which documents its inputs and the caller's duties. The effects are these
-//! four requests, a static member's DescribeGroups, and the assignments and revocations that go through [`Ownership`].
-//! A rebalance passes through the states `Joining`, `Assigning`, `Syncing` and `Stable`, and an error returns the
-//! member to `Unjoined`.
+//! This module implements [`Membership`], which documents its inputs and the caller's duties. The
+//! effects are these four requests, a static member's DescribeGroups, and the assignments and
+//! revocations that go through [`Ownership`]. A rebalance passes through the states `Joining`,
+//! `Assigning`, `Syncing` and `Stable`, and an error returns the member to `Unjoined`.
 
 mod beating;
 mod heartbeat;
@@ -55,7 +55,8 @@ pub(super) struct Classic {
     rebalances: RebalanceProtocol,
     /// The subscribed topics; `None` without a subscription.
     topics: Option<Topics>,
-    /// For a pattern, the time since which the first JoinGroup request may wait for the list of topics.
+    /// For a pattern, the time since which the first JoinGroup request may wait for the list of
+    /// topics.
     lists_since: Option<Instant>,
     restart: Restart,
     state: State,
@@ -63,11 +64,14 @@ pub(super) struct Classic {
     generation: i32,
     assigned: LastAssignment,
     ownership: Ownership,
-    /// The reason to send in the next JoinGroup request (KIP-800); `None` if the member does not need to rejoin.
+    /// The reason to send in the next JoinGroup request (KIP-800); `None` if the member does not
+    /// need to rejoin.
     rejoin: Option<Arc<str>>,
-    /// The protocols of the last JoinGroup request, if it listed owned partitions and no assignment has followed.
+    /// The protocols of the last JoinGroup request, if it listed owned partitions and no assignment
+    /// has followed.
     unfinished_join: Option<Protocols>,
-    /// The JoinGroup request during which a heartbeat has found the group still waiting for another member.
+    /// The JoinGroup request during which a heartbeat has found the group still waiting for another
+    /// member.
     waiting_join: Option<RequestId>,
     retry: Retry,
     heartbeat: Heartbeat,
@@ -82,11 +86,12 @@ pub(super) struct Classic {
 
 #[derive(Debug)]
 enum State {
-    /// No JoinGroup or SyncGroup request is in flight, and the member has to join to get a current assignment.
+    /// No JoinGroup or SyncGroup request is in flight, and the member has to join to get a current
+    /// assignment.
     Unjoined,
     Joining(RequestId),
-    /// JoinGroup has succeeded and SyncGroup is not sent yet. The leader waits, until this time, for the metadata of
-    /// all members' topics, and then for the assignor.
+    /// JoinGroup has succeeded and SyncGroup is not sent yet. The leader waits, until this time,
+    /// for the metadata of all members' topics, and then for the assignor.
     Assigning(Joined, Instant),
     Syncing(RequestId),
     Stable,
@@ -106,8 +111,8 @@ struct LastAssignment {
 enum Leaving {
     Wanted {
         option: LeaveOption,
-        /// If the coordinator is still unknown at this time, the leaving member stops looking for it and sends no
-        /// LeaveGroup request.
+        /// If the coordinator is still unknown at this time, the leaving member stops looking for
+        /// it and sends no LeaveGroup request.
         until: Instant,
         join: LastJoin,
     },
@@ -165,8 +170,8 @@ impl Classic {
         self.generation >= 0
     }
 
-    /// Enforces `max.poll.interval.ms`: the member leaves if the application does not poll in time, and rejoins at the
-    /// next poll.
+    /// Enforces `max.poll.interval.ms`: the member leaves if the application does not poll in time,
+    /// and rejoins at the next poll.
     fn check_poll_interval(&mut self, context: &mut Context<'_>) {
         if self.is_late {
             if !self.ownership.awaits_poll_check() {
@@ -188,15 +193,15 @@ impl Classic {
         }
     }
 
-    /// The time by which the application must poll to stay within `max.poll.interval.ms`. `None` if the consumer is not
-    /// a subscribed group member, or has already missed that deadline.
+    /// The time by which the application must poll to stay within `max.poll.interval.ms`. `None` if
+    /// the consumer is not a subscribed group member, or has already missed that deadline.
     fn poll_due(&self, context: &Context<'_>) -> Option<Instant> {
         let waits = self.is_member() && self.topics.is_some() && !self.is_late;
         waits.then(|| poll_deadline(context)).flatten()
     }
 
-    /// Resets the member to having no generation, so that it must join again. All its partitions are reported as lost,
-    /// since other members may own them by now.
+    /// Resets the member to having no generation, so that it must join again. All its partitions
+    /// are reported as lost, since other members may own them by now.
     fn forget_generation(&mut self, context: &mut Context<'_>) {
         self.generation = -1;
         self.unfinished_join = None;
@@ -264,10 +269,12 @@ impl Membership for Classic {
             None => Some("the consumer subscribed"),
         };
         match self.leaving {
-            // The application subscribes again after LeaveGroup has been sent, so the consumer joins as a new member.
+            // The application subscribes again after LeaveGroup has been sent, so the consumer
+            // joins as a new member.
             Some(Leaving::Sent(_)) => self.finish_leaving(context),
-            // The application unsubscribed and subscribed again during a join. The JoinGroup request still lists as
-            // owned the partitions that the unsubscribe revoked, so the member abandons that join and starts a new one.
+            // The application unsubscribed and subscribed again during a join. The JoinGroup
+            // request still lists as owned the partitions that the unsubscribe revoked, so the
+            // member abandons that join and starts a new one.
             Some(Leaving::Wanted { .. })
                 if self.is_joining() && !self.awaits_member_id(context) =>
             {
@@ -327,9 +334,10 @@ impl Membership for Classic {
     fn identity(&self, context: &Context<'_>) -> Result<Option<Identity>, GroupError> {
         let group = context.group();
         match self.state {
-            // After an unsubscribe, the consumer commits without a member id, as with manual assignment, but only once
-            // all revocations have ended. Until then such a commit could overwrite the offsets of the partitions' next
-            // owner, because the broker would not check the generation.
+            // After an unsubscribe, the consumer commits without a member id, as with manual
+            // assignment, but only once all revocations have ended. Until then such a commit could
+            // overwrite the offsets of the partitions' next owner, because the broker would not
+            // check the generation.
             _ if self.topics.is_none()
                 && !self.is_member()
                 && !self.ownership.is_handing_over() =>
@@ -349,19 +357,20 @@ impl Membership for Classic {
 
     fn is_identity_pending(&self) -> bool {
         match self.leaving {
-            // While LeaveGroup is in flight, commits wait. Afterwards the consumer is outside the group, and sends them
-            // without a member id.
+            // While LeaveGroup is in flight, commits wait. Afterwards the consumer is outside the
+            // group, and sends them without a member id.
             Some(Leaving::Sent(_)) => true,
             Some(Leaving::Wanted { join, .. }) => self.is_joining() || join.is_due(),
-            // A cooperative member keeps its partitions while it rejoins, so its commits wait and are then sent in the
-            // new generation.
+            // A cooperative member keeps its partitions while it rejoins, so its commits wait and
+            // are then sent in the new generation.
             None => {
                 self.is_member()
                     && match self.state {
                         State::Stable => false,
-                        // The member has to rejoin and its generation may be stale, so commits normally wait for the
-                        // new generation. While partitions are being revoked, commits are sent at once instead:
-                        // JoinGroup waits for those commits, so holding them back would deadlock.
+                        // The member has to rejoin and its generation may be stale, so commits
+                        // normally wait for the new generation. While partitions are being revoked,
+                        // commits are sent at once instead: JoinGroup waits for those commits, so
+                        // holding them back would deadlock.
                         State::Unjoined => !self.ownership.is_handing_over(),
                         State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
                     }
@@ -369,7 +378,8 @@ impl Membership for Classic {
         }
     }
 
-    /// The broker accepts the old generation until all members have joined, which a busy or crashed one can delay for minutes.
+    /// The broker accepts the old generation until all members have joined, which a busy or crashed
+    /// one can delay for minutes.
     fn interim_identity(&self) -> Option<Identity> {
         let is_waiting = matches!(self.state, State::Joining(id) if self.waiting_join == Some(id));
         (is_waiting && self.leaving.is_none()).then(|| self.current_identity())
@@ -403,8 +413,8 @@ impl Membership for Classic {
         }
     }
 
-    /// Rejoins the group if the new metadata changes which topics match the subscription pattern or, if this member is
-    /// the group leader, the partitions of any member's topics.
+    /// Rejoins the group if the new metadata changes which topics match the subscription pattern
+    /// or, if this member is the group leader, the partitions of any member's topics.
     fn cluster_changed(&mut self, context: &mut Context<'_>) {
         let exclude_internal = context.config.exclude_internal_topics;
         let Some(topics) = &mut self.topics else {
@@ -581,8 +591,8 @@ impl Membership for Classic {
                 context.log(Note::Fenced(error));
                 self.want_rejoin("the member was removed from the group");
                 self.forget_generation(context);
-                // After a removal from the group, the member rejoins at once. If it is removed again before a join
-                // succeeds, it backs off first.
+                // After a removal from the group, the member rejoins at once. If it is removed
+                // again before a join succeeds, it backs off first.
                 self.retry.ended(context);
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {

@@ -1,14 +1,15 @@
-//! The commit queue. One OffsetCommit request is in flight at a time, and commits that arrive meanwhile are merged into
-//! the next, with the newest offset of each partition. An older commit therefore never overwrites a newer one, and the
-//! queued offsets are bounded by the number of partitions, not of calls.
+//! The commit queue. One OffsetCommit request is in flight at a time, and commits that arrive
+//! meanwhile are merged into the next, with the newest offset of each partition. An older commit
+//! therefore never overwrites a newer one, and the queued offsets are bounded by the number of
+//! partitions, not of calls.
 //!
-//! Partitions succeed and fail independently, and a commit ends when all its partitions have a result. Offsets that do
-//! not fit within the request size limit go into the following requests.
+//! Partitions succeed and fail independently, and a commit ends when all its partitions have a
+//! result. Offsets that do not fit within the request size limit go into the following requests.
 //!
-//! The inputs are `insert`, `handle_response`, `cancel_partitions` and `drop_deleted`. The effects are OffsetCommit
-//! requests, acknowledged offsets, metadata refreshes, and one [`EndedCommit`] per commit that
-//! `prune` has not removed. The caller must call `expire` and `act` after each input and at the
-//! time that `due` returns.
+//! The inputs are `insert`, `handle_response`, `cancel_partitions` and `drop_deleted`. The effects
+//! are OffsetCommit requests, acknowledged offsets, metadata refreshes, and one [`EndedCommit`] per
+//! commit that `prune` has not removed. The caller must call `expire` and `act` after each input
+//! and at the time that `due` returns.
 
 mod codes;
 mod earlier;
@@ -44,22 +45,24 @@ pub(super) struct Commits {
     retry: Retry,
     size: SizeLimit,
     missing: MissingPartitions,
-    /// Whether the commit of a topic that the consumer has never seen fails as promptly as that of a deleted topic.
+    /// Whether the commit of a topic that the consumer has never seen fails as promptly as that of
+    /// a deleted topic.
     pub(super) is_like_librdkafka: bool,
 }
 
 #[derive(Debug)]
 struct SentOffsetCommit {
     id: RequestId,
-    /// The commits whose result depends on the OffsetCommit request in flight, with all their offsets. This includes
-    /// offsets that the request size limit kept out of the request.
+    /// The commits whose result depends on the OffsetCommit request in flight, with all their
+    /// offsets. This includes offsets that the request size limit kept out of the request.
     batch: MergedCommits,
     split: Split,
     identity: Option<Identity>,
     connection: Connection,
-    /// The partitions that were revoked, or whose topic was deleted, while the OffsetCommit request was in flight, each
-    /// with the error to report. Their offsets are not retried if the request fails, because a retry could overwrite
-    /// the next owner's commit or reach a new topic of the same name.
+    /// The partitions that were revoked, or whose topic was deleted, while the OffsetCommit request
+    /// was in flight, each with the error to report. Their offsets are not retried if the request
+    /// fails, because a retry could overwrite the next owner's commit or reach a new topic of the
+    /// same name.
     cancelled: BTreeMap<TopicPartition, GroupError>,
 }
 
@@ -67,13 +70,14 @@ struct SentOffsetCommit {
 struct MergedCommits {
     offsets: BoundOffsets,
     waiters: Waiters,
-    /// The partitions whose offsets have not been compared with the current metadata yet. `None` stands for all.
+    /// The partitions whose offsets have not been compared with the current metadata yet. `None`
+    /// stands for all.
     unchecked: Option<Vec<TopicPartition>>,
 }
 
 impl MergedCommits {
-    /// Removes the offsets of those `partitions` that belong to no pending commit, for example because their commit has
-    /// timed out, so that they are not sent.
+    /// Removes the offsets of those `partitions` that belong to no pending commit, for example
+    /// because their commit has timed out, so that they are not sent.
     fn drop_unawaited<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
         for name in partitions {
             if self.waiters.waiting_for(name).next().is_none() {
@@ -86,8 +90,8 @@ impl MergedCommits {
 #[derive(Debug)]
 struct Waiter {
     requester: Requester,
-    /// The partitions of this commit that have no final result yet: their offsets are queued, in flight or waiting for
-    /// a retry.
+    /// The partitions of this commit that have no final result yet: their offsets are queued, in
+    /// flight or waiting for a retry.
     partitions: Vec<TopicPartition>,
     /// The pending partitions that the last response rejected as unknown, each with its error.
     unknown: BTreeMap<TopicPartition, GroupError>,
@@ -103,8 +107,8 @@ impl Waiter {
         }
     }
 
-    /// Ends the commit at its deadline. If it waits only for unknown partitions, the coordinator is not the cause, so
-    /// those partitions fail with their own errors instead of `timeout`.
+    /// Ends the commit at its deadline. If it waits only for unknown partitions, the coordinator is
+    /// not the cause, so those partitions fail with their own errors instead of `timeout`.
     fn expire(mut self, timeout: GroupError) -> EndedCommit {
         if self.unknown.is_empty()
             || self
@@ -190,8 +194,9 @@ impl Commits {
 
     /// Queues a commit, which times out at `deadline`.
     ///
-    /// The commit also waits for earlier, unfinished commits of the `revoked` partitions. It can no longer include
-    /// those, but the application takes its success to mean that all delivered records are committed.
+    /// The commit also waits for earlier, unfinished commits of the `revoked` partitions. It can no
+    /// longer include those, but the application takes its success to mean that all delivered
+    /// records are committed.
     pub(super) fn insert<'a>(
         &mut self,
         requester: Requester,
@@ -200,8 +205,9 @@ impl Commits {
         deadline: Instant,
     ) {
         if requester == Requester::Interval && self.has_manual() {
-            // A periodic automatic commit skips partitions that have a pending manual commit, because merging the two
-            // would replace the offset and metadata that the application chose.
+            // A periodic automatic commit skips partitions that have a pending manual commit,
+            // because merging the two would replace the offset and metadata that the application
+            // chose.
             offsets.retain(|name, _| !self.has_manual_for(name));
         }
         let revoked = revoked.into_iter().filter(|name| self.is_pending(name));
@@ -235,9 +241,10 @@ impl Commits {
         self.queued.waiters.prune(is_abandoned, boundaries)
     }
 
-    /// Sends the queued offsets in an OffsetCommit request, unless a request is in flight or a backoff is running.
-    /// `identity` is the member id and generation to send. If it is an error, the queued commits fail with that error.
-    /// If it is `None`, the member is joining or leaving the group, and the commits stay queued.
+    /// Sends the queued offsets in an OffsetCommit request, unless a request is in flight or a
+    /// backoff is running. `identity` is the member id and generation to send. If it is an error,
+    /// the queued commits fail with that error. If it is `None`, the member is joining or leaving
+    /// the group, and the commits stay queued.
     pub(super) fn act(
         &mut self,
         identity: Option<Result<Option<Identity>, GroupError>>,
@@ -255,8 +262,8 @@ impl Commits {
             ended,
         );
         if self.queued.offsets.is_empty() {
-            // No offsets are left to send, so the queued commits, which are all empty, finish without an OffsetCommit
-            // request.
+            // No offsets are left to send, so the queued commits, which are all empty, finish
+            // without an OffsetCommit request.
             ended.extend(self.queued.waiters.drain().map(|(_, waiter)| waiter.end()));
             return;
         }
@@ -297,8 +304,8 @@ impl Commits {
         ended.extend(waiters.map(|(_, waiter)| waiter.abort(error.clone())));
     }
 
-    /// Fails the pending commits of partitions that this member no longer owns, since a retry could overwrite the next
-    /// owner's commit.
+    /// Fails the pending commits of partitions that this member no longer owns, since a retry could
+    /// overwrite the next owner's commit.
     pub(super) fn cancel_partitions(
         &mut self,
         partitions: &[TopicPartition],
@@ -331,8 +338,9 @@ impl Commits {
         }
     }
 
-    /// Fails the pending offsets that have no topic id and whose topic was deleted or recreated between the metadata
-    /// snapshot `before` and the current snapshot. A retry could otherwise commit them to a new topic of the same name.
+    /// Fails the pending offsets that have no topic id and whose topic was deleted or recreated
+    /// between the metadata snapshot `before` and the current snapshot. A retry could otherwise
+    /// commit them to a new topic of the same name.
     pub(super) fn drop_deleted(
         &mut self,
         before: &ClusterSnapshot,
@@ -348,8 +356,9 @@ impl Commits {
         self.queued.unchecked = None;
     }
 
-    /// Fails the queued offsets of partitions that were lost with their deleted topic. A position that was kept under
-    /// `auto.offset.reset=latest` has the id of the new topic, and would overwrite the commits of that topic's owner.
+    /// Fails the queued offsets of partitions that were lost with their deleted topic. A position
+    /// that was kept under `auto.offset.reset=latest` has the id of the new topic, and would
+    /// overwrite the commits of that topic's owner.
     pub(super) fn drop_lost_with_topic(
         &mut self,
         partitions: &BTreeSet<&TopicPartition>,
@@ -366,8 +375,9 @@ impl Commits {
         self.fail_queued(Some(partitions), error, ended);
     }
 
-    /// Marks offsets of the OffsetCommit request in flight so that they are not retried if the request fails. The
-    /// callback `error` selects those offsets by returning the error to report for each.
+    /// Marks offsets of the OffsetCommit request in flight so that they are not retried if the
+    /// request fails. The callback `error` selects those offsets by returning the error to report
+    /// for each.
     fn cancel_in_flight(
         &mut self,
         error: impl Fn(&TopicPartition, &BoundOffset) -> Option<GroupError>,
@@ -380,8 +390,9 @@ impl Commits {
         }
     }
 
-    /// Fails each queued offset for which the function `error` returns an error, `among` some partitions or else all.
-    /// The commits that contain those offsets continue with their other partitions.
+    /// Fails each queued offset for which the function `error` returns an error, `among` some
+    /// partitions or else all. The commits that contain those offsets continue with their other
+    /// partitions.
     fn fail_queued(
         &mut self,
         among: Option<Vec<TopicPartition>>,
@@ -425,8 +436,8 @@ impl Commits {
         }
     }
 
-    /// Fails the commits whose deadline has passed. `last` is the latest request failure, which a `TimedOut` error
-    /// names as its cause.
+    /// Fails the commits whose deadline has passed. `last` is the latest request failure, which a
+    /// `TimedOut` error names as its cause.
     pub(super) fn expire(
         &mut self,
         last: Option<&WireError>,
@@ -458,7 +469,8 @@ impl Commits {
         Some(retry.map_or(deadline, |at| at.min(deadline)))
     }
 
-    /// The end of the backoff after a failed OffsetCommit request, if that backoff is still running.
+    /// The end of the backoff after a failed OffsetCommit request, if that backoff is still
+    /// running.
     pub(super) fn retry_at(&self, now: Instant) -> Option<Instant> {
         self.retry.at(now)
     }
@@ -468,8 +480,8 @@ impl Commits {
     }
 }
 
-/// Returns a finished manual commit's outcome to the application. For an automatic commit, which has no caller, it only
-/// logs a failure.
+/// Returns a finished manual commit's outcome to the application. For an automatic commit, which
+/// has no caller, it only logs a failure.
 pub(super) fn report_outcome(
     EndedCommit { requester, outcome }: EndedCommit,
     context: &mut Context<'_>,
@@ -481,6 +493,7 @@ pub(super) fn report_outcome(
     }
 }
 
-/// Tests count the visits of pending commits and offsets, to check that a commit costs the same however many wait.
+/// Tests count the visits of pending commits and offsets, to check that a commit costs the same
+/// however many wait.
 #[cfg(not(test))]
 const fn count_visit() {}

@@ -1,9 +1,10 @@
-//! Membership under the consumer group protocol (KIP-848). The coordinator computes a target assignment, and the member
-//! reconciles its partitions with it and acknowledges them in a heartbeat.
+//! Membership under the consumer group protocol (KIP-848). The coordinator computes a target
+//! assignment, and the member reconciles its partitions with it and acknowledges them in a
+//! heartbeat.
 //!
-//! This module implements [`Membership`], which documents its inputs and the caller's duties. The effects are
-//! ConsumerGroupHeartbeat requests, and the assignments and revocations that go through [`Ownership`]. A reconciliation
-//! revokes first, then assigns, then acknowledges.
+//! This module implements [`Membership`], which documents its inputs and the caller's duties. The
+//! effects are ConsumerGroupHeartbeat requests, and the assignments and revocations that go through
+//! [`Ownership`]. A reconciliation revokes first, then assigns, then acknowledges.
 
 mod leaving;
 mod names;
@@ -39,8 +40,8 @@ use crate::model::{
     Subscription,
 };
 
-/// The member epoch that a heartbeat carries to join the group. `LEAVE` is the epoch for leaving, and `LEAVE_STATIC`
-/// the epoch for a static member's temporary leave.
+/// The member epoch that a heartbeat carries to join the group. `LEAVE` is the epoch for leaving,
+/// and `LEAVE_STATIC` the epoch for a static member's temporary leave.
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
 const LEAVE_STATIC: i32 = -2;
@@ -54,8 +55,8 @@ pub(super) struct Consumer {
     subscription: Option<Subscription>,
     /// The topics of the latest subscription that the application has named.
     named: BTreeSet<Arc<str>>,
-    /// The member id. The client generates it (KIP-1082), and replaces it if a heartbeat response carries a different
-    /// id.
+    /// The member id. The client generates it (KIP-1082), and replaces it if a heartbeat response
+    /// carries a different id.
     member_id: Arc<str>,
     epoch: i32,
     ownership: Ownership,
@@ -65,18 +66,21 @@ pub(super) struct Consumer {
     is_watch_stale: bool,
     names: TopicNames,
     id_check: IdCheck,
-    /// Whether the target assignment or the topic metadata has changed since the last reconciliation.
+    /// Whether the target assignment or the topic metadata has changed since the last
+    /// reconciliation.
     is_unsettled: bool,
-    /// Whether the coordinator has sent a new target assignment that no heartbeat has acknowledged yet (KIP-848). The
-    /// member then lists its owned partitions in a heartbeat even if they are unchanged. The coordinator may have
-    /// assigned a partition and revoked it again before the member applied either change, and it treats that partition
-    /// as owned until a heartbeat omits it.
+    /// Whether the coordinator has sent a new target assignment that no heartbeat has acknowledged
+    /// yet (KIP-848). The member then lists its owned partitions in a heartbeat even if they are
+    /// unchanged. The coordinator may have assigned a partition and revoked it again before the
+    /// member applied either change, and it treats that partition as owned until a heartbeat omits
+    /// it.
     is_unacknowledged: bool,
     reconciliation: Reconciliation,
-    /// Whether an assignment, possibly empty, has been passed to the application since the member joined.
+    /// Whether an assignment, possibly empty, has been passed to the application since the member
+    /// joined.
     was_assigned: bool,
-    /// Whether a heartbeat has been sent since the member was last outside the group. If so, the coordinator may know
-    /// the member, which must then send a heartbeat to leave.
+    /// Whether a heartbeat has been sent since the member was last outside the group. If so, the
+    /// coordinator may know the member, which must then send a heartbeat to leave.
     may_be_known: bool,
     /// Whether the next heartbeat must be sent at once, without waiting for the heartbeat interval.
     needs_heartbeat: bool,
@@ -94,7 +98,8 @@ pub(super) struct Consumer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reconciliation {
     None,
-    /// The member waits until the listener call and the commits for the revoked partitions have finished.
+    /// The member waits until the listener call and the commits for the revoked partitions have
+    /// finished.
     Revoking,
     /// The member waits until the application's listener has handled the newly assigned partitions.
     Announcing,
@@ -102,8 +107,9 @@ enum Reconciliation {
 
 #[derive(Debug)]
 enum Leaving {
-    /// The member wants to leave the group, but has not sent the heartbeat for that yet. If the coordinator is still
-    /// unknown at the time `until`, the member sends none and lets its session expire.
+    /// The member wants to leave the group, but has not sent the heartbeat for that yet. If the
+    /// coordinator is still unknown at the time `until`, the member sends none and lets its session
+    /// expire.
     Wanted {
         option: LeaveOption,
         until: Instant,
@@ -141,8 +147,8 @@ impl Consumer {
         }
     }
 
-    /// Enforces `max.poll.interval.ms`: the member leaves if the application does not poll in time, and rejoins at the
-    /// next poll.
+    /// Enforces `max.poll.interval.ms`: the member leaves if the application does not poll in time,
+    /// and rejoins at the next poll.
     fn check_poll_interval(&mut self, context: &mut Context<'_>) {
         if self.is_late {
             if !self.ownership.awaits_poll_check() {
@@ -164,14 +170,15 @@ impl Consumer {
         }
     }
 
-    /// The time by which the application must poll to stay within `max.poll.interval.ms`. `None` if the consumer is not
-    /// a subscribed group member, or has already missed that deadline.
+    /// The time by which the application must poll to stay within `max.poll.interval.ms`. `None` if
+    /// the consumer is not a subscribed group member, or has already missed that deadline.
     fn poll_due(&self, context: &Context<'_>) -> Option<Instant> {
         let waits = self.epoch > JOIN && self.subscription.is_some() && !self.is_late;
         waits.then(|| poll_deadline(context)).flatten()
     }
 
-    /// Reports all partitions as lost, and resets the member so that its next heartbeat joins again.
+    /// Reports all partitions as lost, and resets the member so that its next heartbeat joins
+    /// again.
     fn fenced(&mut self, context: &mut Context<'_>) {
         self.epoch = JOIN;
         self.target = None;
@@ -197,14 +204,14 @@ impl Consumer {
             return;
         }
         if self.epoch == JOIN && self.ownership.is_handing_over() {
-            // A fenced member delays the heartbeat that rejoins the group until the listener has handled the lost
-            // partitions. A commit made in the `lost` callback would otherwise be sent with the new member epoch and be
-            // accepted.
+            // A fenced member delays the heartbeat that rejoins the group until the listener has
+            // handled the lost partitions. A commit made in the `lost` callback would otherwise be
+            // sent with the new member epoch and be accepted.
             return;
         }
         if context.coordinator.is_none() {
-            // The member returns before building a heartbeat that it could not send. Building one records its fields as
-            // sent, so later heartbeats would wrongly omit them as unchanged.
+            // The member returns before building a heartbeat that it could not send. Building one
+            // records its fields as sent, so later heartbeats would wrongly omit them as unchanged.
             return;
         }
         let request = match &self.subscription {
@@ -216,13 +223,15 @@ impl Consumer {
                 self.names.ids_of(&self.ownership.held()),
                 context.config,
             ),
-            // The application has unsubscribed, but the member stays in the group until its revocations and commits
-            // have finished. Meanwhile it sends heartbeats without optional fields, only to keep its session alive.
+            // The application has unsubscribed, but the member stays in the group until its
+            // revocations and commits have finished. Meanwhile it sends heartbeats without optional
+            // fields, only to keep its session alive.
             None => SentFields::empty_heartbeat(&self.member_id, self.epoch),
         };
         let mut limit = context.config.request_timeout;
-        // A retry gets the whole timeout, so that a coordinator that is only slow can still respond. So does a heartbeat behind
-        // another request, such as a slow commit, which would be lost with their connection.
+        // A retry gets the whole timeout, so that a coordinator that is only slow can still
+        // respond. So does a heartbeat behind another request, such as a slow commit, which would
+        // be lost with their connection.
         if self.epoch > JOIN && self.retry.failures() == 0 && context.requests.is_empty() {
             limit = limit.min(self.session.first_attempt(self.interval));
         }
@@ -297,8 +306,8 @@ impl Membership for Consumer {
         context: &mut Context<'_>,
     ) -> Result<(), GroupError> {
         if let Some(Leaving::Sent(_)) = self.leaving {
-            // The heartbeat that leaves the group has already been sent, so the new subscription has to join the group
-            // again.
+            // The heartbeat that leaves the group has already been sent, so the new subscription
+            // has to join the group again.
             self.finish_leaving(context);
         }
         self.leaving = None;
@@ -307,9 +316,9 @@ impl Membership for Consumer {
         self.named = named;
         self.is_watch_stale = true;
         self.needs_heartbeat = true;
-        // If the application unsubscribes and subscribes again before the member has left, the coordinator does not
-        // resend the target assignment. The member therefore applies the last target that it received, to regain the
-        // partitions that the unsubscribe revoked.
+        // If the application unsubscribes and subscribes again before the member has left, the
+        // coordinator does not resend the target assignment. The member therefore applies the last
+        // target that it received, to regain the partitions that the unsubscribe revoked.
         self.is_unsettled = true;
         Ok(())
     }
@@ -358,9 +367,10 @@ impl Membership for Consumer {
                 by_epoch: true,
             }));
         }
-        // After an unsubscribe, the consumer commits without a member id, as with manual assignment, but only once all
-        // revocations have ended. Until then such a commit could overwrite the offsets of the partitions' next owner,
-        // because the broker would not check the member epoch.
+        // After an unsubscribe, the consumer commits without a member id, as with manual
+        // assignment, but only once all revocations have ended. Until then such a commit could
+        // overwrite the offsets of the partitions' next owner, because the broker would not check
+        // the member epoch.
         if self.subscription.is_none() && !self.ownership.is_handing_over() {
             return Ok(None);
         }
@@ -371,8 +381,8 @@ impl Membership for Consumer {
     }
 
     fn is_identity_pending(&self) -> bool {
-        // While the heartbeat that leaves the group is in flight, commits wait. Afterwards the consumer is outside the
-        // group, and sends them without a member id.
+        // While the heartbeat that leaves the group is in flight, commits wait. Afterwards the
+        // consumer is outside the group, and sends them without a member id.
         matches!(self.leaving, Some(Leaving::Sent(_)))
     }
 
@@ -392,8 +402,8 @@ impl Membership for Consumer {
         }
     }
 
-    /// Schedules a reconciliation, because the new metadata may supply the names of topics that the target assignment
-    /// lists by id.
+    /// Schedules a reconciliation, because the new metadata may supply the names of topics that the
+    /// target assignment lists by id.
     fn cluster_changed(&mut self, context: &mut Context<'_>) {
         self.is_unsettled = true;
         self.lose_recreated(context);
@@ -494,8 +504,9 @@ impl Membership for Consumer {
             Err(error) => {
                 self.sent_fields.forget();
                 self.next_heartbeat = None;
-                // An encoding error also counts as an unsupported broker: it occurs when the subscription is a pattern
-                // and the broker's ConsumerGroupHeartbeat version has no field for patterns.
+                // An encoding error also counts as an unsupported broker: it occurs when the
+                // subscription is a pattern and the broker's ConsumerGroupHeartbeat version has no
+                // field for patterns.
                 if let WireError::UnsupportedVersion {
                     api: ApiKey::ConsumerGroupHeartbeat,
                     ..
@@ -516,8 +527,9 @@ impl Membership for Consumer {
 
     fn handle_group_error(&mut self, error: ErrorCode, message: String, context: &mut Context<'_>) {
         match error {
-            // The member only backs off before its next heartbeat, and keeps its partitions. Even STALE_MEMBER_EPOCH
-            // needs no rejoin, because the next heartbeat response carries the current epoch.
+            // The member only backs off before its next heartbeat, and keeps its partitions. Even
+            // STALE_MEMBER_EPOCH needs no rejoin, because the next heartbeat response carries the
+            // current epoch.
             ErrorCode::NONE | ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS => {
                 self.retry.failed(context);
             }
@@ -526,8 +538,8 @@ impl Membership for Consumer {
             | ErrorCode::ILLEGAL_GENERATION => {
                 context.log(Note::Fenced(error));
                 self.fenced(context);
-                // After being fenced, the member rejoins at once. If it is fenced again before a heartbeat succeeds, it
-                // backs off first.
+                // After being fenced, the member rejoins at once. If it is fenced again before a
+                // heartbeat succeeds, it backs off first.
                 self.retry.ended(context);
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
@@ -535,7 +547,8 @@ impl Membership for Consumer {
                 context.lose_coordinator("the broker is not the coordinator", None);
             }
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
-                // TOPIC_AUTHORIZATION_FAILED is reported but not fatal, because an operator may still add the ACL.
+                // TOPIC_AUTHORIZATION_FAILED is reported but not fatal, because an operator may
+                // still add the ACL.
                 self.retry.failed(context);
                 if let Some(subscription) = &self.subscription {
                     context.report_once(GroupError::TopicAuthorizationFailed {
@@ -552,11 +565,12 @@ impl Membership for Consumer {
                 });
             }
             ErrorCode::GROUP_ID_NOT_FOUND if self.epoch > JOIN => {
-                // The group was deleted, or the client now reaches a different cluster. The member rejoins, which
-                // creates the group again.
+                // The group was deleted, or the client now reaches a different cluster. The member
+                // rejoins, which creates the group again.
                 self.handle_group_error(ErrorCode::UNKNOWN_MEMBER_ID, message, context);
             }
-            // As in Java, a poll reports a static id that is in use at once. The member retries it too.
+            // As in Java, a poll reports a static id that is in use at once. The member retries it
+            // too.
             error if error.is_retried() && error != ErrorCode::UNRELEASED_INSTANCE_ID => {
                 self.retry.failed(context)
             }

@@ -13,16 +13,16 @@ use crate::error::GroupError;
 use crate::model::{Connection, Effect, LastPoll, Note, Request, RequestId};
 use crate::stats::GroupStats;
 
-/// The minimum backoff after the broker returns a non-retriable error, such as a missing ACL. The request is still
-/// repeated, and each failure can make a poll return an error, so a low `retry.backoff.ms` must not shorten this
-/// backoff.
+/// The minimum backoff after the broker returns a non-retriable error, such as a missing ACL. The
+/// request is still repeated, and each failure can make a poll return an error, so a low
+/// `retry.backoff.ms` must not shorten this backoff.
 const REJECTED: Backoff = Backoff {
     base: Duration::from_millis(100),
     max: Duration::from_secs(1),
 };
 
-/// Everything that the state machine's components need while they handle one input: the current time, the
-/// configuration, the metadata and the list of effects to append to.
+/// Everything that the state machine's components need while they handle one input: the current
+/// time, the configuration, the metadata and the list of effects to append to.
 pub(super) struct Context<'a> {
     pub(super) config: &'a GroupConfig,
     pub(super) now: Instant,
@@ -30,8 +30,8 @@ pub(super) struct Context<'a> {
     pub(super) cluster: &'a ClusterSnapshot,
     /// The group's coordinator, if it is known.
     pub(super) coordinator: Option<Peer>,
-    /// Whether no commit is queued or in flight. A member leaves the group only then, so that its commits are not
-    /// rejected.
+    /// Whether no commit is queued or in flight. A member leaves the group only then, so that its
+    /// commits are not rejected.
     pub(super) may_leave: bool,
     /// The deadline of the close in progress, if any.
     pub(super) closes_at: Option<Instant>,
@@ -43,7 +43,8 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Sends a request to the coordinator. Returns `None`, and sends nothing, if the coordinator is unknown.
+    /// Sends a request to the coordinator. Returns `None`, and sends nothing, if the coordinator is
+    /// unknown.
     pub(super) fn send(&mut self, request: Request) -> Option<RequestId> {
         self.send_within(request, self.config.request_timeout)
     }
@@ -105,8 +106,8 @@ impl Context<'_> {
         self.failures.fatal = Some(error);
     }
 
-    /// Reports to the application that the broker rejected the member with a non-retriable error, such as a missing
-    /// ACL. The membership continues, and the request is retried after a backoff.
+    /// Reports to the application that the broker rejected the member with a non-retriable error,
+    /// such as a missing ACL. The membership continues, and the request is retried after a backoff.
     pub(super) fn reject(&mut self, error: GroupError) {
         self.failures.rejected = Some(error);
     }
@@ -125,8 +126,8 @@ impl Context<'_> {
     }
 }
 
-/// Events that one component of the state machine records for the whole machine to act on: the loss of the coordinator,
-/// a fatal error, or the broker's rejection of the member.
+/// Events that one component of the state machine records for the whole machine to act on: the loss
+/// of the coordinator, a fatal error, or the broker's rejection of the member.
 #[derive(Debug, Default)]
 pub(super) struct PendingFailures {
     pub(super) lost: Option<(&'static str, Option<WireError>)>,
@@ -134,7 +135,8 @@ pub(super) struct PendingFailures {
     pub(super) rejected: Option<GroupError>,
 }
 
-/// The backoff state: the number of consecutive failures, and the earliest time of the next attempt.
+/// The backoff state: the number of consecutive failures, and the earliest time of the next
+/// attempt.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Retry {
     failures: u32,
@@ -147,7 +149,8 @@ impl Retry {
         self.failed_with(context.config.retry, context);
     }
 
-    /// Records an error that Kafka does not mark as retriable, and backs off by at least [`REJECTED`].
+    /// Records an error that Kafka does not mark as retriable, and backs off by at least
+    /// [`REJECTED`].
     pub(super) fn rejected(&mut self, context: &mut Context<'_>) {
         let Backoff { base, max } = context.config.retry;
         let backoff = Backoff {
@@ -171,7 +174,8 @@ impl Retry {
         *self = Self::default();
     }
 
-    /// Records a failure that is retried at once if it is the first since a success, and after a backoff otherwise.
+    /// Records a failure that is retried at once if it is the first since a success, and after a
+    /// backoff otherwise.
     pub(super) fn ended(&mut self, context: &mut Context<'_>) {
         if self.failures == 0 {
             self.failures = 1;

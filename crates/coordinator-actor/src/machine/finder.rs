@@ -1,8 +1,9 @@
 //! Finds the group's coordinator with FindCoordinator, trying the brokers in turn.
 //!
-//! The inputs are `set_seeds`, `handle_response`, `confirm_working` and `lost`. The effects are one FindCoordinator
-//! request at a time, and a `Disconnect` when the coordinator is lost. While it needs a coordinator, the caller must
-//! call `act` after each input and at the time that `due` returns.
+//! The inputs are `set_seeds`, `handle_response`, `confirm_working` and `lost`. The effects are one
+//! FindCoordinator request at a time, and a `Disconnect` when the coordinator is lost. While it
+//! needs a coordinator, the caller must call `act` after each input and at the time that `due`
+//! returns.
 
 use std::time::Instant;
 
@@ -17,8 +18,8 @@ use crate::model::{Effect, Note, Request, RequestId, Response};
 #[derive(Debug, Default)]
 pub(super) struct Finder {
     state: State,
-    /// The brokers to which FindCoordinator can be sent. The next request goes to the broker at index
-    /// `next % seeds.len()`.
+    /// The brokers to which FindCoordinator can be sent. The next request goes to the broker at
+    /// index `next % seeds.len()`.
     seeds: Vec<Peer>,
     next: usize,
     retry: Retry,
@@ -44,8 +45,8 @@ impl Finder {
         }
     }
 
-    /// The most recently found coordinator, which is still returned after it was lost and while FindCoordinator is
-    /// being retried.
+    /// The most recently found coordinator, which is still returned after it was lost and while
+    /// FindCoordinator is being retried.
     pub(super) const fn last_known(&self) -> Option<&Peer> {
         self.last_known.as_ref()
     }
@@ -54,8 +55,8 @@ impl Finder {
         self.last_error.as_ref()
     }
 
-    /// Whether FindCoordinator has been tried on every broker without finding a working coordinator, judging by the
-    /// number of consecutive failures.
+    /// Whether FindCoordinator has been tried on every broker without finding a working
+    /// coordinator, judging by the number of consecutive failures.
     pub(super) const fn has_tried_all(&self) -> bool {
         self.retry.failures() >= self.seeds.len()
     }
@@ -89,8 +90,8 @@ impl Finder {
         matches!(self.state, State::InFlight(sent) if sent.0 == id.0)
     }
 
-    /// Handles the FindCoordinator response. Returns an error for the application if the broker's error code is not
-    /// retriable.
+    /// Handles the FindCoordinator response. Returns an error for the application if the broker's
+    /// error code is not retriable.
     pub(super) fn handle_response(
         &mut self,
         response: Result<Response, WireError>,
@@ -122,8 +123,8 @@ impl Finder {
         Ok(())
     }
 
-    /// Resets the FindCoordinator backoff after a valid response from the coordinator, so that rediscovery starts at
-    /// once if the coordinator is lost later.
+    /// Resets the FindCoordinator backoff after a valid response from the coordinator, so that
+    /// rediscovery starts at once if the coordinator is lost later.
     pub(super) fn confirm_working(&mut self) {
         if matches!(self.state, State::Known(_)) {
             self.retry.succeeded();
@@ -139,9 +140,10 @@ impl Finder {
         context: &mut Context<'_>,
     ) {
         if let State::Known(peer) = &self.state {
-            // The error that caused the loss of the coordinator is stored, to be named as the cause if a call times
-            // out. Disconnecting also aborts the other requests in flight, but their errors do not replace it, because
-            // the coordinator is already unknown when they arrive.
+            // The error that caused the loss of the coordinator is stored, to be named as the cause
+            // if a call times out. Disconnecting also aborts the other requests in flight, but
+            // their errors do not replace it, because the coordinator is already unknown when they
+            // arrive.
             if error.is_some() {
                 self.last_error = error;
             }

@@ -1,5 +1,5 @@
-//! The machine's inputs that concern the membership: the subscription, the metadata of its topics, and the steps of a
-//! rebalance.
+//! The machine's inputs that concern the membership: the subscription, the metadata of its topics,
+//! and the steps of a rebalance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,8 +25,8 @@ impl CoordinatorMachine {
             node: Some(node.0),
             address: address.clone(),
         });
-        // The bootstrap servers are appended to the brokers that FindCoordinator tries, as a fallback in case all
-        // brokers from the metadata have been replaced.
+        // The bootstrap servers are appended to the brokers that FindCoordinator tries, as a
+        // fallback in case all brokers from the metadata have been replaced.
         let bootstrap = self.config.bootstrap.iter().cloned().map(bootstrap_peer);
         self.finder.set_seeds(peers.chain(bootstrap).collect());
         let before = std::mem::replace(&mut self.cluster, cluster);
@@ -37,8 +37,9 @@ impl CoordinatorMachine {
         self.report_rejected_topics(effects);
     }
 
-    /// Reports an error, once per topic, for each subscribed topic with a non-retriable Metadata error, such as a
-    /// missing ACL or an invalid name. The application would otherwise wait for that topic's partitions indefinitely.
+    /// Reports an error, once per topic, for each subscribed topic with a non-retriable Metadata
+    /// error, such as a missing ACL or an invalid name. The application would otherwise wait for
+    /// that topic's partitions indefinitely.
     fn report_rejected_topics(&mut self, effects: &mut Vec<Effect>) {
         let named = self.member.named().into_iter();
         let missing = named.filter_map(|topic| {
@@ -71,7 +72,8 @@ impl CoordinatorMachine {
         self.subscribe_named(now, subscription, named, effects)
     }
 
-    /// Like [`subscribe`](Self::subscribe), with the topics that the application has named. A pattern may cover them.
+    /// Like [`subscribe`](Self::subscribe), with the topics that the application has named. A
+    /// pattern may cover them.
     pub(crate) fn subscribe_named(
         &mut self,
         now: Instant,
@@ -85,14 +87,15 @@ impl CoordinatorMachine {
             parts.recover(context);
             Ok(())
         })?;
-        // Each call of `subscribe` reports unauthorized or invalid topics again, even if they were reported before.
+        // Each call of `subscribe` reports unauthorized or invalid topics again, even if they were
+        // reported before.
         self.rejected_topics.clear();
         self.report_rejected_topics(effects);
         Ok(())
     }
 
-    /// Revokes all partitions and ends the subscription. `option` decides whether the member leaves the group at once
-    /// or stays until its session expires.
+    /// Revokes all partitions and ends the subscription. `option` decides whether the member leaves
+    /// the group at once or stays until its session expires.
     pub(crate) fn unsubscribe(
         &mut self,
         now: Instant,
@@ -129,16 +132,16 @@ impl CoordinatorMachine {
         self.handle(now, effects, |parts, _| parts.member.computed(id, result));
     }
 
-    /// Records that the application has handled the rebalance event `event` and all earlier events, so that a rebalance
-    /// that waited for the event can proceed.
+    /// Records that the application has handled the rebalance event `event` and all earlier events,
+    /// so that a rebalance that waited for the event can proceed.
     pub(crate) fn confirmed(&mut self, now: Instant, event: EventId, effects: &mut Vec<Effect>) {
         self.handle(now, effects, |parts, context| {
             parts.member.ownership_mut().confirmed(event, context);
         });
     }
 
-    /// Receives the result of an [`Effect::Inspect`]: whether these revoked partitions have delivered records that are
-    /// not committed yet.
+    /// Receives the result of an [`Effect::Inspect`]: whether these revoked partitions have
+    /// delivered records that are not committed yet.
     pub(crate) fn inspected(
         &mut self,
         now: Instant,

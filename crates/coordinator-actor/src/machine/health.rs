@@ -1,7 +1,8 @@
 //! Decides when a failure that is being retried reaches the application.
 //!
-//! No application call waits for a heartbeat, a starting-offset lookup or an automatic commit, so `poll` returns their
-//! failures: at once if an operator must fix the cause, and otherwise after `default.api.timeout.ms` without a success.
+//! No application call waits for a heartbeat, a starting-offset lookup or an automatic commit, so
+//! `poll` returns their failures: at once if an operator must fix the cause, and otherwise after
+//! `default.api.timeout.ms` without a success.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,12 +17,12 @@ use super::requests::Sent;
 use crate::error::GroupError;
 use crate::model::{Effect, Response};
 
-/// The shortest time between two reports of the same failure to the application, even if `default.api.timeout.ms` is
-/// lower.
+/// The shortest time between two reports of the same failure to the application, even if
+/// `default.api.timeout.ms` is lower.
 const SHORTEST_PERIOD: Duration = Duration::from_millis(100);
 
-/// A kind of work whose failures are tracked separately: membership, offset lookups or commits. Successful heartbeats
-/// therefore do not hide failing commits.
+/// A kind of work whose failures are tracked separately: membership, offset lookups or commits.
+/// Successful heartbeats therefore do not hide failing commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Activity {
     Membership,
@@ -36,8 +37,8 @@ impl Activity {
 #[derive(Debug, Default)]
 pub(super) struct Health {
     failing: BTreeMap<Activity, FailingActivity>,
-    /// The kind of work (membership, offset lookup or commit) whose failure was most recently reported to the
-    /// application.
+    /// The kind of work (membership, offset lookup or commit) whose failure was most recently
+    /// reported to the application.
     reported: Option<Activity>,
     /// The send time of the last request that renewed the session.
     pub(super) session_renewed: Option<Instant>,
@@ -46,21 +47,22 @@ pub(super) struct Health {
 #[derive(Debug)]
 struct FailingActivity {
     streak: Streak<WireError>,
-    /// Whether the join itself is what fails: JoinGroup timed out, or the member keeps being removed from the group.
-    /// Such a failure is reported to the application even while a JoinGroup request is in flight, whereas other
-    /// failures are reported only after the join.
+    /// Whether the join itself is what fails: JoinGroup timed out, or the member keeps being
+    /// removed from the group. Such a failure is reported to the application even while a JoinGroup
+    /// request is in flight, whereas other failures are reported only after the join.
     includes_join: bool,
-    /// Whether the failed request is not being retried in the background, as after a manual commit that failed. `poll`
-    /// does not return such a failure.
+    /// Whether the failed request is not being retried in the background, as after a manual commit
+    /// that failed. `poll` does not return such a failure.
     is_dormant: bool,
     /// Whether these consecutive failures have already been reported without the usual delay of
-    /// `default.api.timeout.ms`. That happens once, if an operator must fix their cause, such as rejected credentials.
+    /// `default.api.timeout.ms`. That happens once, if an operator must fix their cause, such as
+    /// rejected credentials.
     is_escalated: bool,
 }
 
 impl FailingActivity {
-    /// An ambiguous error is final once it is reported, so a response must show that it has lasted. Elapsed time does
-    /// not show that, because a frozen process sends no retries.
+    /// An ambiguous error is final once it is reported, so a response must show that it has lasted.
+    /// Elapsed time does not show that, because a frozen process sends no retries.
     fn is_reportable(&self) -> bool {
         let streak = &self.streak;
         !self.is_dormant
@@ -69,8 +71,8 @@ impl FailingActivity {
 }
 
 impl Health {
-    /// If the response shows that the coordinator renewed the member's session, records the request's send time as the
-    /// time of renewal. The actual renewal cannot have been earlier.
+    /// If the response shows that the coordinator renewed the member's session, records the
+    /// request's send time as the time of renewal. The actual renewal cannot have been earlier.
     pub(super) fn observe_session(&mut self, sent: &Sent, response: &Result<Response, WireError>) {
         if matches!(
             (sent.api, response.as_ref().map(Response::error)),
@@ -83,8 +85,8 @@ impl Health {
         }
     }
 
-    /// Records the success or failure of a request for `activity`, the kind of work (membership, offset lookup or
-    /// commit) that waited for it.
+    /// Records the success or failure of a request for `activity`, the kind of work (membership,
+    /// offset lookup or commit) that waited for it.
     pub(super) fn observe(
         &mut self,
         activity: Activity,
@@ -93,14 +95,15 @@ impl Health {
         context: &mut Context<'_>,
     ) {
         let cause = match (sent.api, response.as_ref().map(Response::error)) {
-            // Two outcomes count as neither success nor failure: a successful FindCoordinator, DescribeGroups or
-            // Metadata, which is only a preliminary step, and a request that the client aborted because another had failed.
+            // Two outcomes count as neither success nor failure: a successful FindCoordinator,
+            // DescribeGroups or Metadata, which is only a preliminary step, and a request that the
+            // client aborted because another had failed.
             (ApiKey::FindCoordinator | ApiKey::DescribeGroups | ApiKey::Metadata, Ok(None))
             | (_, Err(WireError::ShutDown { .. })) => return,
             (ApiKey::JoinGroup, Ok(None)) => {
-                // JoinGroup blocked the connection while it waited for the other members, so failed requests could not
-                // be retried. That time is added to the delay after which their failures are reported to the
-                // application.
+                // JoinGroup blocked the connection while it waited for the other members, so failed
+                // requests could not be retried. That time is added to the delay after which their
+                // failures are reported to the application.
                 for failing in self
                     .failing
                     .values_mut()
@@ -113,8 +116,9 @@ impl Health {
                 }
                 return;
             }
-            // MEMBER_ID_REQUIRED is a normal step of joining (KIP-394). It must not overwrite the stored error of an
-            // earlier failed request, which is the cause to report to the application.
+            // MEMBER_ID_REQUIRED is a normal step of joining (KIP-394). It must not overwrite the
+            // stored error of an earlier failed request, which is the cause to report to the
+            // application.
             (_, Ok(Some(ErrorCode::MEMBER_ID_REQUIRED)))
                 if self.failing.contains_key(&activity) =>
             {
@@ -164,9 +168,10 @@ impl Health {
         self.failing.insert(activity, failing);
     }
 
-    /// Skips the usual delay of `default.api.timeout.ms` before a failure of this kind of work (membership, offset
-    /// lookup or commit) is reported to the application, if an operator must fix its cause, such as rejected
-    /// credentials. The delay is skipped only once until the work succeeds again.
+    /// Skips the usual delay of `default.api.timeout.ms` before a failure of this kind of work
+    /// (membership, offset lookup or commit) is reported to the application, if an operator must
+    /// fix its cause, such as rejected credentials. The delay is skipped only once until the work
+    /// succeeds again.
     pub(super) fn escalate(&mut self, activity: Activity, now: Instant) {
         if let Some(failing) = self.failing.get_mut(&activity)
             && needs_operator(failing.streak.cause())
@@ -177,8 +182,9 @@ impl Health {
         }
     }
 
-    /// Forgets the recorded failure of `activity` (membership, offset lookup or commit), because that work has
-    /// succeeded or is no longer needed. If an error about the failure is waiting for the next poll, it is cancelled.
+    /// Forgets the recorded failure of `activity` (membership, offset lookup or commit), because
+    /// that work has succeeded or is no longer needed. If an error about the failure is waiting for
+    /// the next poll, it is cancelled.
     pub(super) fn clear(&mut self, activity: Activity, context: &mut Context<'_>) {
         self.failing.remove(&activity);
         if self.reported.take_if(|last| *last == activity).is_some() {
@@ -186,17 +192,18 @@ impl Health {
         }
     }
 
-    /// The latest error of this kind of work (membership, offset lookup or commit), or `None` if the work has succeeded
-    /// since.
+    /// The latest error of this kind of work (membership, offset lookup or commit), or `None` if
+    /// the work has succeeded since.
     pub(super) fn cause(&self, activity: Activity) -> Option<&WireError> {
         self.failing
             .get(&activity)
             .map(|failing| failing.streak.cause())
     }
 
-    /// Returns, for the health report, the latest error of `activity` (membership, offset lookup or commit) and how
-    /// long it has been failing. Returns `None` if it is not failing, if a normal rebalance is in progress, or if the
-    /// request is not being retried and failed more than `max_age` ago.
+    /// Returns, for the health report, the latest error of `activity` (membership, offset lookup or
+    /// commit) and how long it has been failing. Returns `None` if it is not failing, if a normal
+    /// rebalance is in progress, or if the request is not being retried and failed more than
+    /// `max_age` ago.
     pub(super) fn streak(
         &self,
         activity: Activity,
@@ -232,18 +239,19 @@ impl Health {
         context.push(Effect::Report(error));
     }
 
-    /// Makes `poll` return an error for each kind of background work, such as heartbeats or automatic commits, that has
-    /// been failing for `default.api.timeout.ms` or needs an operator. Failures of the application's own calls, such as
-    /// a manual commit, are skipped, because the call itself returns the error.
+    /// Makes `poll` return an error for each kind of background work, such as heartbeats or
+    /// automatic commits, that has been failing for `default.api.timeout.ms` or needs an operator.
+    /// Failures of the application's own calls, such as a manual commit, are skipped, because the
+    /// call itself returns the error.
     pub(super) fn act(
         &mut self,
         is_background: impl Fn(Activity) -> bool,
         context: &mut Context<'_>,
     ) {
         for (activity, failing) in &mut self.failing {
-            // A rebalance can briefly interrupt the retries of a failing committed-offset lookup. When they resume, the
-            // failure keeps its original start time, so that rebalances do not keep postponing its report to the
-            // application.
+            // A rebalance can briefly interrupt the retries of a failing committed-offset lookup.
+            // When they resume, the failure keeps its original start time, so that rebalances do
+            // not keep postponing its report to the application.
             let resumes = *activity == Activity::Lookup
                 && context.now < failing.streak.last_failure() + period(context);
             failing.is_dormant = !is_background(*activity) || (failing.is_dormant && !resumes);
@@ -267,9 +275,9 @@ impl Health {
     }
 
     fn next(&self, context: &Context<'_>) -> Option<(Instant, Activity)> {
-        // While JoinGroup is in flight, failures are reported to the application only if the join itself is failing.
-        // JoinGroup blocks the connection until every member has joined, so other failed requests cannot be retried
-        // meanwhile.
+        // While JoinGroup is in flight, failures are reported to the application only if the join
+        // itself is failing. JoinGroup blocks the connection until every member has joined, so
+        // other failed requests cannot be retried meanwhile.
         let is_joining = context.requests.is_in_flight(ApiKey::JoinGroup);
         self.failing
             .iter()
@@ -297,8 +305,9 @@ const fn is_removal(cause: &WireError) -> bool {
 
 fn needs_operator(cause: &WireError) -> bool {
     match cause {
-        // A broker's error code or a malformed response does not count as a failure that an operator must fix. The code
-        // that sent the request handles error codes itself, and the next response may be well-formed.
+        // A broker's error code or a malformed response does not count as a failure that an
+        // operator must fix. The code that sent the request handles error codes itself, and the
+        // next response may be well-formed.
         WireError::Rejected { .. }
         | WireError::Malformed { .. }
         | WireError::Decode { .. }

@@ -1,9 +1,10 @@
-//! The member id and generation that the application passes to its transactional producer (KIP-447). They belong to the
-//! generation in which the application's current records were delivered.
+//! The member id and generation that the application passes to its transactional producer
+//! (KIP-447). They belong to the generation in which the application's current records were
+//! delivered.
 //!
-//! A rebalance can finish between two polls. If it revoked partitions, the application may still commit offsets for
-//! them until it polls. It must use the old generation for that, or the broker would accept offsets of partitions that
-//! another member owns.
+//! A rebalance can finish between two polls. If it revoked partitions, the application may still
+//! commit offsets for them until it polls. It must use the old generation for that, or the broker
+//! would accept offsets of partitions that another member owns.
 
 use std::time::Instant;
 
@@ -12,8 +13,8 @@ use crate::model::{GroupMetadata, LastPoll};
 #[derive(Debug)]
 pub(super) struct KnownIdentity {
     known: GroupMetadata,
-    /// The new member id and generation that the application will see after its next poll, and the time at which they
-    /// changed.
+    /// The new member id and generation that the application will see after its next poll, and the
+    /// time at which they changed.
     next: Option<(Instant, GroupMetadata)>,
     last_poll: LastPoll,
 }
@@ -27,8 +28,9 @@ impl KnownIdentity {
         }
     }
 
-    /// Records the time of the application's last poll. If the member id or generation changed before that poll, the
-    /// application gets the new values from now on when it requests its group metadata.
+    /// Records the time of the application's last poll. If the member id or generation changed
+    /// before that poll, the application gets the new values from now on when it requests its group
+    /// metadata.
     pub(super) fn polled(&mut self, last: LastPoll) {
         self.last_poll = last;
         let next = self.next.take_if(|(at, _)| has_polled(last, *at));
@@ -37,9 +39,10 @@ impl KnownIdentity {
         }
     }
 
-    /// Records a new member id and generation. If partitions were revoked (at `revoked_at`) since the last poll, the
-    /// application sees the new values only after its next poll. A subscribed member that was removed from the group
-    /// keeps its old values until it has rejoined, so that the broker rejects its transactional commits.
+    /// Records a new member id and generation. If partitions were revoked (at `revoked_at`) since
+    /// the last poll, the application sees the new values only after its next poll. A subscribed
+    /// member that was removed from the group keeps its old values until it has rejoined, so that
+    /// the broker rejects its transactional commits.
     pub(super) fn change(
         &mut self,
         now: Instant,
@@ -49,9 +52,9 @@ impl KnownIdentity {
     ) {
         let is_member = identity.generation_id >= 0;
         let has_all = revoked_at.is_none_or(|at| has_polled(self.last_poll, at));
-        // The application gets the new generation without waiting for its next poll in two cases: no partition was
-        // revoked since the last poll, or the consumer was not a member before. In both cases it cannot be processing
-        // records of partitions that it no longer owns.
+        // The application gets the new generation without waiting for its next poll in two cases:
+        // no partition was revoked since the last poll, or the consumer was not a member before. In
+        // both cases it cannot be processing records of partitions that it no longer owns.
         if is_member && (has_all || self.known.generation_id < 0) {
             self.next = None;
             self.known = identity;
@@ -102,17 +105,18 @@ mod tests {
             known.get().generation_id
         };
         assert_eq!(change(LastPoll::At(at(0)), None, 0, 0, true), 0);
-        // A new generation is visible to the application at once during a poll, or if nothing was revoked since the
-        // last poll.
+        // A new generation is visible to the application at once during a poll, or if nothing was
+        // revoked since the last poll.
         assert_eq!(change(LastPoll::Until(at(9)), Some(1), 1, 1, true), 1);
         assert_eq!(change(LastPoll::At(at(2)), Some(1), 3, 2, true), 2);
-        // After a revocation between two polls, the new generation stays hidden until the next poll.
+        // After a revocation between two polls, the new generation stays hidden until the next
+        // poll.
         assert_eq!(change(LastPoll::At(at(2)), Some(3), 3, 3, true), 2);
-        // Generation 3 began before the last poll, and generation 4 after it with a revocation, so the application sees
-        // generation 3.
+        // Generation 3 began before the last poll, and generation 4 after it with a revocation, so
+        // the application sees generation 3.
         assert_eq!(change(LastPoll::At(at(6)), Some(7), 7, 4, true), 3);
-        // After the member is removed from the group, the application still sees the old generation until the member
-        // has rejoined.
+        // After the member is removed from the group, the application still sees the old generation
+        // until the member has rejoined.
         assert_eq!(change(LastPoll::At(at(6)), Some(7), 8, -1, true), 3);
         assert_eq!(change(LastPoll::Until(at(9)), Some(7), 9, 5, true), 5);
         // A member that has unsubscribed has no generation.

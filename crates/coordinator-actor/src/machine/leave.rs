@@ -1,7 +1,8 @@
 //! The request with which a member of either protocol leaves after `unsubscribe` or `close`.
 //!
-//! The request follows a coordinator that moves, or the group would wait for the member's session to expire. Any other
-//! failure of it ends the attempt, so that a cluster that has just become unreachable does not delay a close.
+//! The request follows a coordinator that moves, or the group would wait for the member's session
+//! to expire. Any other failure of it ends the attempt, so that a cluster that has just become
+//! unreachable does not delay a close.
 
 use std::task::Poll;
 use std::time::{Duration, Instant};
@@ -12,7 +13,8 @@ use kafka_wire::WireError;
 use super::context::Context;
 use crate::model::{Request, RequestId, Response};
 
-/// A move takes a few round trips. A coordinator that stays unavailable must not use up the whole timeout of a close.
+/// A move takes a few round trips. A coordinator that stays unavailable must not use up the whole
+/// timeout of a close.
 const RETRY_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -54,7 +56,8 @@ impl Leave {
     ) -> Poll<()> {
         self.in_flight = None;
         match response.as_ref().ok().and_then(Response::error) {
-            // The search for the coordinator provides the backoff, also while the new one loads the group.
+            // The search for the coordinator provides the backoff, also while the new one loads the
+            // group.
             Some(
                 ErrorCode::NOT_COORDINATOR
                 | ErrorCode::COORDINATOR_NOT_AVAILABLE
@@ -67,9 +70,11 @@ impl Leave {
         }
     }
 
-    /// Repeats a rejected request once the coordinator is known. Is ready if no time is left for that.
+    /// Repeats a rejected request once the coordinator is known. Is ready if no time is left for
+    /// that.
     pub(super) fn retry(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        // An earlier request can reveal the move first. The connection is then closed, which aborts this one.
+        // An earlier request can reveal the move first. The connection is then closed, which aborts
+        // this one.
         if context.coordinator.is_none() {
             self.in_flight = None;
         }

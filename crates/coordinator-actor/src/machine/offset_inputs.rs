@@ -37,16 +37,17 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// Forgets commits that no caller awaits and that a later one supersedes, so that they do not fill the memory while the
-    /// coordinator is unavailable. The returned calls get no [`Effect::Committed`].
+    /// Forgets commits that no caller awaits and that a later one supersedes, so that they do not
+    /// fill the memory while the coordinator is unavailable. The returned calls get no
+    /// [`Effect::Committed`].
     pub(crate) fn prune_commits(&mut self, is_abandoned: impl Fn(CallId) -> bool) -> Vec<CallId> {
         self.commits
             .prune(is_abandoned, self.committed.earlier_commits())
     }
 
-    /// Queues an automatic commit of `offsets`, which the shell has read in response to an [`Effect::Collect`].
-    /// `partitions` lists the partitions being revoked if the commit precedes a revocation, and is `None` for the
-    /// periodic commit and the commit on close.
+    /// Queues an automatic commit of `offsets`, which the shell has read in response to an
+    /// [`Effect::Collect`]. `partitions` lists the partitions being revoked if the commit precedes
+    /// a revocation, and is `None` for the periodic commit and the commit on close.
     pub(crate) fn collected(
         &mut self,
         now: Instant,
@@ -78,12 +79,14 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// Whether a commit of the application has this partition pending, so that a periodic automatic commit skips it.
+    /// Whether a commit of the application has this partition pending, so that a periodic automatic
+    /// commit skips it.
     pub(crate) fn has_manual_commit(&self, name: &TopicPartition) -> bool {
         self.commits.has_manual_for(name)
     }
 
-    /// Queues the renewals that need a lookup. The `commit` of this `call`, or else `collected`, must follow.
+    /// Queues the renewals that need a lookup. The `commit` of this `call`, or else `collected`,
+    /// must follow.
     pub(crate) fn renew(&mut self, now: Instant, call: Option<CallId>, lookups: Lookups) {
         self.write_back
             .insert(lookups, call, now, self.config.api_timeout);
@@ -101,8 +104,8 @@ impl CoordinatorMachine {
         });
     }
 
-    /// Fetches the committed offsets of these newly assigned partitions, which the buffer uses as their starting
-    /// positions.
+    /// Fetches the committed offsets of these newly assigned partitions, which the buffer uses as
+    /// their starting positions.
     pub(crate) fn look_up(
         &mut self,
         now: Instant,
@@ -116,8 +119,8 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// Cancels the pending committed-offset lookups of partitions that are no longer assigned, whether the assignment
-    /// comes from the group or is manual.
+    /// Cancels the pending committed-offset lookups of partitions that are no longer assigned,
+    /// whether the assignment comes from the group or is manual.
     pub(crate) fn assigned(&mut self, is_assigned: impl Fn(&TopicPartition) -> bool) {
         self.committed.retain(is_assigned);
     }
@@ -136,7 +139,8 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// Like [`fetch_committed`](Self::fetch_committed) for all partitions, but does not wait for open transactions.
+    /// Like [`fetch_committed`](Self::fetch_committed) for all partitions, but does not wait for
+    /// open transactions.
     pub(crate) fn list_committed(&mut self, now: Instant, call: CallId, effects: &mut Vec<Effect>) {
         let deadline = now + self.config.api_timeout;
         self.committed

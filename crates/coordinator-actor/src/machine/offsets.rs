@@ -1,9 +1,9 @@
-//! Fetches committed offsets with OffsetFetch, for the positions of newly assigned partitions and for the application's
-//! calls. Each lookup first waits for the earlier commits of its partitions.
+//! Fetches committed offsets with OffsetFetch, for the positions of newly assigned partitions and
+//! for the application's calls. Each lookup first waits for the earlier commits of its partitions.
 //!
-//! The inputs are `look_up`, `call`, `retain` and `handle_response`. The effects are one request at a time, the
-//! positions for the buffer, and one result per call. The caller must call `expire` and `act` after each input and at
-//! the time that `due` returns.
+//! The inputs are `look_up`, `call`, `retain` and `handle_response`. The effects are one request at
+//! a time, the positions for the buffer, and one result per call. The caller must call `expire` and
+//! `act` after each input and at the time that `due` returns.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,8 +29,9 @@ pub(super) struct CommittedOffsets {
     positions: BTreeMap<PartitionId, PositionLookup>,
     calls: Vec<LookupCall>,
     retry: Retry,
-    /// Whether the last OffsetFetch request was for all of the group's partitions. Such requests alternate with
-    /// requests for listed partitions, so that a partition that keeps failing cannot starve a call for all offsets.
+    /// Whether the last OffsetFetch request was for all of the group's partitions. Such requests
+    /// alternate with requests for listed partitions, so that a partition that keeps failing cannot
+    /// starve a call for all offsets.
     was_for_all: bool,
     /// The coordinator did not know a topic id of the last request.
     had_unknown_id: bool,
@@ -67,11 +68,12 @@ struct PositionLookup {
     epoch: FetchEpoch,
     name: TopicPartition,
     earlier: EarlierCommits,
-    /// Whether the OffsetFetch request in flight was sent for this lookup. If the lookup was queued only after the
-    /// request was sent, the response is not used for it, because it could predate the last commit of the partition's
-    /// previous owner.
+    /// Whether the OffsetFetch request in flight was sent for this lookup. If the lookup was queued
+    /// only after the request was sent, the response is not used for it, because it could predate
+    /// the last commit of the partition's previous owner.
     is_requested: bool,
-    /// The topic did not exist when the request was sent, so an offset in the response is that of a deleted topic.
+    /// The topic did not exist when the request was sent, so an offset in the response is that of a
+    /// deleted topic.
     was_missing: bool,
     /// The partition has no offset, so its requests include its topic's other partitions.
     needs_siblings: bool,
@@ -89,8 +91,8 @@ pub(super) enum Unstable {
 struct LookupCall {
     id: CallId,
     missing: BTreeSet<TopicPartition>,
-    /// Whether the application requested all of the group's committed offsets, which needs a separate OffsetFetch
-    /// request without a partition list.
+    /// Whether the application requested all of the group's committed offsets, which needs a
+    /// separate OffsetFetch request without a partition list.
     wants_all: bool,
     unstable: Unstable,
     earlier: EarlierCommits,
@@ -115,8 +117,8 @@ impl CommittedOffsets {
         positions.chain(calls)
     }
 
-    /// Queues the lookup of a newly assigned partition's committed offset, from which the buffer starts fetching. It
-    /// replaces a pending lookup of the same partition.
+    /// Queues the lookup of a newly assigned partition's committed offset, from which the buffer
+    /// starts fetching. It replaces a pending lookup of the same partition.
     pub(super) fn look_up(
         &mut self,
         partition: PartitionId,
@@ -176,7 +178,8 @@ impl CommittedOffsets {
             }
             waits
         });
-        // JoinGroup blocks the connection until all members have joined, so a request behind it would time out.
+        // JoinGroup blocks the connection until all members have joined, so a request behind it
+        // would time out.
         if context.requests.is_in_flight(ApiKey::JoinGroup)
             || self.in_flight.is_some()
             || context.coordinator.is_none()
@@ -219,7 +222,8 @@ impl CommittedOffsets {
             return;
         }
         let all = partitions.is_empty() || (any_wants_all && !self.was_for_all);
-        // The metadata of a topic that is no longer assigned may never be refreshed. Only a position needs the id.
+        // The metadata of a topic that is no longer assigned may never be refreshed. Only a
+        // position needs the id.
         let topic_ids = if self.had_unknown_id && self.positions.is_empty() {
             TopicIds::default()
         } else {
@@ -270,9 +274,10 @@ impl CommittedOffsets {
         self.in_flight.as_ref().is_some_and(|sent| sent.id == id)
     }
 
-    /// Handles the response to the OffsetFetch request in flight, and returns its group-level error code for the caller
-    /// to act on. `identity` is the member's current id and epoch. If the request carried another id or epoch, or none,
-    /// UNKNOWN_MEMBER_ID does not mean that this member was removed, so `NONE` is returned instead.
+    /// Handles the response to the OffsetFetch request in flight, and returns its group-level error
+    /// code for the caller to act on. `identity` is the member's current id and epoch. If the
+    /// request carried another id or epoch, or none, UNKNOWN_MEMBER_ID does not mean that this
+    /// member was removed, so `NONE` is returned instead.
     pub(super) fn handle_response(
         &mut self,
         response: Result<Response, WireError>,
@@ -301,9 +306,9 @@ impl CommittedOffsets {
             }
             Ok(Response::OffsetFetch(Err(error))) => {
                 self.retry.failed(context);
-                // OffsetFetch is also retried after UNKNOWN_MEMBER_ID and STALE_MEMBER_EPOCH, although Kafka does not
-                // mark them as retriable. The request can succeed once the member has rejoined or received its new
-                // epoch.
+                // OffsetFetch is also retried after UNKNOWN_MEMBER_ID and STALE_MEMBER_EPOCH,
+                // although Kafka does not mark them as retriable. The request can succeed once the
+                // member has rejoined or received its new epoch.
                 let is_retriable = error.is_retried()
                     || matches!(
                         error,
@@ -330,8 +335,9 @@ impl CommittedOffsets {
         }
     }
 
-    /// Passes the committed offsets from an OffsetFetch response to the buffer, as starting positions, and to the
-    /// application calls that requested them. Returns whether any partition must be requested again.
+    /// Passes the committed offsets from an OffsetFetch response to the buffer, as starting
+    /// positions, and to the application calls that requested them. Returns whether any partition
+    /// must be requested again.
     fn found(&mut self, fetched: &Fetched, context: &mut Context<'_>) -> bool {
         let mut again = false;
         let mut positions = Vec::new();
@@ -371,8 +377,9 @@ impl CommittedOffsets {
                 }
                 Some(Err(error)) => {
                     context.push(Effect::NoPosition(wanted.name.clone(), *error));
-                    // Even after a non-retriable error, the offset lookup is retried and the error is reported each
-                    // time, until the cause is fixed or the partition is no longer assigned.
+                    // Even after a non-retriable error, the offset lookup is retried and the error
+                    // is reported each time, until the cause is fixed or the partition is no longer
+                    // assigned.
                     again = true;
                     true
                 }
@@ -436,9 +443,9 @@ impl CommittedOffsets {
         again
     }
 
-    /// Fails the application's pending calls for committed offsets with the error `why`. Lookups for the starting
-    /// positions of assigned partitions keep being retried, since an operator may fix the cause, and the next poll
-    /// returns the error for them.
+    /// Fails the application's pending calls for committed offsets with the error `why`. Lookups
+    /// for the starting positions of assigned partitions keep being retried, since an operator may
+    /// fix the cause, and the next poll returns the error for them.
     pub(super) fn fail_all(&mut self, why: &GroupError, context: &mut Context<'_>) {
         for call in self.calls.drain(..) {
             context.push(Effect::Fetched(call.id, Err(why.clone())));

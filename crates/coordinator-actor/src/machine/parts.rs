@@ -1,5 +1,6 @@
-//! Routes each input to the state machine's components (coordinator discovery, membership, commits, offset lookups and
-//! failure reporting), and passes on what concerns several of them, such as a lost coordinator.
+//! Routes each input to the state machine's components (coordinator discovery, membership, commits,
+//! offset lookups and failure reporting), and passes on what concerns several of them, such as a
+//! lost coordinator.
 
 use kafka_protocol::messages::ApiKey;
 use kafka_types::ErrorCode;
@@ -17,8 +18,8 @@ use crate::commit::BoundOffsets;
 use crate::error::GroupError;
 use crate::model::{Connection, Effect, Identity, RequestId, Response};
 
-/// Mutable borrows of the state machine's components, such as the membership and the commit queue, for handling one
-/// input.
+/// Mutable borrows of the state machine's components, such as the membership and the commit queue,
+/// for handling one input.
 pub(super) struct Parts<'a> {
     pub(super) finder: &'a mut Finder,
     pub(super) member: &'a mut dyn Membership,
@@ -80,20 +81,23 @@ impl Parts<'_> {
         } else if self.write_back.awaits(id) {
             let failed = response.as_ref().err().cloned();
             let code = self.write_back.handle_response(id, response, context);
-            // A renewal must not disturb the membership, whose own requests find the errors that concern it.
+            // A renewal must not disturb the membership, whose own requests find the errors that
+            // concern it.
             if code.is_retriable() {
                 self.apply_error(code, failed, context);
             }
         }
-        // A response from the coordinator resets the FindCoordinator backoff, unless it is an error such as
-        // NOT_COORDINATOR. Otherwise a broker that keeps returning that error would be rediscovered in a tight loop.
+        // A response from the coordinator resets the FindCoordinator backoff, unless it is an error
+        // such as NOT_COORDINATOR. Otherwise a broker that keeps returning that error would be
+        // rediscovered in a tight loop.
         if has_response && context.failures.lost.is_none() {
             self.finder.confirm_working();
         }
     }
 
-    /// Records a request's success or failure for each kind of work (membership, offset lookup or commit) that waited
-    /// for the request. These records decide when a failure that keeps recurring is reported to the application.
+    /// Records a request's success or failure for each kind of work (membership, offset lookup or
+    /// commit) that waited for the request. These records decide when a failure that keeps
+    /// recurring is reported to the application.
     fn observe(
         &mut self,
         id: RequestId,
@@ -106,8 +110,9 @@ impl Parts<'_> {
         if self.member.awaits(id) {
             self.health.observe_session(&sent, response);
         }
-        // Heartbeat responses during a rebalance count as neither success nor failure of the membership. A successful
-        // heartbeat would otherwise hide JoinGroup or SyncGroup requests that keep failing.
+        // Heartbeat responses during a rebalance count as neither success nor failure of the
+        // membership. A successful heartbeat would otherwise hide JoinGroup or SyncGroup requests
+        // that keep failing.
         let is_heartbeat_response = sent.api == ApiKey::Heartbeat && response.is_ok();
         if sent.connection == Connection::Spare
             || (is_heartbeat_response && self.member.is_rejoining())
@@ -115,9 +120,10 @@ impl Parts<'_> {
             return;
         }
         let finds = sent.api == ApiKey::FindCoordinator;
-        // Errors that an operator must fix, such as rejected credentials, are normally reported to the application at
-        // once. For FindCoordinator this happens only after all brokers have been tried, because another broker may
-        // still respond. If no broker has ever returned metadata, the metadata actor reports the error instead.
+        // Errors that an operator must fix, such as rejected credentials, are normally reported to
+        // the application at once. For FindCoordinator this happens only after all brokers have
+        // been tried, because another broker may still respond. If no broker has ever returned
+        // metadata, the metadata actor reports the error instead.
         let is_decisive =
             !finds || (self.finder.has_tried_all() && !context.cluster.brokers.is_empty());
         for activity in Activity::ALL {
@@ -166,9 +172,10 @@ impl Parts<'_> {
 
     fn send_commits(&mut self, context: &mut Context<'_>) {
         if self.member.is_subscribed() {
-            // Pending commits of revoked partitions are cancelled only while the member is subscribed. After an
-            // unsubscribe they can safely continue: the partitions are reassigned only when the member leaves, and it
-            // leaves only after its commits have ended.
+            // Pending commits of revoked partitions are cancelled only while the member is
+            // subscribed. After an unsubscribe they can safely continue: the partitions are
+            // reassigned only when the member leaves, and it leaves only after its commits have
+            // ended.
             let relinquished = self.member.ownership_mut().take_relinquished();
             self.write_back.cancel(&relinquished);
             let cause = self.health.cause(Activity::Commit);
@@ -196,8 +203,8 @@ impl Parts<'_> {
         self.write_back.write(offsets, identity, context);
     }
 
-    /// Completes the pending revocations that were waiting only for commits that have now ended. Returns whether any
-    /// revocation was completed.
+    /// Completes the pending revocations that were waiting only for commits that have now ended.
+    /// Returns whether any revocation was completed.
     fn release(&mut self, context: &mut Context<'_>) -> bool {
         let is_committing = |partitions: &[_]| {
             partitions
@@ -211,8 +218,8 @@ impl Parts<'_> {
         self.member.identity(context).ok().flatten()
     }
 
-    /// Acts on the error code of an OffsetCommit or OffsetFetch response: rediscovers the coordinator, or passes a
-    /// membership error to the group protocol.
+    /// Acts on the error code of an OffsetCommit or OffsetFetch response: rediscovers the
+    /// coordinator, or passes a membership error to the group protocol.
     fn apply_error(
         &mut self,
         error: ErrorCode,
@@ -242,8 +249,8 @@ impl Parts<'_> {
         }
     }
 
-    /// Runs the state machine's components (membership, commits, offset lookups and coordinator discovery) until none
-    /// can make further progress.
+    /// Runs the state machine's components (membership, commits, offset lookups and coordinator
+    /// discovery) until none can make further progress.
     pub(super) fn settle(&mut self, context: &mut Context<'_>) {
         let cause = |activity| self.health.cause(activity).or(self.finder.last_error());
         self.commits
@@ -253,8 +260,8 @@ impl Parts<'_> {
             self.apply_failures(context);
             self.report_failures(context);
             self.release(context);
-            // Commits are sent before the membership's requests, because a JoinGroup request would block the
-            // connection, and so the commits, for a whole rebalance.
+            // Commits are sent before the membership's requests, because a JoinGroup request would
+            // block the connection, and so the commits, for a whole rebalance.
             self.send_commits(context);
             if *self.has_failed {
                 self.member.ownership_mut().act(context);
@@ -282,9 +289,9 @@ impl Parts<'_> {
                 {
                     context.push(Effect::AutoCommitted(ended.outcome.clone()));
                     if ended.outcome.error().is_none() && self.commits.is_idle() {
-                        // A periodic automatic commit that ends without an error shows that commits are no longer
-                        // failing, even if it had no offsets to send. An earlier commit failure is then no longer
-                        // reported to the application.
+                        // A periodic automatic commit that ends without an error shows that commits
+                        // are no longer failing, even if it had no offsets to send. An earlier
+                        // commit failure is then no longer reported to the application.
                         self.health.clear(Activity::Commit, context);
                     }
                     let is_retriable = ended.outcome.error().is_some_and(GroupError::is_retriable);
@@ -307,8 +314,8 @@ impl Parts<'_> {
         self.report_failures(context);
     }
 
-    /// Clears the recorded membership and offset lookup failures, and any fatal error, when the application subscribes
-    /// or unsubscribes.
+    /// Clears the recorded membership and offset lookup failures, and any fatal error, when the
+    /// application subscribes or unsubscribes.
     pub(super) fn recover(&mut self, context: &mut Context<'_>) {
         self.health.clear(Activity::Membership, context);
         self.health.clear(Activity::Lookup, context);
@@ -317,8 +324,8 @@ impl Parts<'_> {
         }
     }
 
-    /// Acts on the loss of the coordinator, the broker's rejection of the member, or a fatal error, if a component has
-    /// recorded any of them while handling the current input.
+    /// Acts on the loss of the coordinator, the broker's rejection of the member, or a fatal error,
+    /// if a component has recorded any of them while handling the current input.
     fn apply_failures(&mut self, context: &mut Context<'_>) {
         if let Some((why, error)) = context.failures.lost.take() {
             self.finder.lost(why, error, context);
@@ -327,15 +334,16 @@ impl Parts<'_> {
             self.health.report(Activity::Membership, error, context);
         }
         if let Some(error) = context.failures.fatal.take() {
-            // After a fatal error the member leaves the group, which would otherwise wait for the member's session to
-            // expire. A fenced member does not leave, because another instance has already replaced it.
+            // After a fatal error the member leaves the group, which would otherwise wait for the
+            // member's session to expire. A fenced member does not leave, because another instance
+            // has already replaced it.
             if !matches!(error, GroupError::Fenced { .. })
                 && let Some(leave) = self.member.leave_request(FAILED, context.config)
             {
                 context.send(leave);
             }
-            // The fatal error is reported only while the application is subscribed, since it is irrelevant after an
-            // unsubscribe.
+            // The fatal error is reported only while the application is subscribed, since it is
+            // irrelevant after an unsubscribe.
             if self.member.is_subscribed() {
                 *self.has_failed = true;
                 context.push(Effect::Fail(error));

@@ -1,5 +1,5 @@
-//! Builds the state machine's diagnostic report ([`GroupReport`]), and the [`Standing`], which shows whether the
-//! member's session is still valid.
+//! Builds the state machine's diagnostic report ([`GroupReport`]), and the [`Standing`], which
+//! shows whether the member's session is still valid.
 
 use std::time::Instant;
 
@@ -21,7 +21,8 @@ impl CoordinatorMachine {
         }
     }
 
-    /// When the session ends, unless the coordinator renews it. A manual assignment needs no session.
+    /// When the session ends, unless the coordinator renews it. A manual assignment needs no
+    /// session.
     pub(crate) fn session_end(&self) -> Option<Instant> {
         if !self.is_subscribed() {
             return None;
@@ -43,7 +44,8 @@ impl CoordinatorMachine {
         }
     }
 
-    /// Times the rebalance in progress. An application that is still processing its last poll's records is busy, not waiting.
+    /// Times the rebalance in progress. An application that is still processing its last poll's
+    /// records is busy, not waiting.
     pub(super) fn time_rebalance(&mut self, now: Instant) {
         let changed_at = self
             .member
@@ -79,7 +81,8 @@ impl CoordinatorMachine {
             is_rebalancing: wait.is_some_and(|wait| wait != RebalanceWait::Takeover),
             rebalance_wait: wait.zip(self.waits_since.map(|since| now - since)),
             fatal,
-            // A heartbeat that has just failed must not hide lookups that have been failing for long.
+            // A heartbeat that has just failed must not hide lookups that have been failing for
+            // long.
             failure: [Activity::Lookup, Activity::Membership]
                 .into_iter()
                 .filter_map(failure)

@@ -1,8 +1,9 @@
-//! Decides whether a partition without a committed offset belongs to a topic that is new to the group
-//! (`auto.offset.reset.safe`). Only then may it start at the log end.
+//! Decides whether a partition without a committed offset belongs to a topic that is new to the
+//! group (`auto.offset.reset.safe`). Only then may it start at the log end.
 //!
-//! A broker does not report when a partition was added. The evidence is therefore an offset of another partition, or a
-//! change of the topic that this member has seen itself. What a member has found before it joined takes precedence.
+//! A broker does not report when a partition was added. The evidence is therefore an offset of
+//! another partition, or a change of the topic that this member has seen itself. What a member has
+//! found before it joined takes precedence.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,8 +12,8 @@ use kafka_types::{ClusterSnapshot, Topic, TopicPartition};
 
 use crate::model::Fetched;
 
-/// An assignment can precede the topic's metadata. Its index then implies the lower ones, up to this many, since a
-/// manual assignment can name any number.
+/// An assignment can precede the topic's metadata. Its index then implies the lower ones, up to
+/// this many, since a manual assignment can name any number.
 const MAX_IMPLIED_PARTITIONS: i32 = 10_000;
 
 #[derive(Debug, Default)]
@@ -22,7 +23,8 @@ pub(super) struct SafeReset {
 }
 
 impl SafeReset {
-    /// Remembers the partition's topic, and returns whether the partition was created after the topic was first seen.
+    /// Remembers the partition's topic, and returns whether the partition was created after the
+    /// topic was first seen.
     pub(super) fn observe(&mut self, name: &TopicPartition, cluster: &ClusterSnapshot) -> bool {
         let Some(now) = cluster.topics.get(name.topic()) else {
             return false;

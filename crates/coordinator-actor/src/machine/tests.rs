@@ -50,8 +50,8 @@ const HEARTBEAT: Duration = Duration::from_secs(3);
 const MAX_POLL: Duration = Duration::from_secs(300);
 const MEMBER: &str = "m-1";
 
-/// Returns the poll state of an application that stays inside `poll` for the whole test, so that `max.poll.interval.ms`
-/// never expires.
+/// Returns the poll state of an application that stays inside `poll` for the whole test, so that
+/// `max.poll.interval.ms` never expires.
 fn in_a_poll(now: Instant) -> LastPoll {
     LastPoll::Until(now + 1000 * MAX_POLL)
 }

@@ -1,11 +1,13 @@
-//! Renews offsets that another client may have changed: reads the group's stable offsets, and commits them again at once.
+//! Renews offsets that another client may have changed: reads the group's stable offsets, and
+//! commits them again at once.
 //!
-//! Neither request is retried, because the offsets would grow old meanwhile; a later commit begins another attempt. The application
-//! has not requested these commits, so their failures are only logged.
+//! Neither request is retried, because the offsets would grow old meanwhile; a later commit begins
+//! another attempt. The application has not requested these commits, so their failures are only
+//! logged.
 //!
-//! The inputs are `insert`, `cancel`, `hurry`, `hold`, `handle_response` and `write`. The effects are OffsetFetch and OffsetCommit
-//! requests, and `LookedUp`, after which the caller must call `write`. It must call `act` after each input and at the time that `due`
-//! returns.
+//! The inputs are `insert`, `cancel`, `hurry`, `hold`, `handle_response` and `write`. The effects
+//! are OffsetFetch and OffsetCommit requests, and `LookedUp`, after which the caller must call
+//! `write`. It must call `act` after each input and at the time that `due` returns.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -19,7 +21,8 @@ use crate::commit::{BoundOffsets, GroupOffset, Lookups};
 use crate::model::{CallId, Effect, Identity, Note, Request, RequestId, Response};
 use crate::renewal::RENEWAL_TIMEOUT;
 
-/// With 4 KiB of metadata each, this many offsets fit into the default `message.max.bytes` of the offsets topic.
+/// With 4 KiB of metadata each, this many offsets fit into the default `message.max.bytes` of the
+/// offsets topic.
 const OFFSETS_PER_REQUEST: usize = 200;
 
 #[derive(Debug, Default)]
@@ -70,7 +73,8 @@ impl WriteBack {
         }
     }
 
-    /// Drops partitions that are no longer owned, or for which a commit with a newer offset has begun.
+    /// Drops partitions that are no longer owned, or for which a commit with a newer offset has
+    /// begun.
     pub(super) fn cancel<'a>(&mut self, partitions: impl IntoIterator<Item = &'a TopicPartition>) {
         if !self.is_idle() {
             for name in partitions {
@@ -80,14 +84,16 @@ impl WriteBack {
         }
     }
 
-    /// Leaves half of the time before `until` to a revocation or a close, which must still leave the group.
+    /// Leaves half of the time before `until` to a revocation or a close, which must still leave
+    /// the group.
     pub(super) fn hurry(&mut self, now: Instant, until: Instant) {
         let halfway = now + until.saturating_duration_since(now) / 2;
         self.deadline = self.deadline.min(Some(halfway));
     }
 
-    /// Keeps a commit's result until the attempt has ended, or else returns it. A revocation waits, because its partitions cannot be
-    /// renewed once they are released. Calls return in their order.
+    /// Keeps a commit's result until the attempt has ended, or else returns it. A revocation waits,
+    /// because its partitions cannot be renewed once they are released. Calls return in their
+    /// order.
     pub(super) fn hold(&mut self, ended: EndedCommit) -> Option<EndedCommit> {
         let waits = match ended.requester {
             Requester::Call(call) => self.callers.contains(&call) || !self.held.is_empty(),
@@ -132,7 +138,8 @@ impl WriteBack {
         }
         let is_done = matches!(self.stage, WriteBackStage::Idle) && self.queued.is_empty();
         if is_done || deadline <= context.now {
-            // A request in flight keeps its stage, so that a silent coordinator does not receive one for each commit.
+            // A request in flight keeps its stage, so that a silent coordinator does not receive
+            // one for each commit.
             self.deadline = None;
             self.queued.clear();
             self.requested.clear();
@@ -189,7 +196,8 @@ impl WriteBack {
         error.unwrap_or(ErrorCode::NONE)
     }
 
-    /// Commits the offsets that the shell has approved. `identity` is `None` if the member cannot commit at present.
+    /// Commits the offsets that the shell has approved. `identity` is `None` if the member cannot
+    /// commit at present.
     pub(super) fn write(
         &mut self,
         offsets: BoundOffsets,

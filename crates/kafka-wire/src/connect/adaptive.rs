@@ -1,10 +1,11 @@
-//! Adapts the timeout and the ApiVersions version of a connection attempt to earlier failures at the same host and
-//! port.
+//! Adapts the timeout and the ApiVersions version of a connection attempt to earlier failures at
+//! the same host and port.
 //!
-//! A failed setup doubles the timeout (KIP-601). Only a setup within the initial timeout restores that, or each new
-//! connection to a slow broker would fail once.
+//! A failed setup doubles the timeout (KIP-601). Only a setup within the initial timeout restores
+//! that, or each new connection to a slow broker would fail once.
 //!
-//! After a disconnect in response to ApiVersions, the next attempt sends v3, and after another one v0.
+//! After a disconnect in response to ApiVersions, the next attempt sends v3, and after another one
+//! v0.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,8 +20,8 @@ use crate::Address;
 use crate::sasl::refusals::Refusals;
 use crate::sasl::{Credentials, Provider};
 
-/// History older than this is discarded. A restarting broker also disconnects during ApiVersions, and must not stay on v0,
-/// which does not carry the client's name (KIP-511).
+/// History older than this is discarded. A restarting broker also disconnects during ApiVersions,
+/// and must not stay on v0, which does not carry the client's name (KIP-511).
 const RETENTION: Duration = Duration::from_secs(600);
 
 /// Adds a [`SetupHistory`] to another connector.
@@ -30,7 +31,8 @@ pub struct Adaptive {
 }
 
 impl Adaptive {
-    /// The timeouts are `socket.connection.setup.timeout.ms` and `socket.connection.setup.timeout.max.ms`.
+    /// The timeouts are `socket.connection.setup.timeout.ms` and
+    /// `socket.connection.setup.timeout.max.ms`.
     pub fn new(below: Arc<dyn Connect>, timeout: Duration, max_timeout: Duration) -> Self {
         let history = SetupHistory::new(timeout, max_timeout);
         Self { below, history }
@@ -42,7 +44,8 @@ impl Adaptive {
         self.history.cluster_check = Some(Arc::default());
     }
 
-    /// Makes the refusal of credentials that have worked retriable, until it has lasted for `limit`.
+    /// Makes the refusal of credentials that have worked retriable, until it has lasted for
+    /// `limit`.
     #[doc(hidden)]
     pub fn retry_refusals(&mut self, limit: Duration) {
         self.history.refusals = Arc::new(Mutex::new(Refusals::new(limit)));
@@ -80,8 +83,8 @@ impl Connect for Adaptive {
 
 /// The outcome of recent connection attempts, shared by all connections of a consumer.
 ///
-/// The setup timeout doubles with each failure (KIP-601). A peer that disconnects in response to ApiVersions gets an older
-/// version next time.
+/// The setup timeout doubles with each failure (KIP-601). A peer that disconnects in response to
+/// ApiVersions gets an older version next time.
 #[derive(Debug)]
 pub struct SetupHistory {
     initial: AttemptParams,
@@ -103,7 +106,8 @@ pub(crate) struct AttemptParams {
 }
 
 impl AttemptParams {
-    /// Falls back to v3, the oldest version with the client's name, and then to v0, which every broker supports.
+    /// Falls back to v3, the oldest version with the client's name, and then to v0, which every
+    /// broker supports.
     pub(crate) const fn lower_api_versions(&mut self) {
         self.api_versions = if self.api_versions > 3 { 3 } else { 0 };
     }
@@ -136,14 +140,16 @@ impl SetupHistory {
             .map_or(self.initial, |(params, _)| *params)
     }
 
-    /// Derives the next parameters from those of the failed attempt, so that concurrent failures count once.
+    /// Derives the next parameters from those of the failed attempt, so that concurrent failures
+    /// count once.
     pub(crate) fn failed(&self, address: &Address, mut params: AttemptParams) {
         params.timeout = params.timeout.saturating_mul(2).min(self.max_timeout);
         self.peers()
             .insert(address.clone(), (params, Instant::now()));
     }
 
-    /// Resets the timeout, unless the attempt needed the extra time: the other connections to this peer will need it too.
+    /// Resets the timeout, unless the attempt needed the extra time: the other connections to this
+    /// peer will need it too.
     pub(crate) fn succeeded(&self, address: &Address, elapsed: Duration) {
         if elapsed < self.initial.timeout
             && let Some((params, _)) = self.peers().get_mut(address)

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use super::{Connect, ConnectFuture, SetupHistory};
 use crate::sasl::{Credentials, Method, Provider};
 
-/// Adds SASL authentication to another connector (`security.protocol=SASL_SSL` or `SASL_PLAINTEXT`).
+/// Adds SASL authentication to another connector (`security.protocol=SASL_SSL` or
+/// `SASL_PLAINTEXT`).
 pub struct Authenticated {
     below: Arc<dyn Connect>,
     method: Method,

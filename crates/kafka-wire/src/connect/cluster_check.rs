@@ -19,7 +19,8 @@ pub(crate) struct Expected {
 }
 
 impl ClusterCheck {
-    /// Stores the id of the latest Metadata response. A rejection leaves it in place, or the retry would go unchecked.
+    /// Stores the id of the latest Metadata response. A rejection leaves it in place, or the retry
+    /// would go unchecked.
     pub fn learn(&self, id: Option<&str>) {
         *self.id() = id.map(Arc::from);
     }

@@ -5,8 +5,8 @@ use std::panic::RefUnwindSafe;
 
 use crate::ApiVersionsMap;
 
-/// Observes one connection, and is dropped when that closes. Sizes are those of whole frames, without the overhead of
-/// TLS. Responses are reported in the order of their requests.
+/// Observes one connection, and is dropped when that closes. Sizes are those of whole frames,
+/// without the overhead of TLS. Responses are reported in the order of their requests.
 pub trait Meter: Debug + Send + Sync + RefUnwindSafe {
     /// The connection has completed ApiVersions and any authentication.
     fn established(&self, versions: &ApiVersionsMap);

@@ -2,8 +2,9 @@
 
 use std::io;
 
-/// A non-retriable connection failure, such as a rejected certificate or TLS version, which the consumer reports immediately. Any
-/// [`Connect`](super::Connect) can return it inside an [`io::Error`].
+/// A non-retriable connection failure, such as a rejected certificate or TLS version, which the
+/// consumer reports immediately. Any [`Connect`](super::Connect) can return it inside an
+/// [`io::Error`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Refusal(String);

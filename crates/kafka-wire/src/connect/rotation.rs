@@ -1,10 +1,11 @@
 //! The order in which the addresses of a name are tried.
 //!
-//! Accepting TCP proves little: a load balancer without a backend does so too. An address is therefore on [`Probation`] until
-//! the first response after the connection setup arrives from it.
+//! Accepting TCP proves little: a load balancer without a backend does so too. An address is
+//! therefore on [`Probation`] until the first response after the connection setup arrives from it.
 //!
-//! Rotating after every disconnect would abandon a working address. The connector learns of the response through a
-//! task-local variable, so an application's connector that wraps it has nothing to forward.
+//! Rotating after every disconnect would abandon a working address. The connector learns of the
+//! response through a task-local variable, so an application's connector that wraps it has nothing
+//! to forward.
 
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -15,8 +16,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const MAX_FAILED: usize = 1024;
 
 tokio::task_local! {
-    /// Carries a probation from the TCP connector to the connection. The connectors between them may be the application's,
-    /// and return only an opaque stream.
+    /// Carries a probation from the TCP connector to the connection. The connectors between them
+    /// may be the application's, and return only an opaque stream.
     static DIALED: Cell<Option<Probation>>;
 }
 
@@ -44,7 +45,8 @@ impl FailedAddresses {
     }
 }
 
-/// Marks its address as failed when it is dropped before [`pass`](Self::pass). This covers errors, timeouts and cancellation.
+/// Marks its address as failed when it is dropped before [`pass`](Self::pass). This covers errors,
+/// timeouts and cancellation.
 #[derive(Debug)]
 pub(crate) struct Probation {
     failed_addresses: FailedAddresses,
@@ -59,8 +61,8 @@ impl Probation {
         DIALED.scope(Cell::new(None), capturing).await
     }
 
-    /// Lets the enclosing [`capture`](Self::capture) decide whether the address works. Without one, an established TCP
-    /// connection counts as success.
+    /// Lets the enclosing [`capture`](Self::capture) decide whether the address works. Without one,
+    /// an established TCP connection counts as success.
     pub(super) fn hand_over(self) {
         match DIALED.try_with(|_| ()) {
             Ok(()) => DIALED.with(|dialed| dialed.set(Some(self))),

@@ -1,8 +1,9 @@
 //! Opens TCP connections: DNS, socket options, keepalive and the timeout of the connect.
 //!
-//! Keepalive is on because JoinGroup may block for `max.poll.interval.ms`, and TCP does not notice a vanished
-//! coordinator meanwhile. A shorter JoinGroup timeout would cause extra rebalances, querying another broker would miss
-//! a network partition, and `TCP_USER_TIMEOUT` covers only unacknowledged data.
+//! Keepalive is on because JoinGroup may block for `max.poll.interval.ms`, and TCP does not notice
+//! a vanished coordinator meanwhile. A shorter JoinGroup timeout would cause extra rebalances,
+//! querying another broker would miss a network partition, and `TCP_USER_TIMEOUT` covers only
+//! unacknowledged data.
 
 use super::rotation::FailedAddresses;
 use super::{Connect, ConnectFuture, Stream};
@@ -30,11 +31,13 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 pub struct TcpOptions {
     /// `send.buffer.bytes`, 131,072 by default; `None` (-1) leaves it to the operating system.
     pub send_buffer_bytes: Option<u32>,
-    /// `receive.buffer.bytes`, left to the operating system by default: Java's 64 KiB cap a 100 ms link near 1 MB/s.
+    /// `receive.buffer.bytes`, left to the operating system by default: Java's 64 KiB cap a 100 ms
+    /// link near 1 MB/s.
     pub receive_buffer_bytes: Option<u32>,
     /// `socket.connection.setup.timeout.ms`, 10 s by default: the connect timeout per address.
     pub setup_timeout: Duration,
-    /// `socket.connection.setup.timeout.max.ms`, 30 s by default: consecutive failures double the timeout up to this.
+    /// `socket.connection.setup.timeout.max.ms`, 30 s by default: consecutive failures double the
+    /// timeout up to this.
     pub setup_timeout_max: Duration,
 }
 
@@ -70,16 +73,19 @@ impl Resolve for SystemResolver {
     }
 }
 
-/// Connects over TCP. Like the Java client, it resolves the name on every attempt, tries every address
-/// (`client.dns.lookup=use_all_dns_ips`) and enables `TCP_NODELAY` and keep-alive. Probes start after 20 s instead of the usual
-/// two hours, so a dead host is detected within 35 s, even while JoinGroup waits for `max.poll.interval.ms`.
+/// Connects over TCP. Like the Java client, it resolves the name on every attempt, tries every
+/// address (`client.dns.lookup=use_all_dns_ips`) and enables `TCP_NODELAY` and keep-alive. Probes
+/// start after 20 s instead of the usual two hours, so a dead host is detected within 35 s, even
+/// while JoinGroup waits for `max.poll.interval.ms`.
 ///
-/// An address that fails, or that accepts the connection and then does not respond as a broker, is tried last next time.
+/// An address that fails, or that accepts the connection and then does not respond as a broker, is
+/// tried last next time.
 pub struct TcpConnect {
     options: TcpOptions,
     resolver: Box<dyn Resolve>,
     failed_addresses: FailedAddresses,
-    /// The number of consecutive failed or cancelled attempts, by host and port. A success removes the entry.
+    /// The number of consecutive failed or cancelled attempts, by host and port. A success removes
+    /// the entry.
     failures: Mutex<HashMap<(Box<str>, u16), u32>>,
 }
 

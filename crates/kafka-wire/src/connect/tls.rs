@@ -1,7 +1,7 @@
 //! TLS over any connector (`security.protocol=SSL` or `SASL_SSL`).
 //!
-//! rustls needs no system library and explains its failures; `native-tls` and `openssl` vary by machine. The client
-//! does not prefer AES-128, which is a little faster, but a weaker default.
+//! rustls needs no system library and explains its failures; `native-tls` and `openssl` vary by
+//! machine. The client does not prefer AES-128, which is a little faster, but a weaker default.
 
 mod certificate;
 mod ciphertext;
@@ -85,10 +85,11 @@ pub struct TlsOptions {
     pub identity: Option<Identity>,
     /// `ssl.enabled.protocols`.
     pub versions: Vec<TlsVersion>,
-    /// `ssl.cipher.suites`, as IANA names or an OpenSSL cipher list; empty for all supported suites. Unsupported suites are
-    /// skipped if a supported one remains.
+    /// `ssl.cipher.suites`, as IANA names or an OpenSSL cipher list; empty for all supported
+    /// suites. Unsupported suites are skipped if a supported one remains.
     pub cipher_suites: Vec<String>,
-    /// `ssl.endpoint.identification.algorithm`: whether to verify the broker's host name or IP address.
+    /// `ssl.endpoint.identification.algorithm`: whether to verify the broker's host name or IP
+    /// address.
     pub checks_names: bool,
 }
 
@@ -122,7 +123,8 @@ pub enum TlsOptionsError {
     /// An unknown or unsupported key exchange group.
     #[error("{0} is not a supported key exchange group; use X25519, P-256 or P-384")]
     KeyExchangeGroup(String),
-    /// The provider of [`TlsConnectBuilder::crypto_provider`] lacks a cipher suite, or its name is unknown.
+    /// The provider of [`TlsConnectBuilder::crypto_provider`] lacks a cipher suite, or its name is
+    /// unknown.
     #[error("{name} is not one of the crypto provider's cipher suites: {supported}")]
     #[non_exhaustive]
     CipherSuiteNotProvided {
@@ -141,8 +143,9 @@ pub enum TlsOptionsError {
 
 /// Adds TLS to another connector.
 ///
-/// Certificates are verified against the configured or advertised host, without reverse DNS. An IP address is matched against the
-/// certificate's addresses and is not sent as SNI (RFC 6066, section 3).
+/// Certificates are verified against the configured or advertised host, without reverse DNS. An IP
+/// address is matched against the certificate's addresses and is not sent as SNI (RFC 6066, section
+/// 3).
 pub struct TlsConnect {
     below: Arc<dyn Connect>,
     config: Arc<ClientConfig>,
@@ -180,7 +183,8 @@ impl TlsConnect {
         let below = below.await?;
         let session = Session::new(Arc::clone(&self.config), name.clone())?;
         let opened = TlsStream::open(below, session, framed).await;
-        // The unbuffered interface would offer a TLS 1.2 session again that the broker cannot continue.
+        // The unbuffered interface would offer a TLS 1.2 session again that the broker cannot
+        // continue.
         let stream = opened.inspect_err(|_| self.resumable.remove_tls12_session(&name))?;
         Ok(Box::new(stream))
     }
@@ -221,20 +225,23 @@ pub struct TlsConnectBuilder {
 }
 
 impl TlsConnectBuilder {
-    /// Accepts any certificate for any host, so that anyone on the network path can impersonate a broker.
+    /// Accepts any certificate for any host, so that anyone on the network path can impersonate a
+    /// broker.
     #[cfg(feature = "tls-insecure")]
     pub const fn without_verification(mut self) -> Self {
         self.verifies = false;
         self
     }
 
-    /// Adds client certificates. A broker receives the first one from a CA that it accepts, preferably an unexpired one, or none.
+    /// Adds client certificates. A broker receives the first one from a CA that it accepts,
+    /// preferably an unexpired one, or none.
     pub fn identities(mut self, identities: impl IntoIterator<Item = Identity>) -> Self {
         self.identities.extend(identities);
         self
     }
 
-    /// `ssl.crl.location`. With any CRL, a broker's certificate needs a current CRL from its issuer that does not list it.
+    /// `ssl.crl.location`. With any CRL, a broker's certificate needs a current CRL from its issuer
+    /// that does not list it.
     pub fn revocation_lists(
         mut self,
         crls: impl IntoIterator<Item = CertificateRevocationListDer<'static>>,
@@ -252,7 +259,8 @@ impl TlsConnectBuilder {
         self
     }
 
-    /// Takes all cryptography from `provider`, in place of the process's default provider or aws-lc-rs.
+    /// Takes all cryptography from `provider`, in place of the process's default provider or
+    /// aws-lc-rs.
     pub fn crypto_provider(mut self, provider: Arc<CryptoProvider>) -> Self {
         self.provider = SuppliedProvider::new(provider);
         self
@@ -302,8 +310,8 @@ impl TlsConnectBuilder {
     }
 }
 
-/// The name that the broker's certificate must match. Certificates contain neither the trailing dot of a DNS name nor
-/// the zone of a link-local address, so both are removed.
+/// The name that the broker's certificate must match. Certificates contain neither the trailing dot
+/// of a DNS name nor the zone of a link-local address, so both are removed.
 fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     let address = host.split_once('%').map_or(host, |(address, _)| address);
     if let Ok(address) = address.parse::<IpAddr>() {

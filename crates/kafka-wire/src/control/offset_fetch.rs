@@ -1,4 +1,5 @@
-//! OffsetFetch v10, which `kafka-protocol` cannot encode. It is v9 with a topic id in place of each name.
+//! OffsetFetch v10, which `kafka-protocol` cannot encode. It is v9 with a topic id in place of each
+//! name.
 
 use std::time::Duration;
 

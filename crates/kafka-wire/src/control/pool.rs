@@ -23,7 +23,8 @@ pub struct LinkOptions {
 }
 
 impl LinkOptions {
-    /// The check of `metadata.cluster.check.enable`. It has no effect until it has learned the cluster's id.
+    /// The check of `metadata.cluster.check.enable`. It has no effect until it has learned the
+    /// cluster's id.
     #[doc(hidden)]
     pub fn cluster_check(&self) -> Option<&Arc<ClusterCheck>> {
         self.connector.setup_history()?.cluster_check()
@@ -53,7 +54,8 @@ impl Link {
         &self.peer
     }
 
-    /// The connection. The first caller opens it while others wait; the errors are those of [`ControlClient::connect`].
+    /// The connection. The first caller opens it while others wait; the errors are those of
+    /// [`ControlClient::connect`].
     pub async fn client(&self) -> Result<&ControlClient, WireError> {
         let connector = &*self.options.connector;
         let id = &self.options.client_id;
@@ -68,14 +70,17 @@ impl Link {
     }
 }
 
-/// At most one link per broker, with the time of its last use. Sorted, so that links close in a repeatable order.
+/// At most one link per broker, with the time of its last use. Sorted, so that links close in a
+/// repeatable order.
 #[derive(Default)]
 pub struct Pool(BTreeMap<Address, (Link, Instant)>);
 
 impl Pool {
-    /// The pooled link to `peer`, or else a new one, which joins the pool only through [`keep`](Self::keep).
+    /// The pooled link to `peer`, or else a new one, which joins the pool only through
+    /// [`keep`](Self::keep).
     pub fn link(&self, peer: Peer, options: &LinkOptions) -> Link {
-        // A connection is checked for the node that it names, and one to a bootstrap server names none.
+        // A connection is checked for the node that it names, and one to a bootstrap server names
+        // none.
         let fits = |link: &Link| link.peer == peer || options.cluster_check().is_none();
         match self.0.get(&peer.address) {
             Some((link, _)) if link.is_healthy() && fits(link) => link.clone(),
@@ -83,7 +88,8 @@ impl Pool {
         }
     }
 
-    /// Like [`link`](Self::link), but a new link joins the pool before it opens, so that concurrent callers share it.
+    /// Like [`link`](Self::link), but a new link joins the pool before it opens, so that concurrent
+    /// callers share it.
     #[doc(hidden)]
     pub fn share(&mut self, now: Instant, peer: Peer, options: &LinkOptions) -> Link {
         let link = self.link(peer, options);
@@ -112,7 +118,8 @@ impl Pool {
             .retain(|address, (link, _)| link.is_healthy() && is_wanted(address));
     }
 
-    /// Closes idle links before a middlebox drops them silently (`connections.max.idle.ms`). Returns when the next one expires.
+    /// Closes idle links before a middlebox drops them silently (`connections.max.idle.ms`).
+    /// Returns when the next one expires.
     pub fn close_idle(&mut self, now: Instant, max_idle: Option<Duration>) -> Option<Instant> {
         let expiry = |(link, used): &(Link, Instant)| {
             let is_idle = Rc::strong_count(&link.client) == 1;

@@ -1,4 +1,5 @@
-//! Produce requests, v3 to v12. `kafka-protocol` would copy their batches into the request's buffer.
+//! Produce requests, v3 to v12. `kafka-protocol` would copy their batches into the request's
+//! buffer.
 
 use std::time::Duration;
 
@@ -17,8 +18,9 @@ const ACKS_ALL: i16 = -1;
 type Batch = (TopicPartition, Vec<Bytes>);
 
 impl ControlClient {
-    /// Sends a Produce request with `acks=all`, like [`pipeline`](Self::pipeline). The broker waits for its replicas for up to
-    /// `timeout`. A throttle in the response does not count against the `limit` of later requests.
+    /// Sends a Produce request with `acks=all`, like [`pipeline`](Self::pipeline). The broker waits
+    /// for its replicas for up to `timeout`. A throttle in the response does not count against the
+    /// `limit` of later requests.
     #[doc(hidden)]
     pub fn produce(
         &self,
@@ -49,7 +51,8 @@ struct Fields {
 }
 
 impl Fields {
-    /// The length of an array or of a batch. The frame's own length is checked later, and is greater.
+    /// The length of an array or of a batch. The frame's own length is checked later, and is
+    /// greater.
     fn length(&mut self, length: usize) {
         match self.is_flexible {
             true => put_length(&mut self.bytes, length),

@@ -1,5 +1,5 @@
-//! Tests of authentication on a control connection: when it repeats, how it delays calls, and how invalid responses
-//! fail.
+//! Tests of authentication on a control connection: when it repeats, how it delays calls, and how
+//! invalid responses fail.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -66,8 +66,8 @@ async fn accept_login(broker: &mut ScriptedBroker, handshake: &Received, lifetim
     respond(broker, &sent, &accepted).await;
 }
 
-/// Returns the times, in milliseconds, at which a client that sends ten requests a second re-authenticates. The broker
-/// grants the session `lifetimes` in order.
+/// Returns the times, in milliseconds, at which a client that sends ten requests a second
+/// re-authenticates. The broker grants the session `lifetimes` in order.
 async fn authentications(lifetimes: &[i64]) -> Vec<u128> {
     let times = RefCell::new(Vec::new());
     let begun = Instant::now();

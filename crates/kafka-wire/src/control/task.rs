@@ -1,4 +1,5 @@
-//! The task that owns a control connection. It decides when to re-authenticate, and which error a close or a timeout causes.
+//! The task that owns a control connection. It decides when to re-authenticate, and which error a
+//! close or a timeout causes.
 
 use crate::connection::{Connection, Reader, Writer};
 use crate::error::WireError;
@@ -26,8 +27,8 @@ pub(super) struct Call {
     pub(super) deadline: Instant,
     /// The timeout from which `deadline` was computed, for the error message.
     pub(super) limit: Duration,
-    /// Receives the response without its correlation id, or the connection's error. It returns the response's throttle time,
-    /// or an error that ends the connection.
+    /// Receives the response without its correlation id, or the connection's error. It returns the
+    /// response's throttle time, or an error that ends the connection.
     pub(super) finish: Finish,
 }
 
@@ -81,8 +82,8 @@ struct ConnectionTask {
     authenticator: Option<Authenticator>,
     /// The time after which the connection must re-authenticate before its next request (KIP-368).
     authenticate_at: Option<Instant>,
-    /// A call that arrived after `authenticate_at`. It is sent once the calls in flight have completed and the
-    /// connection has re-authenticated.
+    /// A call that arrived after `authenticate_at`. It is sent once the calls in flight have
+    /// completed and the connection has re-authenticated.
     held: Option<Call>,
     /// Whether any call has received a response, which shows that the listener serves this client.
     has_responded: bool,
@@ -95,10 +96,11 @@ struct ConnectionTask {
 }
 
 impl ConnectionTask {
-    /// Serves calls until the last client is dropped. Every `select!` branch keeps its progress outside its future, so
-    /// cancelling a branch loses nothing.
+    /// Serves calls until the last client is dropped. Every `select!` branch keeps its progress
+    /// outside its future, so cancelling a branch loses nothing.
     async fn serve(&mut self, calls: &mut mpsc::UnboundedReceiver<Call>) -> Result<(), WireError> {
-        // The timer is not moved for each call. It fires no later than the next deadline, and is then set again.
+        // The timer is not moved for each call. It fires no later than the next deadline, and is
+        // then set again.
         let mut timer = pin!(sleep_until(Instant::now()));
         let mut is_armed = false;
         loop {
@@ -118,7 +120,8 @@ impl ConnectionTask {
                 biased;
                 read = read_response(&mut self.reader, &mut self.response) => {
                     if read?.is_some() {
-                        // A response that is still arriving has not timed out, and neither have the calls behind it.
+                        // A response that is still arriving has not timed out, and neither have the
+                        // calls behind it.
                         self.extend_deadlines(|_| true);
                         continue;
                     }
@@ -226,8 +229,8 @@ impl ConnectionTask {
         }
     }
 
-    /// Recognizes a disconnect at the first request. A SASL listener responds to ApiVersions without authentication,
-    /// and then disconnects at any other request.
+    /// Recognizes a disconnect at the first request. A SASL listener responds to ApiVersions
+    /// without authentication, and then disconnects at any other request.
     fn explain_close(&self, error: WireError) -> WireError {
         match (error, self.waiting.front()) {
             (WireError::Closed { peer }, Some(first)) if !self.has_responded => {
@@ -248,7 +251,8 @@ impl ConnectionTask {
     }
 }
 
-/// Completes when the stream has taken some of the queued bytes. Returns how many were queued before.
+/// Completes when the stream has taken some of the queued bytes. Returns how many were queued
+/// before.
 async fn write_some(writer: &mut Writer) -> Result<usize, WireError> {
     let before = writer.unwritten();
     poll_fn(|task| match writer.poll_flush(task) {

@@ -51,8 +51,8 @@ fn node_of(response: &MetadataResponse) -> i32 {
     response.brokers[0].node_id.0
 }
 
-/// Sends two Metadata requests, to which the broker returns one faulty response. Asserts that both calls fail and that the
-/// client closes the connection, and returns the two errors.
+/// Sends two Metadata requests, to which the broker returns one faulty response. Asserts that both
+/// calls fail and that the client closes the connection, and returns the two errors.
 async fn fail_two_calls(
     client: &ControlClient,
     broker: &mut ScriptedBroker,

@@ -1,4 +1,5 @@
-//! TxnOffsetCommit v6 (KIP-1319), which `kafka-protocol` lacks. It is v5 with a topic id in place of each name.
+//! TxnOffsetCommit v6 (KIP-1319), which `kafka-protocol` lacks. It is v5 with a topic id in place
+//! of each name.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,8 +33,9 @@ impl ControlClient {
             .is_ok()
     }
 
-    /// Sends TxnOffsetCommit v6, which also selects version 2 of the transaction protocol (KIP-890). `topic_ids` has the id
-    /// of each topic of the request, in the same order. The response has the request's names, and omits any other topic.
+    /// Sends TxnOffsetCommit v6, which also selects version 2 of the transaction protocol
+    /// (KIP-890). `topic_ids` has the id of each topic of the request, in the same order. The
+    /// response has the request's names, and omits any other topic.
     ///
     /// # Errors
     ///

@@ -14,7 +14,8 @@ const LEADER_EPOCH_SINCE: i16 = 9;
 const REPLICA_ID_UNTIL: i16 = 14;
 /// The replica id that identifies a consumer.
 const CONSUMER: i32 = -1;
-/// A consumer's value for the log start offset and the last fetched epoch, which only replicas have.
+/// A consumer's value for the log start offset and the last fetched epoch, which only replicas
+/// have.
 const NOT_A_REPLICA: i32 = -1;
 
 /// Which records a consumer may see (`isolation.level`).
@@ -60,7 +61,8 @@ pub struct ForgottenPartition<'a> {
     pub partition: i32,
 }
 
-/// A Fetch request without its partitions, which come from the caller's own structures when it is encoded.
+/// A Fetch request without its partitions, which come from the caller's own structures when it is
+/// encoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchRequest<'a> {
     /// How long the broker may wait for `min_bytes`, in milliseconds.
@@ -80,8 +82,9 @@ pub struct FetchRequest<'a> {
 }
 
 impl FetchRequest<'_> {
-    /// Appends the request to `out` as one frame, including its length and header. `partitions` and `forgotten` are
-    /// traversed three times, so they should be cheap to clone. Nothing is appended on an error.
+    /// Appends the request to `out` as one frame, including its length and header. `partitions` and
+    /// `forgotten` are traversed three times, so they should be cheap to clone. Nothing is appended
+    /// on an error.
     ///
     /// # Errors
     ///
@@ -130,7 +133,8 @@ pub enum EncodeError {
     TooLong(#[from] TooLong),
 }
 
-/// Consecutive fixed-size fields. They are appended together, because each append to a `BytesMut` checks its capacity.
+/// Consecutive fixed-size fields. They are appended together, because each append to a `BytesMut`
+/// checks its capacity.
 struct Fields {
     /// The longest run is a partition's.
     bytes: [u8; 32],

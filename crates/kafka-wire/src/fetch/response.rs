@@ -32,7 +32,8 @@ pub struct PartitionData {
     pub preferred_read_replica: Option<i32>,
     /// The current leader, if this broker is not the leader and knows which one is (KIP-951).
     pub current_leader: Option<LeaderIdAndEpoch>,
-    /// The epoch and offset at which the broker's log diverges from the fetcher's, if it does (KIP-595).
+    /// The epoch and offset at which the broker's log diverges from the fetcher's, if it does
+    /// (KIP-595).
     pub diverging_epoch: Option<EpochEndOffset>,
     pub(super) aborted_transactions: ByteRange,
     pub(super) aborted_count: usize,
@@ -87,7 +88,8 @@ impl ByteRange {
 
 /// Decodes Fetch responses into vectors that it reuses.
 ///
-/// Decoding is all or nothing: every count and length is validated before the caller sees any part of the response.
+/// Decoding is all or nothing: every count and length is validated before the caller sees any part
+/// of the response.
 #[derive(Debug, Default)]
 pub struct FetchDecoder {
     topics: Vec<TopicEntry>,
@@ -96,8 +98,8 @@ pub struct FetchDecoder {
 }
 
 impl FetchDecoder {
-    /// Decodes `frame`, a response without its correlation id. `max_partitions` limits the number of partitions, which
-    /// keeps the decoder's memory proportional to the request.
+    /// Decodes `frame`, a response without its correlation id. `max_partitions` limits the number
+    /// of partitions, which keeps the decoder's memory proportional to the request.
     ///
     /// ```
     /// use bytes::Bytes;
@@ -125,7 +127,8 @@ impl FetchDecoder {
     ///
     /// # Errors
     ///
-    /// The first field whose count or length exceeds the remaining bytes. Trailing bytes are ignored.
+    /// The first field whose count or length exceeds the remaining bytes. Trailing bytes are
+    /// ignored.
     pub fn decode<'a>(
         &'a mut self,
         version: i16,
@@ -289,8 +292,8 @@ fn partition(cursor: &mut Cursor<'_>) -> Result<PartitionData, Malformed> {
     Ok(data)
 }
 
-/// Reads the tagged fields at the end of a structure. `known` returns whether it read the field; if so, it must have
-/// consumed all of it.
+/// Reads the tagged fields at the end of a structure. `known` returns whether it read the field; if
+/// so, it must have consumed all of it.
 fn tagged<'a>(
     cursor: &mut Cursor<'a>,
     mut known: impl FnMut(u32, &mut Cursor<'a>) -> Result<bool, Malformed>,

@@ -119,8 +119,8 @@ pub struct Partition<'a> {
 }
 
 impl<'a> Partition<'a> {
-    /// The record batches, as a slice that shares the frame's memory; empty if there are none. The last batch may be
-    /// truncated.
+    /// The record batches, as a slice that shares the frame's memory; empty if there are none. The
+    /// last batch may be truncated.
     pub fn records(&self) -> Bytes {
         self.response.frame.slice(self.data.records.range())
     }
@@ -130,8 +130,8 @@ impl<'a> Partition<'a> {
         self.data.records.len()
     }
 
-    /// The aborted transactions that overlap the records, in the broker's order, which need not be offset order. Empty
-    /// under `read_uncommitted`.
+    /// The aborted transactions that overlap the records, in the broker's order, which need not be
+    /// offset order. Empty under `read_uncommitted`.
     pub fn aborted_transactions(&self) -> AbortedTransactions<'a> {
         let version = self.response.version;
         let bytes = &self.response.frame[self.data.aborted_transactions.range()];

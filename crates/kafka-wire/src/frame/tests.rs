@@ -106,8 +106,8 @@ async fn a_small_frame_takes_one_read_and_a_large_one_bypasses_the_buffer() {
     body(&mut reader).await.expect("the small one");
     assert_eq!(reader.io.reads, 1);
     body(&mut reader).await.expect("the large one");
-    // The bound allows a read each for the small frame, the end of the first slice, the large frame's length with its
-    // read-ahead, and the rest.
+    // The bound allows a read each for the small frame, the end of the first slice, the large
+    // frame's length with its read-ahead, and the rest.
     assert!(reader.io.reads <= 4, "{} reads", reader.io.reads);
 }
 

@@ -17,11 +17,12 @@ use crate::error::WireError;
 
 /// The most parts in one vectored write.
 const SLICES: usize = 256;
-/// The most bytes that are joined for a stream without vectored writes. TLS would otherwise make a record of each small part.
+/// The most bytes that are joined for a stream without vectored writes. TLS would otherwise make a
+/// record of each small part.
 const JOINED_BYTES: usize = 64 << 10;
 
-/// Writes frames, and completes them even if a write is cancelled: each [`flush`](Self::flush) continues at the byte
-/// where the previous one stopped.
+/// Writes frames, and completes them even if a write is cancelled: each [`flush`](Self::flush)
+/// continues at the byte where the previous one stopped.
 #[derive(Debug)]
 pub struct FrameWriter<W> {
     io: W,
@@ -32,7 +33,8 @@ pub struct FrameWriter<W> {
     part_bytes: usize,
     flushed: bool,
     pub(crate) meter: Option<Arc<dyn Meter>>,
-    /// The number of bytes at the start of `queue` whose frames an earlier, cancelled flush has reported to the meter.
+    /// The number of bytes at the start of `queue` whose frames an earlier, cancelled flush has
+    /// reported to the meter.
     metered: usize,
 }
 
@@ -57,7 +59,8 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         &mut self.queue
     }
 
-    /// Queues the frame that begins with `head`. The bytes of `rest` are written from where they are.
+    /// Queues the frame that begins with `head`. The bytes of `rest` are written from where they
+    /// are.
     pub(crate) fn push(&mut self, head: BytesMut, rest: Vec<Bytes>) {
         self.flushed = false;
         if rest.is_empty() && self.parts.is_empty() {
@@ -116,7 +119,8 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     fn poll_write_queue(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.meter_new_frames();
         while self.queue.has_remaining() {
-            // A vectored write would call `writev`, which takes a longer path through the kernel than `send`.
+            // A vectored write would call `writev`, which takes a longer path through the kernel
+            // than `send`.
             let count = ready!(Pin::new(&mut self.io).poll_write(task, &self.queue))?;
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));

@@ -237,8 +237,9 @@ const TOPIC_PARTITION: Kind = Kind::Struct(&[
     Field::new("partitions", Kind::Array(&INT32)),
 ]);
 
-/// ConsumerProtocolSubscription, v0 to v3, which a member of a classic group sends to the leader. Another client writes
-/// it, so it is as untrusted as a broker's response. Its version precedes it and is not part of this schema.
+/// ConsumerProtocolSubscription, v0 to v3, which a member of a classic group sends to the leader.
+/// Another client writes it, so it is as untrusted as a broker's response. Its version precedes it
+/// and is not part of this schema.
 pub static CONSUMER_PROTOCOL_SUBSCRIPTION: Schema = Schema {
     name: "ConsumerProtocolSubscription",
     versions: (0, 3),
@@ -254,8 +255,8 @@ pub static CONSUMER_PROTOCOL_SUBSCRIPTION: Schema = Schema {
     ],
 };
 
-/// ConsumerProtocolAssignment, v0 to v3, which the leader of a classic group sends to a member. Its version precedes it
-/// and is not part of this schema.
+/// ConsumerProtocolAssignment, v0 to v3, which the leader of a classic group sends to a member. Its
+/// version precedes it and is not part of this schema.
 pub static CONSUMER_PROTOCOL_ASSIGNMENT: Schema = Schema {
     name: "ConsumerProtocolAssignment",
     versions: (0, 3),

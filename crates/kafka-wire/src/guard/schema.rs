@@ -92,8 +92,8 @@ pub(super) enum Kind {
     Bytes,
     /// A count, followed by that many entries of one type.
     Array(&'static Self),
-    /// Fields in order, followed by tagged fields in flexible versions. A nullable structure starts with a presence
-    /// byte: 1, or -1 for null.
+    /// Fields in order, followed by tagged fields in flexible versions. A nullable structure starts
+    /// with a presence byte: 1, or -1 for null.
     Struct(&'static [Field]),
 }
 

@@ -6,8 +6,9 @@ use super::{
 use crate::malformed::{Malformed, Problem};
 use kafka_protocol::messages::ApiKey;
 
-/// The layouts of these messages in `kafka-clients` 4.4.0, printed from its `SCHEMAS`. Each line has the name, the
-/// first version, and the fields with their sizes. `?` marks a nullable field and `n#` a tag.
+/// The layouts of these messages in `kafka-clients` 4.4.0, printed from its `SCHEMAS`. Each line
+/// has the name, the first version, and the fields with their sizes. `?` marks a nullable field and
+/// `n#` a tag.
 const JAVA: &str = include_str!("schemas.txt");
 
 fn schemas() -> Vec<&'static Schema> {

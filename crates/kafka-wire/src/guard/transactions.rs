@@ -1,4 +1,5 @@
-//! The schemas of the responses to an idempotent or transactional producer, in the versions that this client sends.
+//! The schemas of the responses to an idempotent or transactional producer, in the versions that
+//! this client sends.
 
 use super::groups::COMMIT_RESULTS;
 use super::schema::{Field, INT16, INT32, INT64, Kind, Schema, UUID};

@@ -1,13 +1,14 @@
 //! Corrects the version list of librdkafka's mock cluster, which applications use in their tests.
 //!
-//! Since librdkafka 2.1, the mock lists versions of the group APIs that it parses in the layout of an older version. It then
-//! closes the connection or sends a malformed response. librdkafka's own consumer never sends those versions.
+//! Since librdkafka 2.1, the mock lists versions of the group APIs that it parses in the layout of
+//! an older version. It then closes the connection or sends a malformed response. librdkafka's own
+//! consumer never sends those versions.
 
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::VersionRange;
 
-/// Each API, the maximum that the mock wrongly lists, and the newest version that it implements. A mock that lists another
-/// maximum is trusted.
+/// Each API, the maximum that the mock wrongly lists, and the newest version that it implements. A
+/// mock that lists another maximum is trusted.
 const BROKEN: [(ApiKey, i16, i16); 4] = [
     // In the next three APIs, the mock lacks the compact arrays of flexible versions (KIP-482).
     (ApiKey::OffsetCommit, 8, 7),
@@ -17,7 +18,8 @@ const BROKEN: [(ApiKey, i16, i16); 4] = [
     (ApiKey::LeaveGroup, 4, 2),
 ];
 
-/// The maxima that identify the mock. Kafka 4.4 has no Heartbeat v5, and the release that added v4 also added ApiVersions v3.
+/// The maxima that identify the mock. Kafka 4.4 has no Heartbeat v5, and the release that added v4
+/// also added ApiVersions v3.
 const SIGNATURE: [(ApiKey, i16); 2] = [(ApiKey::Heartbeat, 5), (ApiKey::ApiVersions, 2)];
 
 /// Whether `ranges` is the mock's list.

@@ -293,7 +293,8 @@ async fn a_connect_error_names_the_broker() {
     assert!(error.is_retriable());
 }
 
-/// The newest usable versions of OffsetCommit, JoinGroup, LeaveGroup and SyncGroup, from a broker that lists these maxima.
+/// The newest usable versions of OffsetCommit, JoinGroup, LeaveGroup and SyncGroup, from a broker
+/// that lists these maxima.
 async fn group_versions(listed: [i16; 4], heartbeat: i16, api_versions: i16) -> [i16; 4] {
     use ApiKey::{ApiVersions, Heartbeat, JoinGroup, LeaveGroup, OffsetCommit, SyncGroup};
     let apis = [OffsetCommit, JoinGroup, LeaveGroup, SyncGroup];
@@ -317,7 +318,8 @@ async fn versions_that_librdkafkas_mock_cannot_parse_are_avoided() {
 
 #[tokio::test(start_paused = true)]
 async fn other_brokers_are_trusted_with_the_same_versions() {
-    // Kafka 2.4, a proxy in front of it that limits ApiVersions, and a broker that adds a Heartbeat v5.
+    // Kafka 2.4, a proxy in front of it that limits ApiVersions, and a broker that adds a Heartbeat
+    // v5.
     for (heartbeat, api_versions) in [(4, 3), (4, 2), (5, 4)] {
         let chosen = group_versions([8, 6, 4, 4], heartbeat, api_versions).await;
         assert_eq!(chosen, [8, 6, 4, 4]);

@@ -1,7 +1,8 @@
-//! Runs a SASL exchange on a connection: SaslHandshake selects the mechanism, and SaslAuthenticate carries its messages
-//! (KIP-152).
+//! Runs a SASL exchange on a connection: SaslHandshake selects the mechanism, and SaslAuthenticate
+//! carries its messages (KIP-152).
 //!
-//! This module also interprets the error codes of the exchange, and computes when re-authentication is due.
+//! This module also interprets the error codes of the exchange, and computes when re-authentication
+//! is due.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -33,12 +34,13 @@ use crate::frame::{FrameReader, FrameWriter};
 use crate::negotiate::{ApiVersionsMap, read_response};
 use crate::{ErrorCode, Peer, RequestHeader, WireError, guard, header};
 
-/// Only v1 is supported, which brokers have since Kafka 1.0. After a v0 handshake, SASL messages would lack Kafka's
-/// request headers.
+/// Only v1 is supported, which brokers have since Kafka 1.0. After a v0 handshake, SASL messages
+/// would lack Kafka's request headers.
 const HANDSHAKE: VersionRange = VersionRange { min: 1, max: 1 };
 
-/// The handshake's correlation id; the following messages count up from it. Other requests count up from 0, so their
-/// responses cannot be mistaken for these (KAFKA-9854). This limits an exchange to seven messages.
+/// The handshake's correlation id; the following messages count up from it. Other requests count up
+/// from 0, so their responses cannot be mistaken for these (KAFKA-9854). This limits an exchange to
+/// seven messages.
 const FIRST_ID: i32 = i32::MAX - 7;
 
 /// How a connector authenticates.
@@ -61,8 +63,8 @@ impl Method {
     }
 }
 
-/// Authenticates a new connection, and re-authenticates before its session expires (KIP-368). No other request may be in flight
-/// meanwhile.
+/// Authenticates a new connection, and re-authenticates before its session expires (KIP-368). No
+/// other request may be in flight meanwhile.
 pub struct Authenticator {
     peer: Peer,
     method: Method,
@@ -108,7 +110,8 @@ impl Authenticator {
         writer.queue().extend_from_slice(&self.handshake);
     }
 
-    /// Completes the exchange. Returns when to re-authenticate, or `None` if the session does not expire.
+    /// Completes the exchange. Returns when to re-authenticate, or `None` if the session does not
+    /// expire.
     pub async fn finish<R, W>(
         &self,
         reader: &mut FrameReader<R>,
@@ -286,11 +289,11 @@ async fn obtain(source: &dyn TokenSource) -> Result<Token, AuthenticationError> 
     })?
 }
 
-/// The time until re-authentication, for a `random` between 0 and 1. As in the Java client it is 85 to 95 % of the
-/// session's lifetime, which leaves a margin and spreads the clients out.
+/// The time until re-authentication, for a `random` between 0 and 1. As in the Java client it is 85
+/// to 95 % of the session's lifetime, which leaves a margin and spreads the clients out.
 ///
-/// The minimum is one second, because a broker rejects faster re-authentication. With a token that is about to expire,
-/// the broker may therefore close the connection, and the client opens another.
+/// The minimum is one second, because a broker rejects faster re-authentication. With a token that
+/// is about to expire, the broker may therefore close the connection, and the client opens another.
 fn renewal(lifetime: Duration, random: f64) -> Duration {
     let after = lifetime.mul_f64(0.85 + 0.1 * random);
     after.max(Duration::from_secs(1))

@@ -39,7 +39,8 @@ impl fmt::Debug for Credentials {
 
 /// A username and password.
 ///
-/// For compatibility with Kafka's brokers and Java client, neither is normalized with SASLprep, although RFC 5802 requires it.
+/// For compatibility with Kafka's brokers and Java client, neither is normalized with SASLprep,
+/// although RFC 5802 requires it.
 #[derive(Clone)]
 pub struct Login {
     name: String,
@@ -81,8 +82,8 @@ impl Token {
         })
     }
 
-    /// Adds a SASL extension (KIP-342). Returns `None` unless the name is alphabetic and not `auth`, and the value is printable
-    /// ASCII or whitespace.
+    /// Adds a SASL extension (KIP-342). Returns `None` unless the name is alphabetic and not
+    /// `auth`, and the value is printable ASCII or whitespace.
     pub fn with_extension(mut self, name: &str, value: &str) -> Option<Self> {
         let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic());
         let is_value = |byte: u8| matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n');
@@ -115,12 +116,13 @@ pub type TokenFuture<'a> = Pin<Box<dyn Future<Output = Result<Token, String>> + 
 
 /// Supplies OAUTHBEARER tokens.
 pub trait TokenSource: Send + Sync {
-    /// Returns a currently valid token. Called on the actors' thread for each authentication and re-authentication. Cancelled if
-    /// connection setup exceeds `socket.connection.setup.timeout.ms`.
+    /// Returns a currently valid token. Called on the actors' thread for each authentication and
+    /// re-authentication. Cancelled if connection setup exceeds
+    /// `socket.connection.setup.timeout.ms`.
     fn token(&self) -> TokenFuture<'_>;
 
-    /// Whether the latest failure of [`token`](Self::token) needs intervention, as a wrong client secret does. The consumer then
-    /// reports it immediately.
+    /// Whether the latest failure of [`token`](Self::token) needs intervention, as a wrong client
+    /// secret does. The consumer then reports it immediately.
     fn is_denied(&self) -> bool {
         false
     }

@@ -18,7 +18,8 @@ pub enum AuthenticationError {
         /// The enabled mechanisms.
         offered: Vec<String>,
     },
-    /// The broker failed to prove that it knows the password, or violated the SCRAM exchange. The password was not sent.
+    /// The broker failed to prove that it knows the password, or violated the SCRAM exchange. The
+    /// password was not sent.
     #[error("cannot verify the broker's identity: {0}")]
     Impostor(&'static str),
     /// The listener does not use SASL.
@@ -35,14 +36,16 @@ pub enum AuthenticationError {
     /// The token source cannot obtain a token without intervention.
     #[error("cannot obtain a token: {0}")]
     TokenDenied(String),
-    /// A [`Provider`](super::Provider) failed in a way that needs intervention, such as a wrong keytab.
+    /// A [`Provider`](super::Provider) failed in a way that needs intervention, such as a wrong
+    /// keytab.
     #[error("{0}")]
     Provider(String),
-    /// A [`Provider`](super::Provider) failed temporarily, for example because the KDC is unreachable.
+    /// A [`Provider`](super::Provider) failed temporarily, for example because the KDC is
+    /// unreachable.
     #[error("{0}")]
     ProviderUnavailable(String),
-    /// The broker limits its rate of connections, or has rejected credentials that worked before. The latter becomes
-    /// [`Refused`](Self::Refused) if it lasts for `default.api.timeout.ms`.
+    /// The broker limits its rate of connections, or has rejected credentials that worked before.
+    /// The latter becomes [`Refused`](Self::Refused) if it lasts for `default.api.timeout.ms`.
     #[error(
         "the broker rejected the credentials (SASL_AUTHENTICATION_FAILED: {0}); if this lasts, check them and the broker's connection limits"
     )]

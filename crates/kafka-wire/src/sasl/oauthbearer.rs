@@ -27,8 +27,8 @@ impl Exchange for OAuthBearer<'_> {
         first.into_bytes()
     }
 
-    /// A broker that accepts the token sends an empty message. Otherwise it sends the reason, and fails the
-    /// authentication after the client has acknowledged it (RFC 7628, section 3.2.3).
+    /// A broker that accepts the token sends an empty message. Otherwise it sends the reason, and
+    /// fails the authentication after the client has acknowledged it (RFC 7628, section 3.2.3).
     fn reply(&mut self, received: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError> {
         match received {
             [] => Ok(None),

@@ -9,7 +9,8 @@ pub trait Provider: Send + Sync {
     /// The mechanism to request in SaslHandshake.
     fn mechanism(&self) -> Mechanism;
 
-    /// Starts an authentication or re-authentication with the broker at `host`, as configured or advertised. Must not block.
+    /// Starts an authentication or re-authentication with the broker at `host`, as configured or
+    /// advertised. Must not block.
     fn start(&self, host: &str) -> Box<dyn Conversation>;
 }
 
@@ -19,7 +20,8 @@ pub type StepFuture<'a> =
 
 /// The client's side of one authentication.
 pub trait Conversation {
-    /// Returns the next message for the broker, or `None` when authentication is complete. `challenge` is the broker's response to
-    /// the previous message, and `None` in the first call. Runs on the actors' thread, so it must not block.
+    /// Returns the next message for the broker, or `None` when authentication is complete.
+    /// `challenge` is the broker's response to the previous message, and `None` in the first call.
+    /// Runs on the actors' thread, so it must not block.
     fn step<'a>(&'a mut self, challenge: Option<&'a [u8]>) -> StepFuture<'a>;
 }

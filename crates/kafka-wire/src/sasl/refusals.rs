@@ -1,7 +1,7 @@
 //! Decides whether a refused authentication is final. It has no clock and does no I/O.
 //!
-//! Credentials that have never worked are probably wrong. Once they have worked, a refusal is ambiguous: the broker's identity
-//! provider may be down, or a cached token may have expired early.
+//! Credentials that have never worked are probably wrong. Once they have worked, a refusal is
+//! ambiguous: the broker's identity provider may be down, or a cached token may have expired early.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -29,7 +29,8 @@ impl Refusals {
         }
     }
 
-    /// When one broker stops refusing, the others may have stopped too. Nothing shows that if the client has no use for them meanwhile.
+    /// When one broker stops refusing, the others may have stopped too. Nothing shows that if the
+    /// client has no use for them meanwhile.
     pub(super) fn accepted(&mut self, broker: &Address) {
         self.has_worked = true;
         if self.brokers.contains_key(broker) {

@@ -1,10 +1,10 @@
 //! SCRAM (RFC 5802, RFC 7677): each side proves that it knows the password without sending it.
 //!
-//! [`Scram`] is an [`Exchange`] of two round trips. It sends client-first, turns server-first into client-final with
-//! the proof, and completes once it has verified the signature in server-final.
+//! [`Scram`] is an [`Exchange`] of two round trips. It sends client-first, turns server-first into
+//! client-final with the proof, and completes once it has verified the signature in server-final.
 //!
-//! There is no SASLprep, as in Kafka. SCRAM accepts 4,096 to 100,000 iterations: fewer expose the password to guessing,
-//! and more block the actor thread.
+//! There is no SASLprep, as in Kafka. SCRAM accepts 4,096 to 100,000 iterations: fewer expose the
+//! password to guessing, and more block the actor thread.
 
 use std::ops::RangeInclusive;
 
@@ -15,9 +15,9 @@ use sha2::Digest;
 
 use super::{AuthenticationError, Exchange, Login};
 
-/// The accepted iteration counts. With fewer, an impostor could brute-force the password (4,096 is the minimum of RFC
-/// 7677, section 4). With more, it could block the client's thread for as long as it likes. Kafka's brokers use 4,096
-/// to 16,384.
+/// The accepted iteration counts. With fewer, an impostor could brute-force the password (4,096 is
+/// the minimum of RFC 7677, section 4). With more, it could block the client's thread for as long
+/// as it likes. Kafka's brokers use 4,096 to 16,384.
 const ITERATIONS: RangeInclusive<u32> = 4_096..=100_000;
 
 /// The client's side of the exchange. `D` is the hash function.
@@ -107,7 +107,8 @@ impl<D: EagerHash + Digest> Exchange for Scram<'_, D> {
     }
 }
 
-/// Checks the signature in the server-final message, which proves that the broker knows the credentials.
+/// Checks the signature in the server-final message, which proves that the broker knows the
+/// credentials.
 fn verify(signature: &[u8], received: &[u8]) -> Result<(), AuthenticationError> {
     let text = str::from_utf8(received).unwrap_or_default();
     if let Some(error) = text.strip_prefix("e=") {
@@ -116,7 +117,8 @@ fn verify(signature: &[u8], received: &[u8]) -> Result<(), AuthenticationError> 
     let theirs = text.strip_prefix("v=").map(first_value);
     let theirs = theirs.and_then(|theirs| BASE64_STANDARD.decode(theirs).ok());
     match theirs {
-        // The comparison need not take constant time, because the signature is valid for this exchange only.
+        // The comparison need not take constant time, because the signature is valid for this
+        // exchange only.
         Some(theirs) if theirs == signature => Ok(()),
         _ => Err(AuthenticationError::Impostor("invalid server signature")),
     }
@@ -138,7 +140,8 @@ struct Challenge<'a> {
 impl<'a> Challenge<'a> {
     fn parse(received: &'a [u8]) -> Result<Self, AuthenticationError> {
         let parsed = str::from_utf8(received).ok().and_then(|text| {
-            // A message that starts with a mandatory extension (`m=`) is rejected, since none is supported.
+            // A message that starts with a mandatory extension (`m=`) is rejected, since none is
+            // supported.
             let (nonce, rest) = text.strip_prefix("r=")?.split_once(",s=")?;
             let (salt, rest) = rest.split_once(",i=")?;
             Some(Self {

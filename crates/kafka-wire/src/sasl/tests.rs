@@ -39,8 +39,8 @@ fn scram_sha_256_matches_section_3_of_rfc_7677() {
     );
 }
 
-/// The values come from `ScramFormatter` in kafka-clients 4.4.0, which does not normalize names and passwords. SASLprep
-/// would turn the Roman numeral into `IX` and remove the soft hyphen.
+/// The values come from `ScramFormatter` in kafka-clients 4.4.0, which does not normalize names and
+/// passwords. SASLprep would turn the Roman numeral into `IX` and remove the soft hyphen.
 #[test]
 fn scram_sha_512_matches_the_java_client() {
     let login = login("us,er=\u{fc}", "p\u{2168}\u{ad}ncil");
@@ -109,7 +109,8 @@ fn scram_rejects_bad_iteration_counts_and_malformed_challenges() {
     for challenge in [
         "",
         "e=unknown-user",
-        // These have no server nonce, a wrong client nonce, a mandatory extension and an invalid salt.
+        // These have no server nonce, a wrong client nonce, a mandatory extension and an invalid
+        // salt.
         "r=rOprNGfwEbeRWgbNEkqO,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
         "r=another%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
         "m=new,r=rOprNGfwEbeRWgbNEkqO%h,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
@@ -153,7 +154,8 @@ fn oauthbearer_sends_the_token_with_its_extensions() {
     }
 }
 
-/// The broker fails the authentication only after the client has acknowledged the error (RFC 7628, section 3.2.3).
+/// The broker fails the authentication only after the client has acknowledged the error (RFC 7628,
+/// section 3.2.3).
 #[test]
 fn oauthbearer_acknowledges_an_error_before_it_fails() {
     let token = Token::new("t").unwrap();

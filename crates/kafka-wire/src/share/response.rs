@@ -56,7 +56,8 @@ pub struct AcquiredRange {
 }
 
 impl ShareResponse {
-    /// Decodes the response to a request of [`ShareRequest::api`](super::ShareRequest::api). `frame` starts after the correlation id.
+    /// Decodes the response to a request of [`ShareRequest::api`](super::ShareRequest::api).
+    /// `frame` starts after the correlation id.
     ///
     /// # Errors
     /// A count or length does not fit into the frame.

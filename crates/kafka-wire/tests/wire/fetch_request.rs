@@ -31,7 +31,8 @@ fn topic_of(topic: &Topic) -> wire::fetch::FetchTopic<'_> {
     }
 }
 
-/// Returns runs of topics in random order. Topics may recur, and some runs need a count of more than one byte.
+/// Returns runs of topics in random order. Topics may recur, and some runs need a count of more
+/// than one byte.
 fn order<'t>(topics: &'t [Topic], random: &mut Random) -> Vec<&'t Topic> {
     let runs = random.0.usize(0..8);
     let mut order = Vec::new();
@@ -229,8 +230,8 @@ fn an_unencodable_request_fails_and_writes_nothing() {
     assert_eq!(error.to_string(), "client.id is too long");
 }
 
-/// Encodes a request for one partition of each topic, and returns the number of topic entries that `kafka-protocol`
-/// finds in it.
+/// Encodes a request for one partition of each topic, and returns the number of topic entries that
+/// `kafka-protocol` finds in it.
 fn entries(version: i16, topics: &[Topic]) -> usize {
     let request = wire::fetch::FetchRequest {
         max_wait_ms: 0,

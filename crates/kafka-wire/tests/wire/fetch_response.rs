@@ -217,10 +217,11 @@ proptest! {
                 let frame = Bytes::from(bytes);
                 let mut decoder = FetchDecoder::default();
                 let (taken, bytes) = allocated(|| decoder.decode(version, &frame, usize::MAX).is_ok());
-                // The bound allows for vectors that double, with entries four times their wire size.
+                // The bound allows for vectors that double, with entries four times their wire
+                // size.
                 prop_assert!(bytes <= 8 * 1024 + 16 * frame.len(), "{} bytes", bytes);
-                // `kafka-protocol` also rejects harmless deviations: names that are not UTF-8, and tags of a later
-                // version.
+                // `kafka-protocol` also rejects harmless deviations: names that are not UTF-8, and
+                // tags of a later version.
                 if taken && let Some(expected) = oracle(&frame, version) {
                     assert_same(&frame, version, &mut decoder, &expected);
                 }

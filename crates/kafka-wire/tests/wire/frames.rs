@@ -4,8 +4,8 @@ use crate::allocations::allocated;
 use kafka_wire::frame::FrameReader;
 use kafka_wire::{Address, Peer, WireError};
 
-/// Reads one frame from `bytes`, with the protocol's maximum as the only length limit. Also returns the bytes
-/// allocated.
+/// Reads one frame from `bytes`, with the protocol's maximum as the only length limit. Also returns
+/// the bytes allocated.
 fn read(bytes: &[u8]) -> (Result<Vec<u8>, WireError>, usize) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()

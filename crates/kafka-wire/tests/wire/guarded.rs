@@ -1,5 +1,5 @@
-//! Tests that the guard accepts what `kafka-protocol` encodes, and that the crate can safely decode what the guard
-//! accepts.
+//! Tests that the guard accepts what `kafka-protocol` encodes, and that the crate can safely decode
+//! what the guard accepts.
 
 use crate::allocations::allocated;
 use crate::random::Random;
@@ -8,8 +8,9 @@ use kafka_protocol::messages::ApiKey;
 use kafka_wire::guard;
 use proptest::prelude::*;
 
-/// The most that `kafka-protocol` may allocate for an accepted message of `len` bytes. The worst case is an empty
-/// structure with one unknown tagged field, whose three bytes become a map of about 400.
+/// The most that `kafka-protocol` may allocate for an accepted message of `len` bytes. The worst
+/// case is an empty structure with one unknown tagged field, whose three bytes become a map of
+/// about 400.
 pub(crate) fn allocation_bound(len: usize) -> usize {
     16 * 1024 + 250 * len
 }

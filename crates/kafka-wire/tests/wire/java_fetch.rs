@@ -1,5 +1,5 @@
-//! Compares the Fetch codec with `kafka-clients` 4.4.0. `java_fetch.txt` has one request and one response of each
-//! version, with headers, printed from its `FetchRequest` and `FetchResponseData`.
+//! Compares the Fetch codec with `kafka-clients` 4.4.0. `java_fetch.txt` has one request and one
+//! response of each version, with headers, printed from its `FetchRequest` and `FetchResponseData`.
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_wire::fetch::{

@@ -1,4 +1,5 @@
-//! Tests the wire layer with `kafka-protocol` as an oracle, and with hostile input under a counting allocator.
+//! Tests the wire layer with `kafka-protocol` as an oracle, and with hostile input under a counting
+//! allocator.
 
 mod admin;
 mod allocations;

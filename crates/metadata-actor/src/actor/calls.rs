@@ -1,4 +1,5 @@
-//! The messages with which the application requests partition counts, offsets and the topic list, and their handlers.
+//! The messages with which the application requests partition counts, offsets and the topic list,
+//! and their handlers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,7 +41,8 @@ impl MetadataActor {
         let (sender, receiver) = oneshot::channel();
         let query = self.new_query();
         self.queries.insert(query, sender);
-        // The application receives the fallback error `stopped` only if the actor stops before it has sent a result.
+        // The application receives the fallback error `stopped` only if the actor stops before it
+        // has sent a result.
         let partitions = wanted.keys().cloned().collect();
         let stopped = OffsetsUnknown::Refused(partitions, ErrorCode::REQUEST_TIMED_OUT);
         self.run(ctx, |machine, now, effects| {
@@ -50,7 +52,8 @@ impl MetadataActor {
     }
 }
 
-/// The message with which a `ConsumerHandle` requests a topic's partition count from the metadata actor.
+/// The message with which a `ConsumerHandle` requests a topic's partition count from the metadata
+/// actor.
 #[doc(alias = "partitions_for")]
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<usize, PartitionsUnknown>")]
@@ -66,13 +69,15 @@ impl Handler<AskPartitions> for MetadataActor {
         self.run(ctx, |machine, now, effects| {
             machine.count_partitions(now, query, message.0, effects);
         });
-        // The application receives this fallback error only if the actor stops before it has sent a result.
+        // The application receives this fallback error only if the actor stops before it has sent a
+        // result.
         let stopped = PartitionsUnknown::Refused(ErrorCode::REQUEST_TIMED_OUT);
         Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
     }
 }
 
-/// The message with which a `ConsumerHandle` requests the offsets of one or more partitions from the metadata actor.
+/// The message with which a `ConsumerHandle` requests the offsets of one or more partitions from
+/// the metadata actor.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<Listed, OffsetsUnknown>")]
 pub struct ListOffsets(pub BTreeMap<TopicPartition, OffsetSpec>);
@@ -93,7 +98,8 @@ impl Handler<Command<ListOffsets>> for MetadataActor {
     }
 }
 
-/// Like [`ListOffsets`], but the result omits partitions that take much longer than the first. It has at least one.
+/// Like [`ListOffsets`], but the result omits partitions that take much longer than the first. It
+/// has at least one.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<Listed, OffsetsUnknown>")]
 #[non_exhaustive]
@@ -114,7 +120,8 @@ impl Handler<ListAvailableOffsets> for MetadataActor {
     }
 }
 
-/// The message with which a `ConsumerHandle` requests the list of all topics from the metadata actor.
+/// The message with which a `ConsumerHandle` requests the list of all topics from the metadata
+/// actor.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<TopicList, Option<WireError>>")]
 pub struct ListTopics;
@@ -148,7 +155,8 @@ impl Handler<SurveyTopics> for MetadataActor {
     }
 }
 
-/// The message with which a `ConsumerHandle` reports, before each subscription, the topics that the application has named.
+/// The message with which a `ConsumerHandle` reports, before each subscription, the topics that the
+/// application has named.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]

@@ -1,4 +1,5 @@
-//! Sends the state machine's requests to brokers, each as one future, and passes the results back to the machine.
+//! Sends the state machine's requests to brokers, each as one future, and passes the results back
+//! to the machine.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -21,14 +22,17 @@ use crate::lookups::PartitionLookup;
 use crate::request_queue::RequestedTopics;
 use crate::view::MetadataView;
 
-/// How long a Metadata request may go without a response before a warning is logged. This applies only to requests
-/// whose timeout is the full `request.timeout.ms`, so that the long wait is not silent.
+/// How long a Metadata request may go without a response before a warning is logged. This applies
+/// only to requests whose timeout is the full `request.timeout.ms`, so that the long wait is not
+/// silent.
 const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 
-/// A response with more topics is decoded and merged in separate steps, between which a heartbeat can be sent.
+/// A response with more topics is decoded and merged in separate steps, between which a heartbeat
+/// can be sent.
 const MANY_TOPICS: usize = 1_000;
 
-/// For how long a bootstrap connection waits for the first lookup. A new group's first rebalance takes 3 s by default.
+/// For how long a bootstrap connection waits for the first lookup. A new group's first rebalance
+/// takes 3 s by default.
 const FIRST_LOOKUP: Duration = Duration::from_secs(5);
 
 fn cluster_check(options: &Options) -> Option<&Arc<ClusterCheck>> {
@@ -69,9 +73,9 @@ impl MetadataActor {
                 warn!(target: LOG, %peer, "no Metadata response yet; waiting for request.timeout.ms");
                 return request.await;
             }
-            // After `limit`, the Metadata request is abandoned and another broker is tried. A separate timer enforces
-            // this, because the connection's own request timeout would also abort the offset lookups that share the
-            // connection.
+            // After `limit`, the Metadata request is abandoned and another broker is tried. A
+            // separate timer enforces this, because the connection's own request timeout would also
+            // abort the offset lookups that share the connection.
             let response = tokio::time::timeout(limit, request).await;
             response.map_err(|_| WireError::NoResponse {
                 peer,
@@ -173,8 +177,8 @@ impl MetadataActor {
         );
     }
 
-    /// Keeps a bootstrap connection whose address is also a broker's, which saves the first lookup a connection setup. The cluster
-    /// check needs a connection that has named its broker.
+    /// Keeps a bootstrap connection whose address is also a broker's, which saves the first lookup
+    /// a connection setup. The cluster check needs a connection that has named its broker.
     fn keep_bootstrap(&mut self, link: &Link, view: &MetadataView, ctx: &mut Context<Self>) {
         let Peer { node, address } = link.peer();
         if node.is_none()
@@ -197,8 +201,8 @@ impl MetadataActor {
         bootstrap.unwrap_or_else(|| self.connections.link(peer, &self.link_options))
     }
 
-    /// Returns a connection to the pool after a successful request. It also forgets which failures were logged for that
-    /// broker, so that the next failure is a warning again.
+    /// Returns a connection to the pool after a successful request. It also forgets which failures
+    /// were logged for that broker, so that the next failure is a warning again.
     fn keep_connection(&mut self, link: Link) {
         let logged = self.logged.len();
         let address = Some(&link.peer().address);

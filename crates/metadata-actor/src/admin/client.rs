@@ -93,7 +93,8 @@ pub struct ClusterClient {
     peers: RefCell<Peers>,
 }
 
-/// A Metadata request. If its call ends while the peer has been silent for long, the next call continues with the other peers.
+/// A Metadata request. If its call ends while the peer has been silent for long, the next call
+/// continues with the other peers.
 struct SilenceGuard<'a> {
     client: &'a ClusterClient,
     peer: &'a Peer,
@@ -149,7 +150,8 @@ impl ClusterClient {
         }
     }
 
-    /// Replaces the known brokers, so that calls outlast the bootstrap servers. An empty list has no effect.
+    /// Replaces the known brokers, so that calls outlast the bootstrap servers. An empty list has
+    /// no effect.
     pub fn set_brokers(&self, brokers: impl IntoIterator<Item = Peer>) {
         let brokers = VecDeque::from_iter(brokers);
         if brokers.is_empty() {
@@ -191,8 +193,9 @@ impl ClusterClient {
         }
     }
 
-    /// Repeats `attempt` with a backoff while its error is retriable, for at most `default.api.timeout.ms`. Each attempt must look
-    /// up its broker, which is how a call follows a controller or a coordinator.
+    /// Repeats `attempt` with a backoff while its error is retriable, for at most
+    /// `default.api.timeout.ms`. Each attempt must look up its broker, which is how a call follows
+    /// a controller or a coordinator.
     pub async fn retry<T>(
         &self,
         attempt: impl AsyncFnMut() -> Result<T, RequestError>,
@@ -224,7 +227,8 @@ impl ClusterClient {
                 if !error.is_retriable() {
                     return;
                 }
-                // A new topic takes a moment to reach every broker, but a wrong name should not take the whole timeout.
+                // A new topic takes a moment to reach every broker, but a wrong name should not
+                // take the whole timeout.
                 if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
                     let since = *missing_since.get_or_insert_with(now);
                     if now() - since >= report_after(self.api_timeout()) {
@@ -281,7 +285,8 @@ impl ClusterClient {
             connections
                 .borrow_mut()
                 .share(now(), peer.clone(), &self.options);
-        // The calls that wait for a link try to open it one after another, so the setup timeout does not bound their wait.
+        // The calls that wait for a link try to open it one after another, so the setup timeout
+        // does not bound their wait.
         let connect_limit = self.config.request_timeout.max(self.options.setup_timeout);
         let stalled = |_| WireError::NoResponse {
             peer: link.peer().clone(),
@@ -322,7 +327,8 @@ impl ClusterClient {
         self.connect(first).await
     }
 
-    /// Connects to a broker that has just responded, since a request to a silent one may take the call's whole timeout.
+    /// Connects to a broker that has just responded, since a request to a silent one may take the
+    /// call's whole timeout.
     pub async fn any_broker(&self) -> Result<Connection, RequestError> {
         let first = self.first();
         if first.is_none_or(|peer| self.probe.is_needed(&peer.address)) {
@@ -332,7 +338,8 @@ impl ClusterClient {
         self.connect_first().await
     }
 
-    /// Connects to the controller that `metadata` names. With ZooKeeper, no other broker creates or deletes a topic.
+    /// Connects to the controller that `metadata` names. With ZooKeeper, no other broker creates or
+    /// deletes a topic.
     pub(super) async fn controller(
         &self,
         metadata: &ClusterMetadata,
@@ -361,7 +368,8 @@ impl ClusterClient {
         self.connect(peer).await
     }
 
-    /// Looks up the brokers, and returns a future for each, which lists the groups that the broker coordinates.
+    /// Looks up the brokers, and returns a future for each, which lists the groups that the broker
+    /// coordinates.
     pub async fn groups_by_broker(
         &self,
     ) -> Result<
@@ -458,7 +466,8 @@ impl ClusterClient {
             id: response.cluster_id.as_deref().map(str::to_owned),
             brokers: brokers.collect(),
         };
-        // A broker that is starting lists no brokers, which must not pass for a cluster without groups.
+        // A broker that is starting lists no brokers, which must not pass for a cluster without
+        // groups.
         if cluster.brokers.is_empty() {
             return Err(RequestError::NO_BROKER);
         }
@@ -502,7 +511,8 @@ impl Connection {
         self.call_version(version, request).await
     }
 
-    /// Sends a request. Its timeout counts neither a throttle nor the wait behind other requests that advance.
+    /// Sends a request. Its timeout counts neither a throttle nor the wait behind other requests
+    /// that advance.
     pub async fn call_version<R: Request<Response: ThrottledResponse>>(
         &self,
         version: i16,

@@ -38,7 +38,8 @@ pub enum RequestError {
     /// The client's task has panicked, or its `LocalSet` was dropped.
     #[error("the client has stopped; create a new one")]
     Stopped,
-    /// Another topic has taken the name since the call's first lookup, or a broker has yet to learn of a recent recreation.
+    /// Another topic has taken the name since the call's first lookup, or a broker has yet to learn
+    /// of a recent recreation.
     #[error(
         "the topic was recreated during the call; repeat the call if it applies to the new topic"
     )]

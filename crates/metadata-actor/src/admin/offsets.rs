@@ -11,7 +11,8 @@ use super::{Connection, RequestError};
 /// The versions that request all partitions of a single group.
 const OFFSET_FETCH: VersionRange = VersionRange { min: 2, max: 7 };
 
-/// Requests a group's offsets from its coordinator, which omits the topics that the client may not describe.
+/// Requests a group's offsets from its coordinator, which omits the topics that the client may not
+/// describe.
 pub async fn offsets_of(
     broker: &Connection,
     group: GroupId,

@@ -19,8 +19,8 @@ use crate::unavailable::report_after;
 /// The interval of lookups while a change has yet to reach a broker.
 const PROPAGATION_POLL: Duration = Duration::from_millis(200);
 
-/// The topic that a call has found first. CreatePartitions and DeleteRecords have only its name, so the client must keep a retry
-/// from changing a new topic of that name.
+/// The topic that a call has found first. CreatePartitions and DeleteRecords have only its name, so
+/// the client must keep a retry from changing a new topic of that name.
 #[derive(Debug)]
 pub struct PinnedTopic<'a> {
     name: &'a str,
@@ -82,7 +82,8 @@ impl ClusterClient {
         self.retry(async || {
             let metadata = self.metadata(&[], false).await?;
             let controller = self.controller(&metadata).await?;
-            // This fails for a recreated topic, and leaves a stalled broker with no change to apply later.
+            // This fails for a recreated topic, and leaves a stalled broker with no change to apply
+            // later.
             self.count_at(&controller, &topic).await?;
             let request = CreatePartitionsRequest::default()
                 .with_topics(vec![entry.clone()])
@@ -100,8 +101,8 @@ impl ClusterClient {
         .await
     }
 
-    /// INVALID_PARTITIONS stands for both as many partitions as the topic has, and fewer. If the broker lists fewer than `total`,
-    /// it has yet to learn of the latest change.
+    /// INVALID_PARTITIONS stands for both as many partitions as the topic has, and fewer. If the
+    /// broker lists fewer than `total`, it has yet to learn of the latest change.
     async fn has_exactly(
         &self,
         broker: &Connection,

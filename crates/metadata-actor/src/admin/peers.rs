@@ -1,7 +1,8 @@
 //! The order in which an admin client tries the known brokers and the bootstrap servers.
 //!
-//! The bootstrap servers may belong to another cluster by now, so they get a request only after every known broker has failed. With
-//! many silent brokers that takes longer than one call, so the failures are kept until a response arrives.
+//! The bootstrap servers may belong to another cluster by now, so they get a request only after
+//! every known broker has failed. With many silent brokers that takes longer than one call, so the
+//! failures are kept until a response arrives.
 //!
 //! Behind a forwarded port, the advertised addresses may all be unreachable. A bootstrap server
 //! that has responded with the cluster's id therefore counts as one of the brokers, but only while
@@ -66,7 +67,8 @@ impl Peers {
         self.all().any(|peer| peer.address == *address)
     }
 
-    /// The broker in use keeps its turn. Clients that bootstrap through a load balancer spread over the brokers.
+    /// The broker in use keeps its turn. Clients that bootstrap through a load balancer spread over
+    /// the brokers.
     pub(super) fn set_brokers(&mut self, brokers: VecDeque<Peer>) {
         let in_use = self.first().map(|peer| peer.address.clone());
         self.brokers = brokers;

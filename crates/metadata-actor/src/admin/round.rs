@@ -1,7 +1,8 @@
 //! One pass over the addresses that can serve a Metadata request.
 //!
-//! As for a consumer, a silent address delays the next only briefly, and an error is final only when every address has failed.
-//! A call has a deadline, however, so a slow request continues beside the next one instead of being repeated later.
+//! As for a consumer, a silent address delays the next only briefly, and an error is final only
+//! when every address has failed. A call has a deadline, however, so a slow request continues
+//! beside the next one instead of being repeated later.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -16,7 +17,8 @@ use tracing::warn;
 use super::RequestError;
 use crate::refresh::FIRST_LIMIT;
 
-/// Returns the first successful response. The second list is tried only after all of the first have failed.
+/// Returns the first successful response. The second list is tried only after all of the first have
+/// failed.
 pub(super) async fn first_response<T, F: Future<Output = Result<T, RequestError>>>(
     lists: [Vec<Peer>; 2],
     request: impl Fn(Peer) -> F,
@@ -51,7 +53,8 @@ pub(super) async fn first_response<T, F: Future<Output = Result<T, RequestError>
     Err(failure.unwrap_or(RequestError::NO_BROKER))
 }
 
-/// Sends all requests at once, and returns the first successful response. `None` if none arrives within `limit`.
+/// Sends all requests at once, and returns the first successful response. `None` if none arrives
+/// within `limit`.
 pub(super) async fn any_response<T, F: Future<Output = Result<T, RequestError>>>(
     peers: Vec<Peer>,
     limit: Duration,

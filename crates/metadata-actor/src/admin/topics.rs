@@ -36,7 +36,8 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// A topic with the broker's default replication factor and settings. -1 selects its default partition count too.
+    /// A topic with the broker's default replication factor and settings. -1 selects its default
+    /// partition count too.
     pub fn new(name: &str, partitions: i32) -> Self {
         Self {
             name: name.to_owned(),
@@ -103,8 +104,9 @@ impl ClusterClient {
         .await
     }
 
-    /// With ZooKeeper, TOPIC_ALREADY_EXISTS also stands for an unfinished deletion. Not every release has a `message` for that
-    /// case, but such a topic is missing from the metadata. So is a very new one, which a retry then finds.
+    /// With ZooKeeper, TOPIC_ALREADY_EXISTS also stands for an unfinished deletion. Not every
+    /// release has a `message` for that case, but such a topic is missing from the metadata. So is
+    /// a very new one, which a retry then finds.
     async fn is_being_deleted(
         &self,
         controller: &Connection,
@@ -121,11 +123,12 @@ impl ClusterClient {
 
     /// Deletes a topic. Returns `false` if it does not exist.
     ///
-    /// Kafka applies a request even after its connection has closed, so any request can meet a new topic of the same name. Each
-    /// therefore has the topic's id, if that is known.
+    /// Kafka applies a request even after its connection has closed, so any request can meet a new
+    /// topic of the same name. Each therefore has the topic's id, if that is known.
     pub async fn delete_topic(&self, topic: &str) -> Result<bool, RequestError> {
         let name = TopicName(text(topic)?);
-        // The topic that an earlier request may have deleted. A retry must not delete its successor.
+        // The topic that an earlier request may have deleted. A retry must not delete its
+        // successor.
         let mut in_doubt = None;
         // The ids that the controller does not know, although the metadata has had them.
         let mut stale = Vec::new();
@@ -133,7 +136,8 @@ impl ClusterClient {
             let metadata = self.metadata(&[], false).await?;
             let controller = self.controller(&metadata).await?;
             loop {
-                // A broker that has stalled fails this lookup, and so is left with no deletion to apply later.
+                // A broker that has stalled fails this lookup, and so is left with no deletion to
+                // apply later.
                 let metadata = self.metadata_from(&controller, &[topic], false).await?;
                 let found = metadata.topic(topic).ok().map(|topic| topic.topic_id);
                 let usable = found.filter(|id| !id.is_nil() && !stale.contains(id));
@@ -149,7 +153,8 @@ impl ClusterClient {
                         Some(ErrorCode::UNKNOWN_TOPIC_ID | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
                         _,
                     ) => return Ok(false),
-                    // These precede the deletion. If a KRaft controller resigns later, the forwarding broker retries by itself.
+                    // These precede the deletion. If a KRaft controller resigns later, the
+                    // forwarding broker retries by itself.
                     (Some(ErrorCode::NOT_CONTROLLER | ErrorCode::THROTTLING_QUOTA_EXCEEDED), _) => {
                         return Err(error);
                     }
@@ -184,7 +189,8 @@ impl ClusterClient {
         .await
     }
 
-    /// Requests a topic's number of partitions. With `auto_create`, the broker may create the topic.
+    /// Requests a topic's number of partitions. With `auto_create`, the broker may create the
+    /// topic.
     pub async fn partition_count(
         &self,
         topic: &str,

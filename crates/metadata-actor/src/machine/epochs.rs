@@ -1,4 +1,5 @@
-//! Handles OffsetForLeaderEpoch responses (KIP-320) and the new leaders that Fetch responses report (KIP-951).
+//! Handles OffsetForLeaderEpoch responses (KIP-320) and the new leaders that Fetch responses report
+//! (KIP-951).
 
 use std::time::Instant;
 
@@ -14,8 +15,8 @@ use super::{Effect, EpochEndResult, MetadataMachine};
 use crate::messages::NewLeader;
 
 impl MetadataMachine {
-    /// Handles the result of an OffsetForLeaderEpoch request. A failed lookup is retried after a backoff, possibly at a new
-    /// leader.
+    /// Handles the result of an OffsetForLeaderEpoch request. A failed lookup is retried after a
+    /// backoff, possibly at a new leader.
     pub(crate) fn epochs(
         &mut self,
         now: Instant,
@@ -72,8 +73,8 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Updates the snapshot with the new partition leaders that a Fetch response named (KIP-951). A leader is used only
-    /// if its epoch is newer than the cached one and its address is known.
+    /// Updates the snapshot with the new partition leaders that a Fetch response named (KIP-951). A
+    /// leader is used only if its epoch is newer than the cached one and its address is known.
     pub(crate) fn apply_new_leaders(
         &mut self,
         now: Instant,

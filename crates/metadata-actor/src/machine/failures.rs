@@ -1,5 +1,5 @@
-//! Decides when a failure reaches the application, either through `poll` or as the result of a pending `list_offsets`,
-//! `list_topics` or `partitions_for` call.
+//! Decides when a failure reaches the application, either through `poll` or as the result of a
+//! pending `list_offsets`, `list_topics` or `partitions_for` call.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,13 +19,14 @@ use super::super::watch::is_lasting;
 use super::{Effect, MetadataMachine};
 use crate::messages::FetchStalled;
 
-/// A broker's non-retriable error is reported to the application only after this many consecutive failures, so that a
-/// single corrupt response does not fail a poll.
+/// A broker's non-retriable error is reported to the application only after this many consecutive
+/// failures, so that a single corrupt response does not fail a poll.
 const FAILURES_BEFORE_REPORT: u32 = 3;
 
 impl MetadataMachine {
-    /// Handles a lane's report on its connection to a broker. `failure` is `None` if the lane has connected. Otherwise
-    /// it is the latest error, and `failures` counts the lane's consecutive errors.
+    /// Handles a lane's report on its connection to a broker. `failure` is `None` if the lane has
+    /// connected. Otherwise it is the latest error, and `failures` counts the lane's consecutive
+    /// errors.
     pub(crate) fn node_reached(
         &mut self,
         now: Instant,
@@ -42,8 +43,8 @@ impl MetadataMachine {
         }
     }
 
-    /// Reports a broker that repeatedly fails with an error that is not retriable, at most once per `default.api.timeout.ms`.
-    /// Other brokers may still work.
+    /// Reports a broker that repeatedly fails with an error that is not retriable, at most once per
+    /// `default.api.timeout.ms`. Other brokers may still work.
     pub(super) fn unusable(
         &mut self,
         now: Instant,
@@ -66,9 +67,10 @@ impl MetadataMachine {
         }
     }
 
-    /// Records that a broker responded to a request other than Metadata, which normally shows that the cluster is
-    /// reachable. The exception is when a Metadata response is still awaited and the snapshot lacks a subscribed topic
-    /// or an assigned partition's leader: consuming is still blocked then, so the outage continues.
+    /// Records that a broker responded to a request other than Metadata, which normally shows that
+    /// the cluster is reachable. The exception is when a Metadata response is still awaited and the
+    /// snapshot lacks a subscribed topic or an assigned partition's leader: consuming is still
+    /// blocked then, so the outage continues.
     pub(super) fn broker_responded(&mut self, effects: &mut Vec<Effect>) {
         if self.silent_since.is_none() || !self.lacks_metadata() {
             self.reachable(effects);
@@ -89,8 +91,8 @@ impl MetadataMachine {
         effects.push(Effect::Unreachable(error));
     }
 
-    /// Returns the error that explains why no Metadata response has arrived: the last request failure, or a timeout
-    /// error if no request has failed yet.
+    /// Returns the error that explains why no Metadata response has arrived: the last request
+    /// failure, or a timeout error if no request has failed yet.
     fn outage_cause(&self) -> Option<WireError> {
         self.last_error.clone().or_else(|| {
             Some(WireError::NoResponse {
@@ -102,7 +104,8 @@ impl MetadataMachine {
         })
     }
 
-    /// An ambiguous error is final once it is reported, so its report waits for a failure that shows that it has lasted.
+    /// An ambiguous error is final once it is reported, so its report waits for a failure that
+    /// shows that it has lasted.
     pub(super) fn next_outage_report(&self) -> Option<Instant> {
         let due = self.silent_since? + self.config.api_timeout;
         let is_ambiguous = self
@@ -116,8 +119,9 @@ impl MetadataMachine {
         Some(due)
     }
 
-    /// Reports the cluster to `poll` as unreachable each time that `default.api.timeout.ms` passes without a Metadata
-    /// response. It does not fail pending calls such as `list_offsets`, which have their own deadlines.
+    /// Reports the cluster to `poll` as unreachable each time that `default.api.timeout.ms` passes
+    /// without a Metadata response. It does not fail pending calls such as `list_offsets`, which
+    /// have their own deadlines.
     pub(super) fn report_outage(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if self.next_outage_report().is_some_and(|at| at <= now) {
             self.silent_since = Some(now);
@@ -166,8 +170,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Reports a broker whose fetches or lookups keep failing, unless the whole cluster is unreachable, which has its
-    /// own report. Reports are rate-limited, so that a broker is not reported once per partition.
+    /// Reports a broker whose fetches or lookups keep failing, unless the whole cluster is
+    /// unreachable, which has its own report. Reports are rate-limited, so that a broker is not
+    /// reported once per partition.
     fn report_stalled_broker(&mut self, now: Instant, error: WireError, effects: &mut Vec<Effect>) {
         let half = self.config.api_timeout / 2;
         let is_outage =
@@ -178,12 +183,13 @@ impl MetadataMachine {
         }
     }
 
-    /// Retries a Metadata request whose response had a topic error that may keep a subscribed topic from being
-    /// assigned, such as `LEADER_NOT_AVAILABLE`. Returns whether there was such an error. If it persists for 90 % of
-    /// `default.api.timeout.ms`, it is reported to the application.
+    /// Retries a Metadata request whose response had a topic error that may keep a subscribed topic
+    /// from being assigned, such as `LEADER_NOT_AVAILABLE`. Returns whether there was such an
+    /// error. If it persists for 90 % of `default.api.timeout.ms`, it is reported to the
+    /// application.
     ///
-    /// This function ignores nonexistent topics, which are not a failure, and unauthorized topic names, which the
-    /// coordinator actor reports.
+    /// This function ignores nonexistent topics, which are not a failure, and unauthorized topic
+    /// names, which the coordinator actor reports.
     pub(super) fn retry_subscription(
         &mut self,
         now: Instant,
@@ -213,15 +219,17 @@ impl MetadataMachine {
         let cause = || (Arc::clone(name), error);
         let stall = stall.or_insert_with(|| Streak::new(cause(), now, period));
         stall.record(cause(), now);
-        // In a response that lists all topics, the failing topic may not match the subscription pattern at all. Its
-        // error is therefore reported only if the consumer has no assigned partitions.
+        // In a response that lists all topics, the failing topic may not match the subscription
+        // pattern at all. Its error is therefore reported only if the consumer has no assigned
+        // partitions.
         if stall.take_due(now) && (kind != TopicSelector::All || self.assigned.is_empty()) {
             effects.push(Effect::SubscriptionStalled(Arc::clone(name), error));
         }
         true
     }
 
-    /// Fails the application's `partitions_for`, `list_offsets` and `list_topics` calls whose deadline has passed.
+    /// Fails the application's `partitions_for`, `list_offsets` and `list_topics` calls whose
+    /// deadline has passed.
     pub(super) fn expire_calls(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let cause = self.outage_cause();
         self.partition_counts.expire(now, cause.as_ref(), effects);
@@ -235,7 +243,8 @@ impl MetadataMachine {
         end_listings(self.listings.overdue(now), cause, effects);
     }
 
-    /// Fails all pending `partitions_for`, `list_offsets` and `list_topics` calls with `error`, which is not retriable.
+    /// Fails all pending `partitions_for`, `list_offsets` and `list_topics` calls with `error`,
+    /// which is not retriable.
     pub(super) fn fail_calls(&mut self, error: &WireError, effects: &mut Vec<Effect>) {
         self.partition_counts.fail_all(error, effects);
         let ended = self.queries.unreachable(error);

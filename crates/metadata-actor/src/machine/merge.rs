@@ -1,5 +1,5 @@
-//! Merges a Metadata response into the cluster snapshot, and completes the application's calls that waited for it, such
-//! as `list_topics`.
+//! Merges a Metadata response into the cluster snapshot, and completes the application's calls that
+//! waited for it, such as `list_topics`.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use super::super::view::{MetadataView, TopicView, merge_topic};
 use super::{Effect, MetadataMachine};
 
 impl MetadataMachine {
-    /// Merges a Metadata response into the snapshot, and queues further requests if a needed topic or leader is still
-    /// missing. Returns true if nothing is missing.
+    /// Merges a Metadata response into the snapshot, and queues further requests if a needed topic
+    /// or leader is still missing. Returns true if nothing is missing.
     pub(super) fn merge(
         &mut self,
         now: Instant,
@@ -27,8 +27,9 @@ impl MetadataMachine {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let kind = self.requests.succeeded();
-        // A pattern subscription discovers new topics only when all topics are requested, every `metadata.max.age.ms`.
-        // While there is such a subscription, a response for only some topics must not restart that timer.
+        // A pattern subscription discovers new topics only when all topics are requested, every
+        // `metadata.max.age.ms`. While there is such a subscription, a response for only some
+        // topics must not restart that timer.
         if kind == TopicSelector::All || !self.watch.topics().all {
             self.refreshed = Some(now);
         }
@@ -46,8 +47,8 @@ impl MetadataMachine {
             topics: BTreeMap::new(),
             missing: BTreeMap::new(),
         };
-        // A broker that is starting, or that rejects the request, returns an empty broker list. The snapshot then keeps
-        // the brokers that it already had.
+        // A broker that is starting, or that rejects the request, returns an empty broker list. The
+        // snapshot then keeps the brokers that it already had.
         if next.brokers.is_empty() {
             next.brokers.clone_from(&self.snapshot.brokers);
             next.racks.clone_from(&self.snapshot.racks);
@@ -70,8 +71,8 @@ impl MetadataMachine {
                 described.insert(Arc::clone(&name));
                 match self.topic_ids.classify(now, &name, topic.id) {
                     TopicId::Current => {}
-                    // The buffer is notified of the new topic id before the snapshot is published, so that the
-                    // recreated topic is not fetched at an offset of the deleted topic.
+                    // The buffer is notified of the new topic id before the snapshot is published,
+                    // so that the recreated topic is not fetched at an offset of the deleted topic.
                     TopicId::Changed(change) => self.id_changed(Arc::clone(&name), change, effects),
                     TopicId::Previous => {
                         has_previous_id = true;
@@ -82,14 +83,15 @@ impl MetadataMachine {
                 let topic = merge_topic(&name, topic, known);
                 merged.push((name, topic));
             } else {
-                // The topic's error is recorded, but its cached metadata is kept, because the error may be transient.
+                // The topic's error is recorded, but its cached metadata is kept, because the error
+                // may be transient.
                 errors.insert(name, topic.error);
             }
         }
         if kind == TopicSelector::All {
-            // A response for all topics omits both nonexistent and unauthorized topics. An omitted topic that the
-            // consumer uses gets `UNKNOWN_TOPIC_OR_PARTITION` for now; a later request by name returns its actual
-            // error.
+            // A response for all topics omits both nonexistent and unauthorized topics. An omitted
+            // topic that the consumer uses gets `UNKNOWN_TOPIC_OR_PARTITION` for now; a later
+            // request by name returns its actual error.
             for name in &wanted {
                 if !described.contains(name) {
                     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
@@ -133,8 +135,8 @@ impl MetadataMachine {
         }
         self.publish(next, effects);
         let retries_subscription = self.retry_subscription(now, kind, &errors, effects);
-        // A request by topic id covers only the ids of a KIP-848 assignment. The remaining steps concern topics that
-        // are requested by name, so they are skipped.
+        // A request by topic id covers only the ids of a KIP-848 assignment. The remaining steps
+        // concern topics that are requested by name, so they are skipped.
         if kind == TopicSelector::Ids {
             return !self.watch.is_waiting_for_ids(&self.snapshot.topics);
         }
@@ -155,8 +157,8 @@ impl MetadataMachine {
             match errors.get(name.topic()) {
                 Some(error) => Some(*error),
                 None if described.contains(name.topic()) => partition_error(name, &self.snapshot),
-                // The response does not cover this topic, because the application's `list_offsets` call began after the
-                // Metadata request was sent.
+                // The response does not cover this topic, because the application's `list_offsets`
+                // call began after the Metadata request was sent.
                 None => None,
             }
         });
@@ -178,8 +180,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Whether a topic of a Metadata response is one that the consumer uses, and so belongs in the snapshot. A response
-    /// for all topics can contain others, for example if the pattern subscription has ended since the request was sent.
+    /// Whether a topic of a Metadata response is one that the consumer uses, and so belongs in the
+    /// snapshot. A response for all topics can contain others, for example if the pattern
+    /// subscription has ended since the request was sent.
     fn is_needed(&self, kind: TopicSelector, wanted: &[Arc<str>], topic: &TopicView) -> bool {
         let watched = self.watch.topics();
         kind == TopicSelector::Names
@@ -194,8 +197,8 @@ impl MetadataMachine {
         self.assigned_topics.contains_key(topic)
     }
 
-    /// Sends the snapshot to the other actors if it has changed. If the group's assignment has a topic id that the
-    /// snapshot lacks, it also queues a Metadata request by topic id.
+    /// Sends the snapshot to the other actors if it has changed. If the group's assignment has a
+    /// topic id that the snapshot lacks, it also queues a Metadata request by topic id.
     pub(super) fn publish(&mut self, mut next: ClusterSnapshot, effects: &mut Vec<Effect>) {
         next.missing = self.watch.missing(&next.topics);
         if next != *self.snapshot {
@@ -214,9 +217,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Removes topics from the snapshot and publishes the result, so that they are no longer fetched. An assigned topic
-    /// is removed only after brokers have reported it as unknown for some time, which distinguishes a deletion from
-    /// slow metadata propagation.
+    /// Removes topics from the snapshot and publishes the result, so that they are no longer
+    /// fetched. An assigned topic is removed only after brokers have reported it as unknown for
+    /// some time, which distinguishes a deletion from slow metadata propagation.
     pub(super) fn forget(&mut self, topics: &[Arc<str>], effects: &mut Vec<Effect>) {
         let known = &self.snapshot.topics;
         if topics.iter().any(|topic| known.contains_key(topic)) {

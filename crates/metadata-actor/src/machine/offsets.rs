@@ -1,4 +1,5 @@
-//! Starts the application's `list_offsets` calls, and passes the results of ListOffsets requests to them and to the buffer.
+//! Starts the application's `list_offsets` calls, and passes the results of ListOffsets requests to
+//! them and to the buffer.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -30,8 +31,8 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Like [`list_offsets`](Self::list_offsets), but the call may return only some offsets, so that a partition without a leader
-    /// does not delay the others.
+    /// Like [`list_offsets`](Self::list_offsets), but the call may return only some offsets, so
+    /// that a partition without a leader does not delay the others.
     pub(crate) fn list_available_offsets(
         &mut self,
         now: Instant,
@@ -134,8 +135,8 @@ impl MetadataMachine {
                         }
                     }
                 }
-                // With `auto.offset.reset=by_duration`, no record was recent enough, so the end offset of the log is
-                // looked up instead.
+                // With `auto.offset.reset=by_duration`, no record was recent enough, so the end
+                // offset of the log is looked up instead.
                 (LookupRequester::Position(..), Ok(None))
                     if matches!(requested.wanted, WantedOffset::Since(_)) =>
                 {
@@ -149,8 +150,8 @@ impl MetadataMachine {
                         );
                     }
                 }
-                // The broker returned neither an offset nor an error. It does not know the offset yet, so the lookup is
-                // retried.
+                // The broker returned neither an offset nor an error. It does not know the offset
+                // yet, so the lookup is retried.
                 (LookupRequester::Position(..), Ok(None)) => {
                     self.lookups.retry(
                         now,
@@ -172,8 +173,8 @@ impl MetadataMachine {
                         ended.extend(self.queries.found(query, &requested.name, listed));
                     }
                 }
-                // The topic's message format has no timestamps. The result of a lookup by time is then "no offset" and
-                // not an error, as in the Java client.
+                // The topic's message format has no timestamps. The result of a lookup by time is
+                // then "no offset" and not an error, as in the Java client.
                 (LookupRequester::Query(query), Err(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT)) => {
                     if self.lookups.finish(requested) {
                         ended.extend(self.queries.found(query, &requested.name, None));

@@ -17,15 +17,16 @@ use crate::request_queue::TopicSelector;
 pub struct MetadataReport {
     /// The current cluster snapshot, with the brokers and the partition leaders.
     pub cluster: Arc<ClusterSnapshot>,
-    /// Set while the actor waits for a Metadata response: the last error, or a no-response error if there was none, and
-    /// the time waited so far. The time is `Duration::MAX` once `poll` has been notified that the cluster is
-    /// unreachable.
+    /// Set while the actor waits for a Metadata response: the last error, or a no-response error if
+    /// there was none, and the time waited so far. The time is `Duration::MAX` once `poll` has been
+    /// notified that the cluster is unreachable.
     pub outage: Option<(WireError, Duration)>,
     /// The errors of assigned partitions in the last Metadata response.
     pub partition_errors: BTreeMap<TopicPartition, ErrorCode>,
     /// The last error of each partition whose offset reset or position validation keeps failing.
     pub lookup_errors: BTreeMap<TopicPartition, WireError>,
-    /// The id and the error of a topic that the group has assigned by id, and that the brokers refuse to describe.
+    /// The id and the error of a topic that the group has assigned by id, and that the brokers
+    /// refuse to describe.
     pub unresolved_topic: Option<(Arc<str>, ErrorCode)>,
 }
 
@@ -50,8 +51,8 @@ impl MetadataMachine {
 
     fn outage(&self, now: Instant) -> Option<(WireError, Duration)> {
         let silence = now.saturating_duration_since(self.silent_since?);
-        // The start time of the outage (`silent_since`) restarts whenever the outage is reported to the application.
-        // The true duration is unknown after that, so `Duration::MAX` is returned.
+        // The start time of the outage (`silent_since`) restarts whenever the outage is reported to
+        // the application. The true duration is unknown after that, so `Duration::MAX` is returned.
         let lasted = if self.reported_unreachable {
             Duration::MAX
         } else {

@@ -1,4 +1,5 @@
-//! Tests of OffsetForLeaderEpoch lookups (KIP-320) and of new leaders from Fetch responses (KIP-951).
+//! Tests of OffsetForLeaderEpoch lookups (KIP-320) and of new leaders from Fetch responses
+//! (KIP-951).
 
 use buffer_actor::{EpochAnswer, EpochEnd};
 
@@ -17,7 +18,8 @@ fn validate(world: &mut World, partition: i32, epoch: u64, leader_epoch: i32) ->
     world.run(|machine, now, effects| machine.look_up(now, vec![lookup], effects))
 }
 
-/// Returns the node, the partitions and the current leader epochs of each OffsetForLeaderEpoch request.
+/// Returns the node, the partitions and the current leader epochs of each OffsetForLeaderEpoch
+/// request.
 fn epoch_requests(effects: &[Effect]) -> Vec<(i32, Vec<i32>, Vec<i32>)> {
     effects
         .iter()
@@ -81,8 +83,8 @@ fn truncation_checks_share_one_offset_for_leader_epoch_request_per_leader() {
     assert!(matches!(&effects[..], [Effect::EpochsEnd(found)] if *found == expected));
 }
 
-/// After any OffsetForLeaderEpoch error, the fetch position is neither confirmed nor reset, and the request is retried.
-/// An authorization error is also reported to `poll`.
+/// After any OffsetForLeaderEpoch error, the fetch position is neither confirmed nor reset, and the
+/// request is retried. An authorization error is also reported to `poll`.
 #[test]
 fn offset_for_leader_epoch_is_retried_after_retriable_and_non_retriable_errors() {
     for (code, is_reported) in [
@@ -105,8 +107,8 @@ fn offset_for_leader_epoch_is_retried_after_retriable_and_non_retriable_errors()
             .iter()
             .any(|effect| matches!(effect, Effect::Report(..)));
         assert_eq!(reported, is_reported, "{code}");
-        // The error triggers a metadata refresh. The test responds with a new leader, and expects the lookup to be sent
-        // again.
+        // The error triggers a metadata refresh. The test responds with a new leader, and expects
+        // the lookup to be sent again.
         let mut effects = Vec::new();
         for _ in 0..3 {
             effects.extend(world.wait(Duration::from_millis(300)));
@@ -128,8 +130,8 @@ fn offset_for_leader_epoch_is_retried_after_retriable_and_non_retriable_errors()
     }
 }
 
-/// A former leader that does not know that it was replaced cannot find the epoch of the records that the consumer read
-/// from the new leader. That must not reset the position at once.
+/// A former leader that does not know that it was replaced cannot find the epoch of the records
+/// that the consumer read from the new leader. That must not reset the position at once.
 #[test]
 fn offset_for_leader_epoch_is_retried_five_times_if_the_broker_does_not_know_the_epoch() {
     let mut world = World::assigned(1);
@@ -165,11 +167,12 @@ fn new_leader(partition: i32, node: i32, epoch: i32, port: Option<u16>) -> NewLe
 
 #[test]
 fn leader_from_a_fetch_response_is_used_if_its_epoch_is_newer_and_its_address_is_known() {
-    // Each row has the broker id, leader epoch and port of a new leader from a Fetch response, and whether the machine
-    // should adopt that leader.
+    // Each row has the broker id, leader epoch and port of a new leader from a Fetch response, and
+    // whether the machine should adopt that leader.
     let table = [
         (999, 104, Some(999), true),
-        // This new leader has no port, but is adopted because the snapshot already has the address of broker 2.
+        // This new leader has no port, but is adopted because the snapshot already has the address
+        // of broker 2.
         (2, 104, None, true),
         (2, 104, Some(77), true),
         (999, 104, None, false),
@@ -204,7 +207,8 @@ fn leader_from_a_fetch_response_is_used_if_its_epoch_is_newer_and_its_address_is
         assert_eq!(snapshot.leader("t", 1), Some((NodeId(1), 4)), "{case}");
         let known_address = snapshot.brokers.get(&NodeId(node)).cloned();
         assert_eq!(known_address, Some(address(port.unwrap_or(2))), "{case}");
-        // Stale metadata from a lagging broker does not replace the new leader that the Fetch response reported.
+        // Stale metadata from a lagging broker does not replace the new leader that the Fetch
+        // response reported.
         world.stale();
         world.respond(view(&[(1, 4), (1, 4)]));
         assert_eq!(

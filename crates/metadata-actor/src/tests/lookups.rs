@@ -87,8 +87,8 @@ fn offset_reset_on_an_unauthorized_topic_reports_topic_authorization_failed() {
     }
 }
 
-/// This tests `auto.offset.reset=by_duration` (KIP-1106). If no record is recent enough, the Java client stores no
-/// position and retries indefinitely.
+/// This tests `auto.offset.reset=by_duration` (KIP-1106). If no record is recent enough, the Java
+/// client stores no position and retries indefinitely.
 #[test]
 fn reset_by_duration_uses_the_end_offset_if_no_record_is_recent_enough() {
     let mut world = World::assigned(1);

@@ -26,8 +26,8 @@ impl World {
         self.run(|machine, now, effects| machine.offsets(now, requested, Ok(results), effects))
     }
 
-    /// Passes each effect to `handle` and advances the clock until the `list_offsets` call ends. Returns the elapsed
-    /// time and the result.
+    /// Passes each effect to `handle` and advances the clock until the `list_offsets` call ends.
+    /// Returns the elapsed time and the result.
     fn until_listed(
         &mut self,
         mut effects: Vec<Effect>,
@@ -126,15 +126,15 @@ fn list_offsets_is_retried_at_the_new_leader_after_not_leader_or_follower() {
         Effect::RequestMetadata { .. } => world.respond(view(&[(2, 1)])),
         _ => Vec::new(),
     });
-    // The former leader may receive the ListOffsets request again before the metadata refresh completes. The assertion
-    // therefore counts consecutive requests to the same broker as one.
+    // The former leader may receive the ListOffsets request again before the metadata refresh
+    // completes. The assertion therefore counts consecutive requests to the same broker as one.
     requested.dedup();
     assert_eq!(requested, [1, 2]);
     assert_eq!(offsets(result.unwrap()), [(0, Some(3))]);
 }
 
-/// A non-retriable error fails `list_offsets` at once. `UNKNOWN_TOPIC_OR_PARTITION` fails it after four seconds, and
-/// any other retriable error after `default.api.timeout.ms`.
+/// A non-retriable error fails `list_offsets` at once. `UNKNOWN_TOPIC_OR_PARTITION` fails it after
+/// four seconds, and any other retriable error after `default.api.timeout.ms`.
 #[test]
 fn list_offsets_retries_only_retriable_errors_and_fails_with_the_brokers_error_code() {
     let (at_once, soon, deadline) = (0, REPORT_AFTER.as_secs(), 60);
@@ -185,8 +185,8 @@ fn list_offsets_fails_after_four_seconds_if_metadata_lacks_the_topic_or_partitio
             Vec::new()
         });
         assert_eq!(waited, REPORT_AFTER);
-        // The Metadata request is retried, but the backoff keeps the number of retries low although the test responds
-        // instantly.
+        // The Metadata request is retried, but the backoff keeps the number of retries low although
+        // the test responds instantly.
         assert!((2..20).contains(&requests), "{requests} requests");
         let Err(OffsetsUnknown::Refused(partitions, error)) = result else {
             panic!("{result:?}");
@@ -211,8 +211,8 @@ fn list_offsets_fails_after_default_api_timeout_ms_when_all_brokers_are_down() {
     );
 }
 
-/// The response to a Metadata request that was sent before the `list_topics` call may be stale, so it must not complete
-/// the call.
+/// The response to a Metadata request that was sent before the `list_topics` call may be stale, so
+/// it must not complete the call.
 #[test]
 fn list_topics_does_not_reuse_a_metadata_request_that_was_sent_before_the_call() {
     let mut world = World::new();
@@ -234,8 +234,8 @@ fn list_topics_does_not_reuse_a_metadata_request_that_was_sent_before_the_call()
     assert!(metadata_requests(&list(&mut world, 3)).is_empty());
     let effects = world.respond(view(&[(1, 0)]));
     assert_eq!(topics(&effects), [(vec![1], 1)]);
-    // A topic that only `list_topics` returned is not kept in the snapshot, because it is neither assigned nor
-    // subscribed.
+    // A topic that only `list_topics` returned is not kept in the snapshot, because it is neither
+    // assigned nor subscribed.
     assert!(world.machine.snapshot().topics.is_empty());
     let effects = world.wait(Duration::from_secs(1));
     assert_eq!(metadata_requests(&effects).len(), 1);

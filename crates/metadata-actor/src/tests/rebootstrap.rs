@@ -72,8 +72,8 @@ fn with_rebootstrap_disabled_known_brokers_are_retried_after_a_rebootstrap_requi
     assert!(ports.iter().all(|&port| port <= 2), "{ports:?}");
 }
 
-/// Once the trigger time has passed without a response, the client goes to the bootstrap servers without waiting for
-/// each remaining known broker to time out (KIP-1102).
+/// Once the trigger time has passed without a response, the client goes to the bootstrap servers
+/// without waiting for each remaining known broker to time out (KIP-1102).
 #[test]
 fn bootstrap_servers_are_tried_first_after_rebootstrap_trigger_ms_without_a_response() {
     let mut world = World::new();
@@ -91,8 +91,8 @@ fn bootstrap_servers_are_tried_first_after_rebootstrap_trigger_ms_without_a_resp
     world.stale();
     let first = metadata_requests(&world.wait(Duration::from_millis(120)));
     assert!(first[0] < 50);
-    // Each Metadata request to a known broker fails after four seconds, so the trigger time of ten seconds passes
-    // during the third.
+    // Each Metadata request to a known broker fails after four seconds, so the trigger time of ten
+    // seconds passes during the third.
     let mut known = 1;
     loop {
         world.now += Duration::from_secs(4);

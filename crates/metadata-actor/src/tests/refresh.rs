@@ -49,7 +49,8 @@ fn metadata_refresh_avoids_a_broker_that_a_fetch_connection_suspects_is_down() {
             );
             world.respond(view(&[(1, epoch)]));
         }
-        // No lane reports the broker as possibly down now, so Metadata requests alternate between both brokers again.
+        // No lane reports the broker as possibly down now, so Metadata requests alternate between
+        // both brokers again.
         world.stale();
         let next = metadata_requests(&world.wait(Duration::from_millis(120)));
         world.respond(view(&[(1, 9)]));
@@ -72,8 +73,8 @@ fn metadata_request_timeout_starts_at_two_seconds_and_doubles_after_a_failure() 
     assert_eq!(limit(world.fail(lost(91))), Duration::from_secs(4));
 }
 
-/// All brokers may be slow or distant. If the timeout for trying the next broker were fixed, no broker would ever have
-/// enough time to respond.
+/// All brokers may be slow or distant. If the timeout for trying the next broker were fixed, no
+/// broker would ever have enough time to respond.
 #[test]
 fn metadata_timeout_grows_to_request_timeout_ms_while_all_brokers_fail() {
     let mut world = World::new();

@@ -1,4 +1,5 @@
-//! Tests of the metadata for a group's subscription, which is needed even for topics without assigned partitions.
+//! Tests of the metadata for a group's subscription, which is needed even for topics without
+//! assigned partitions.
 
 use std::sync::Arc;
 
@@ -54,7 +55,8 @@ impl World {
         self.run(|machine, now, effects| machine.watch(now, topics, effects))
     }
 
-    /// Advances the clock, by at most `limit` per step, and returns the topics of the next Metadata request.
+    /// Advances the clock, by at most `limit` per step, and returns the topics of the next Metadata
+    /// request.
     fn next_request(&mut self, limit: Duration) -> RequestedTopics {
         loop {
             let effects = self.wait(limit);
@@ -123,8 +125,8 @@ fn metadata_of_subscribed_topics_is_requested_on_subscription_and_with_every_lat
 
 #[test]
 fn subscribed_topic_with_a_metadata_error_is_requested_again_without_failing_poll() {
-    // Each row has the topic's error code, and whether the Metadata request is retried without waiting for
-    // `metadata.max.age.ms`.
+    // Each row has the topic's error code, and whether the Metadata request is retried without
+    // waiting for `metadata.max.age.ms`.
     let table = [
         (UNKNOWN, true),
         (ErrorCode::LEADER_NOT_AVAILABLE, true),
@@ -158,7 +160,8 @@ fn subscribed_topic_with_a_metadata_error_is_requested_again_without_failing_pol
                 effects.extend(world.respond(response([("t", Ok(7)), ("u", Err(error))])));
             }
         }
-        // The retry backoff grows to one second, so 20 seconds of retries take a little over 20 requests.
+        // The retry backoff grows to one second, so 20 seconds of retries take a little over 20
+        // requests.
         let expected = if again { 18..35 } else { 1..2 };
         assert!(expected.contains(&requested), "{error}: {requested}");
         // The missing topic now appears in a Metadata response.
@@ -172,7 +175,8 @@ fn subscribed_topic_with_a_metadata_error_is_requested_again_without_failing_pol
     }
 }
 
-/// A topic counts as deleted after Metadata responses have reported `UNKNOWN_TOPIC_OR_PARTITION` for four seconds.
+/// A topic counts as deleted after Metadata responses have reported `UNKNOWN_TOPIC_OR_PARTITION`
+/// for four seconds.
 #[test]
 fn subscribed_topic_is_removed_from_the_snapshot_if_deleted_but_not_if_it_only_lacks_a_leader() {
     for (error, is_lasting) in [(UNKNOWN, true), (ErrorCode::LEADER_NOT_AVAILABLE, false)] {
@@ -204,7 +208,8 @@ fn subscribed_topic_is_removed_from_the_snapshot_if_deleted_but_not_if_it_only_l
                 vec![]
             }
         );
-        // A topic that the group no longer subscribes to is removed from the snapshot's list of missing topics.
+        // A topic that the group no longer subscribes to is removed from the snapshot's list of
+        // missing topics.
         world.watch(WatchTopics::default());
         assert_eq!(missing(&world.machine.snapshot()), []);
     }
@@ -262,23 +267,24 @@ fn snapshot_replaces_the_old_topic_id_when_a_subscribed_topic_is_recreated() {
     };
     world.watch(watch(7));
     world.respond(response([("t", Ok(7))]));
-    // The topic is recreated with id 8. The machine learns the new id from a Metadata request by topic name.
+    // The topic is recreated with id 8. The machine learns the new id from a Metadata request by
+    // topic name.
     world.stale();
     world.next_request(SOON);
     let snapshot = world.after(response([("t", Ok(8))]));
     assert_eq!(snapshot.topics["t"].topic.id, Uuid::from_u128(8));
     assert!(snapshot.topic_with_id(Uuid::from_u128(7)).is_none());
     assert!(snapshot.topic_with_id(Uuid::from_u128(8)).is_some());
-    // The topic is recreated again, with id 9. This time the group's assignment contains the new id first, so the
-    // machine learns of the change from a Metadata request by topic id.
+    // The topic is recreated again, with id 9. This time the group's assignment contains the new id
+    // first, so the machine learns of the change from a Metadata request by topic id.
     assert_eq!(world.next_request(SOON), with_id(7));
     world.respond(response([]));
     assert_eq!(requested_topics(&world.watch(watch(9))), Some(with_id(9)));
     let snapshot = world.after(response([("t", Ok(9))]));
     assert_eq!(snapshot.topics["t"].topic.id, Uuid::from_u128(9));
     assert!(snapshot.topic_with_id(Uuid::from_u128(8)).is_none());
-    // The snapshot has every topic that the group needs, so no Metadata request is sent until `metadata.max.age.ms` has
-    // passed.
+    // The snapshot has every topic that the group needs, so no Metadata request is sent until
+    // `metadata.max.age.ms` has passed.
     assert_eq!(world.next_request(MAX_AGE), named(["t"]));
     // A stale response with the previous id changes nothing.
     let snapshot = world.after(response([("t", Ok(8))]));
@@ -296,8 +302,8 @@ fn pattern_subscription_requests_all_topics_immediately_and_every_metadata_max_a
     let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8)), ("v", Ok(9))]));
     assert_eq!(topics(&snapshot), ["t", "u", "v"]);
     let begin = world.now;
-    // An extra refresh, as after a leader error, requests only the assigned topic. It does not postpone the request for
-    // all topics that is due after `metadata.max.age.ms`.
+    // An extra refresh, as after a leader error, requests only the assigned topic. It does not
+    // postpone the request for all topics that is due after `metadata.max.age.ms`.
     world.stale();
     assert_eq!(world.next_request(SOON), named(["t"]));
     let snapshot = world.after(response([("t", Ok(7))]));
@@ -355,14 +361,14 @@ fn assigned_topic_missing_from_the_list_of_all_topics_stays_cached_and_is_reques
     assert_eq!(world.next_request(SOON), named(["t"]));
 }
 
-/// A topic that was matched by a pattern was not named by the application, so its deletion is not an error, and no
-/// Metadata request may recreate it.
+/// A topic that was matched by a pattern was not named by the application, so its deletion is not
+/// an error, and no Metadata request may recreate it.
 #[test]
 fn deleted_topic_matched_by_a_pattern_is_removed_from_the_snapshot_without_an_error() {
     for (watched, may_create, reports) in [
         (everything(), false, 0),
-        // In this case the group knows the topic only by id, as when the broker matches the subscription pattern
-        // (KIP-848).
+        // In this case the group knows the topic only by id, as when the broker matches the
+        // subscription pattern (KIP-848).
         (ids([7]), false, 0),
         (names(["t"]), true, 1),
     ] {

@@ -1,4 +1,5 @@
-//! Remembers the unavailable output partitions, and holds the records that need one until its retry is due.
+//! Remembers the unavailable output partitions, and holds the records that need one until its retry
+//! is due.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use producer_actor::{PackedMessages, Unavailable, WriteReport};
 const FIRST_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(4);
 
-/// A partition that no record has needed is forgotten this long after its retry was due, so that records without a key use it again.
+/// A partition that no record has needed is forgotten this long after its retry was due, so that
+/// records without a key use it again.
 const MEMORY: Duration = Duration::from_secs(30);
 
 /// An *outage*: an output partition or a whole topic that has made a transaction fail.
@@ -111,10 +113,11 @@ impl Outages {
         });
     }
 
-    /// Applies a transaction's report. Returns whether the next transaction omits a partition that has failed this one.
+    /// Applies a transaction's report. Returns whether the next transaction omits a partition that
+    /// has failed this one.
     pub(super) fn end(&mut self, report: &WriteReport, now: Instant) -> bool {
-        // A retry that has taken long, as with a silent leader, must leave the other records as much time. Only the timeout
-        // counts, because a slow abort is no fault of the partition.
+        // A retry that has taken long, as with a silent leader, must leave the other records as
+        // much time. Only the timeout counts, because a slow abort is no fault of the partition.
         let least = if report.unavailable.iter().any(|found| found.error.is_none()) {
             report.total_time.min(report.timeout)
         } else {

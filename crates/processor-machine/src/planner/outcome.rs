@@ -15,7 +15,8 @@ use super::{Cutoff, Scope, TransactionPlanner};
 use crate::scheduler::Selection;
 use crate::segments::Receipt;
 
-/// For how long transactions omit a partition whose topic the coordinator does not know, so that the others can commit.
+/// For how long transactions omit a partition whose topic the coordinator does not know, so that
+/// the others can commit.
 const UNKNOWN_TOPIC_BACKOFF: Duration = Duration::from_secs(5);
 
 /// A record fails when it has timed out alone this often.
@@ -49,7 +50,8 @@ pub enum Ending {
     Fenced,
     /// The group coordinator does not know the topics of these input partitions, or denies them.
     UnknownInputs(Vec<TopicPartition>),
-    /// Any other abort. The [`WriteReport`] has the rejected records and the unavailable partitions.
+    /// Any other abort. The [`WriteReport`] has the rejected records and the unavailable
+    /// partitions.
     Aborted,
 }
 
@@ -152,7 +154,8 @@ struct WriteProgress {
 }
 
 impl TransactionPlanner {
-    /// Ends a transaction that wrote the outputs of `selections` in this order. The caller then passes them back to the scheduler.
+    /// Ends a transaction that wrote the outputs of `selections` in this order. The caller then
+    /// passes them back to the scheduler.
     pub fn end<T>(
         &mut self,
         selections: &mut [&mut Selection<T>],

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use producer_actor::WriteReport;
 
-/// The least limit after a timeout that shows no rate, because no write has succeeded or a partition is unavailable.
+/// The least limit after a timeout that shows no rate, because no write has succeeded or a
+/// partition is unavailable.
 const LEAST_GUESS: u64 = 64 * 1024;
 
 const FIRST_LIMIT: u64 = 256 * 1024;
@@ -25,7 +26,8 @@ const MAX_LIMIT: u64 = u64::MAX / 4;
 /// The most commits between two trials.
 const MAX_TRIAL_WAIT: u32 = 64;
 
-/// A broker measures a quota over this time by default, so an unthrottled transaction within it does not show that the quota has room.
+/// A broker measures a quota over this time by default, so an unthrottled transaction within it
+/// does not show that the quota has room.
 const QUOTA_WINDOW: Duration = Duration::from_secs(11);
 
 #[derive(Debug)]
@@ -157,7 +159,8 @@ impl SizeLimit {
     }
 }
 
-/// What one request has carried, with a margin. The throttle after a transaction's only request passes before the next one begins.
+/// What one request has carried, with a margin. The throttle after a transaction's only request
+/// passes before the next one begins.
 fn one_request(written: u64, report: &WriteReport) -> u64 {
     written / u64::from(report.requests.max(1)) * 3 / 4
 }

@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-/// A full buffer sends no Fetch that would reveal a recreated topic. The metadata is therefore refreshed at most this long after each
-/// transaction, so that the position in the new topic soon replaces the old one, which only TxnOffsetCommit v6 rejects.
+/// A full buffer sends no Fetch that would reveal a recreated topic. The metadata is therefore
+/// refreshed at most this long after each transaction, so that the position in the new topic soon
+/// replaces the old one, which only TxnOffsetCommit v6 rejects.
 const TOPIC_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Decides when the metadata is refreshed, to notice a recreated input topic.

@@ -1,7 +1,8 @@
 //! The failed calls of one partition whose backoff has ended, in the order of their retries.
 //!
-//! The retry budget pays by slot time, so the calls share it by slot time too, as flows do in a fair queue. A retry of 20 ms then passes
-//! most of those that hang for 10 s. Each retry that starts moves the others closer to the front, so none waits for good.
+//! The retry budget pays by slot time, so the calls share it by slot time too, as flows do in a
+//! fair queue. A retry of 20 ms then passes most of those that hang for 10 s. Each retry that
+//! starts moves the others closer to the front, so none waits for good.
 //!
 //! A *slot* is the right to run one of the concurrent handler calls, and a call's *slot time* is
 //! how long it held one. The *retry budget* limits the slot time of all retries. A *probe* is a
@@ -12,8 +13,9 @@ use std::collections::BTreeMap;
 use super::Batch;
 use crate::segments::Receipt;
 
-/// The first retry after an ordinary error counts for this fraction of its time. Most errors pass at once, whereas a record that has
-/// failed twice is likely to fail again. The records of an outage keep their order, so that the probes reach all of them.
+/// The first retry after an ordinary error counts for this fraction of its time. Most errors pass
+/// at once, whereas a record that has failed twice is likely to fail again. The records of an
+/// outage keep their order, so that the probes reach all of them.
 const FIRST_RETRY_PARTS: u64 = 16;
 
 /// A position in a fair queue. The lowest is served first.
@@ -70,7 +72,8 @@ impl Ranks {
     /// Advances the progress when the first of this many `entries`, which has `rank`, is served.
     pub(crate) fn serve(&mut self, rank: Rank, entries: usize) {
         let shared = self.progress + rank.cost.div_ceil(entries as u64);
-        // Many long retries can have the same finish. If the progress reached that, a short one would have to wait for all of them.
+        // Many long retries can have the same finish. If the progress reached that, a short one
+        // would have to wait for all of them.
         self.progress = self.progress.max(shared.min(rank.finish - rank.cost / 2));
     }
 }

@@ -1,4 +1,5 @@
-//! Returns the records of a failed batch or write to their queue, and lets them join ordinary calls again.
+//! Returns the records of a failed batch or write to their queue, and lets them join ordinary calls
+//! again.
 //!
 //! A *suspect* is a record of a failed call. It shares a call only with others of the same
 //! `batch_limit`, until it is *acquitted*. A *sink* is a handler whose calls, the *writes*, take
@@ -45,7 +46,8 @@ impl<T> Queue<T> {
         Some(Batch::single(record))
     }
 
-    /// Returns the [next retries](Self::next_retries) to their places if they are delayed records, and says whether they were.
+    /// Returns the [next retries](Self::next_retries) to their places if they are delayed records,
+    /// and says whether they were.
     pub(crate) fn rejoin(&mut self, most: usize) -> bool {
         let count = self
             .next_retries(most)

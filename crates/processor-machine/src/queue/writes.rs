@@ -1,9 +1,11 @@
 //! The queue of a *sink*, a handler whose calls, the *writes*, store batches of records.
 //!
-//! A write may hold all waiting records of a key, so these are all fresh, and their number says when a write is full. They take their
-//! keys when they are written. A record is blocked only once a write has found its key held by another call or by a backoff.
+//! A write may hold all waiting records of a key, so these are all fresh, and their number says
+//! when a write is full. They take their keys when they are written. A record is blocked only once
+//! a write has found its key held by another call or by a backoff.
 //!
-//! Later records may overtake the [suspects](super::suspects), unless they share a key with one. No suspect is blocked.
+//! Later records may overtake the [suspects](super::suspects), unless they share a key with one. No
+//! suspect is blocked.
 //!
 //! A *search* repeats the records of a failed write, the *suspects*, in smaller writes, to find the
 //! one that caused the failure. A record is *fresh* if it waits for a write, *blocked* if it waits

@@ -1,12 +1,14 @@
 //! Decides how many records a share group acquires, and from which partitions.
 //!
-//! Every acquisition spends a delivery attempt, so a record is acquired only if it can start. A failing record keeps its lock but not
-//! its slot, or the failures of one partition would stop all. Two rules keep such records from piling up, because each restart spends
-//! an attempt of all of them:
+//! Every acquisition spends a delivery attempt, so a record is acquired only if it can start. A
+//! failing record keeps its lock but not its slot, or the failures of one partition would stop all.
+//! Two rules keep such records from piling up, because each restart spends an attempt of all of
+//! them:
 //!
 //! - A partition is *held back* after a run of failing records, until one of them finishes.
-//! - Each record that begins to fail lowers the number of untried ones that may be acquired, and each success raises it. An outage
-//!   of everything thus holds one set of calls, and one more record of each partition.
+//! - Each record that begins to fail lowers the number of untried ones that may be acquired, and
+//!   each success raises it. An outage of everything thus holds one set of calls, and one more
+//!   record of each partition.
 //!
 //! A *slot* is the right to run one of a route's concurrent handler calls. A *route* is a set of
 //! partitions that share a handler and its limits. A *sink* is a handler that stores batches with
@@ -36,7 +38,8 @@ const RUN: usize = OUTAGE_FAILURES as usize;
 /// The failing records that one success makes up for.
 const GROWTH: usize = 4;
 
-/// A partition is slow if its calls take this long, and [`SLOW_FACTOR`] times as long as another partition's.
+/// A partition is slow if its calls take this long, and [`SLOW_FACTOR`] times as long as another
+/// partition's.
 const SLOW_CALL: Duration = Duration::from_millis(100);
 const SLOW_FACTOR: u32 = 4;
 
@@ -119,7 +122,8 @@ impl<T> Partition<T> {
     }
 }
 
-/// The partitions whose calls take much longer than another's. With equal turns at the broker, they would collect nearly all slots.
+/// The partitions whose calls take much longer than another's. With equal turns at the broker, they
+/// would collect nearly all slots.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct SlowPartitions {
@@ -152,7 +156,8 @@ impl Acquisition {
         let failing = self.failing;
         let latest_outcome = self.latest_outcome;
         let is_store_down = route.is_sink() && latest_outcome == Some(Outcome::Outage);
-        // One record can make a whole batch fail, so only a reported outage leaves the others less than half of one.
+        // One record can make a whole batch fail, so only a reported outage leaves the others less
+        // than half of one.
         let least = match latest_outcome {
             Some(Outcome::Outage | Outcome::Unavailable) => 1,
             _ => route.batch_size.div_ceil(2),
@@ -224,7 +229,8 @@ impl Acquisition {
 
 /// A share group has one route.
 impl<T> Scheduler<T> {
-    /// The partitions with unfinished records. A revoked partition may still be listed, which only costs a visit.
+    /// The partitions with unfinished records. A revoked partition may still be listed, which only
+    /// costs a visit.
     fn occupied(&self) -> impl Iterator<Item = &Partition<T>> {
         let ids = self
             .acquisition
@@ -288,7 +294,8 @@ impl<T> Scheduler<T> {
             .caught_up(UNSEEN, now);
     }
 
-    /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
+    /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this
+    /// at most doubles what it runs.
     pub fn stream_vacancies(&self) -> usize {
         let route = &self.routes[RouteId::ONLY.0];
         // A partition with a claim to a slot already has a record for the stream.

@@ -1,8 +1,9 @@
 //! Adapts a route's slots to what its dependency can take, for `adaptive_concurrency`.
 //!
-//! Each [`Round`] measures the median call time at the present limit, and the [`Target`] decides whether the limit rises or falls.
-//! Rejections and timeouts lower it without a round. While calls are rejected or hang, no round can end, so a [`TemporaryLimit`] sets the
-//! slots until a later call succeeds. `tests/adaptive` simulates the dependencies that these rules are for.
+//! Each [`Round`] measures the median call time at the present limit, and the [`Target`] decides
+//! whether the limit rises or falls. Rejections and timeouts lower it without a round. While calls
+//! are rejected or hang, no round can end, so a [`TemporaryLimit`] sets the slots until a later
+//! call succeeds. `tests/adaptive` simulates the dependencies that these rules are for.
 //!
 //! A *route* is a set of partitions that share a handler and its limits. A *slot* is the right to
 //! run one of a route's concurrent handler calls. The *dependency* is the service that a route's
@@ -25,13 +26,16 @@ const INITIAL: usize = 4;
 /// The successes that must follow each rejection before the limit rises.
 const SUCCESSES_PER_REJECTION: usize = 10;
 
-/// Calls count as hanging if none has started or ended for twice their expected time, and at least for this long.
+/// Calls count as hanging if none has started or ended for twice their expected time, and at least
+/// for this long.
 const SHORTEST_STALL: Duration = Duration::from_secs(2);
 
-/// In light traffic, a decrease is forgotten after this time, so that the next burst does not meet the limit of a past overload.
+/// In light traffic, a decrease is forgotten after this time, so that the next burst does not meet
+/// the limit of a past overload.
 const MEMORY: Duration = Duration::from_secs(5);
 
-/// How long a failure is reported if no call follows. This exceeds the default backoff between the probes of an outage.
+/// How long a failure is reported if no call follows. This exceeds the default backoff between the
+/// probes of an outage.
 const FAILURE_REPORT: Duration = Duration::from_secs(60);
 
 /// How long a slow call is reported, in addition to the time that the next one would take.
@@ -95,13 +99,16 @@ pub(super) struct Adaptive {
     /// The limit at which the next overload is expected, or 0 if the capacity is unknown. Steps
     /// grow with the distance above it.
     ceiling: usize,
-    /// The successes that the recent rejections still require. A quota rejects nothing early in its period, however high the limit.
+    /// The successes that the recent rejections still require. A quota rejects nothing early in its
+    /// period, however high the limit.
     owed: usize,
-    /// The tenths of a slot that earlier decreases have rounded off. Without them, members with 10 and 19 slots would yield equally.
+    /// The tenths of a slot that earlier decreases have rounded off. Without them, members with 10
+    /// and 19 slots would yield equally.
     tenths: usize,
     /// The median of the latest round.
     median: Duration,
-    /// A moving average of the latest served calls. While most calls time out, a round can take a minute to show that.
+    /// A moving average of the latest served calls. While most calls time out, a round can take a
+    /// minute to show that.
     recent: Duration,
     /// The time of the latest decrease, and the latest call that started before it.
     decrease: Option<(Instant, u64)>,
@@ -111,7 +118,8 @@ pub(super) struct Adaptive {
     highest_served: u64,
     /// When a call last started or ended.
     active_at: Option<Instant>,
-    /// When to check for hanging calls. It does not follow `active_at`, because each change wakes the caller's timer.
+    /// When to check for hanging calls. It does not follow `active_at`, because each change wakes
+    /// the caller's timer.
     check_at: Option<Instant>,
 }
 
@@ -157,7 +165,8 @@ impl Adaptive {
         self.check_at
     }
 
-    /// Adds a slot if hanging calls have all of them. Its call shows whether the dependency still serves other records.
+    /// Adds a slot if hanging calls have all of them. Its call shows whether the dependency still
+    /// serves other records.
     pub(super) fn check(&mut self, now: Instant) {
         let running = self.round.in_handler();
         let is_due = self.check_at.take_if(|due| *due <= now).is_some();
@@ -199,7 +208,8 @@ impl Adaptive {
         self.active_at = Some(call.started + time);
     }
 
-    /// Ends a call that has not succeeded. Its time does not count, because fast errors would lower the median.
+    /// Ends a call that has not succeeded. Its time does not count, because fast errors would lower
+    /// the median.
     pub(super) fn failed(&mut self, call: &Call) {
         self.round.discard(call.number);
     }
@@ -292,12 +302,14 @@ impl Adaptive {
     pub(super) fn timed_out(&mut self, call: &Call, now: Instant) {
         let is_overtaken = self.highest_served > call.number;
         let timeout = now - call.started;
-        // A record that hangs while later ones succeed quickly must not lower the limit of all others.
+        // A record that hangs while later ones succeed quickly must not lower the limit of all
+        // others.
         let is_outlier = is_overtaken && self.recent < timeout / 3;
         if !is_outlier && self.decrease.is_none_or(|(_, stale)| call.number > stale) {
             self.overload
                 .take_if(|overload| overload.cause == Cause::HangingCalls);
-            // Each step takes a whole timeout. If even the successes are near it, small steps would use up the records' attempts.
+            // Each step takes a whole timeout. If even the successes are near it, small steps would
+            // use up the records' attempts.
             let has_margin = is_overtaken && self.recent <= timeout / 2;
             let tenths = if has_margin {
                 9
@@ -315,7 +327,8 @@ impl Adaptive {
         }
     }
 
-    /// Counts a call that was rejected for load. Returns the slots that remain, although the limit is never below 1.
+    /// Counts a call that was rejected for load. Returns the slots that remain, although the limit
+    /// is never below 1.
     pub(super) fn rejected(&mut self, call: &Call, now: Instant) -> usize {
         // The slot is not used again, or fast rejections would run through the whole backlog.
         let slots = (self.limit() - 1).min(self.round.in_handler());
@@ -323,7 +336,8 @@ impl Adaptive {
             .overload
             .is_none_or(|overload| overload.cause != Cause::Rejections)
         {
-            // A few records that keep failing beside successes must not take the slots of all others.
+            // A few records that keep failing beside successes must not take the slots of all
+            // others.
             let is_serving = self.served_at.is_some_and(|at| now < at + QUOTA_PERIOD);
             if call.purpose == Purpose::Retry && is_serving && self.round.excuse() {
                 return self.limit();

@@ -1,11 +1,13 @@
 //! Decides how many records each partition takes from the consumer.
 //!
-//! The intake works in [rounds](super::rounds). It requests a [`quota`](Scheduler::quota) for each partition that has leased records, admits what
-//! fits, and calls [`end_round`](Scheduler::end_round). The rest stays with the consumer.
+//! The intake works in [rounds](super::rounds). It requests a [`quota`](Scheduler::quota) for each
+//! partition that has leased records, admits what fits, and calls
+//! [`end_round`](Scheduler::end_round). The rest stays with the consumer.
 //!
-//! A record that fits neither its partition's share nor the pool becomes the *overdraft*, of which there is one at a time. The
-//! consumer's position stays before it. If it fails while another partition needs the overdraft, its copy can therefore be dropped and
-//! made again later. Stuck partitions thus cannot stop a healthy one, however large the records are.
+//! A record that fits neither its partition's share nor the pool becomes the *overdraft*, of which
+//! there is one at a time. The consumer's position stays before it. If it fails while another
+//! partition needs the overdraft, its copy can therefore be dropped and made again later. Stuck
+//! partitions thus cannot stop a healthy one, however large the records are.
 //!
 //! The terms of this module:
 //!
@@ -103,7 +105,8 @@ pub(super) struct DeferredRecord {
 }
 
 impl Route {
-    /// A partition takes records while it has fewer fresh ones than this. A whole poll lets the copying overlap with the handling.
+    /// A partition takes records while it has fewer fresh ones than this. A whole poll lets the
+    /// copying overlap with the handling.
     #[inline]
     fn low_water(&self, limits: &Limits) -> usize {
         self.enough().max(limits.poll_records)
@@ -163,8 +166,9 @@ impl<T> Scheduler<T> {
         } else {
             budget.pool()
         };
-        // A partition with few records may use the whole pool, but thousands of those would fill it with records that only wait. Outputs
-        // would then find no room, and each transaction would commit a few records and reopen the gates of all partitions.
+        // A partition with few records may use the whole pool, but thousands of those would fill it
+        // with records that only wait. Outputs would then find no room, and each transaction would
+        // commit a few records and reopen the gates of all partitions.
         let may_crowd_pool = partition.records() < route.enough()
             && (route.fresh >= route.low_water(&self.limits)
                 || (route.has_outputs && partition.stage.count == 0));
@@ -182,8 +186,9 @@ impl<T> Scheduler<T> {
 
     /// The part of the pool that the partition must leave to work that can run.
     ///
-    /// Records that wait for a key, a batch or a write would otherwise fill the pool. Another partition could then not fill the slots,
-    /// and the outputs of the waiting records themselves would find no room.
+    /// Records that wait for a key, a batch or a write would otherwise fill the pool. Another
+    /// partition could then not fill the slots, and the outputs of the waiting records themselves
+    /// would find no room.
     pub(super) fn pool_left_by(&self, id: usize) -> u64 {
         let partition = &self.partitions[id];
         let route = self.route_of(id);
@@ -202,7 +207,8 @@ impl<T> Scheduler<T> {
         } else if partition.records() < fewest {
             0
         } else if route.has_outputs && partition.pending < needed {
-            // Inputs that left the pool short would make the partition wait for the write of each single record.
+            // Inputs that left the pool short would make the partition wait for the write of each
+            // single record.
             self.budget.pool() / 8
         } else if route.has_outputs || partition.detached > 0 || self.staging.has_outputs() {
             self.budget.pool() / 2
@@ -349,7 +355,8 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Compares the commit from which a partition was taken over with its log end. Returns whether its ranges were discarded.
+    /// Compares the commit from which a partition was taken over with its log end. Returns whether
+    /// its ranges were discarded.
     #[doc(hidden)]
     pub fn check_log_end(&mut self, name: &TopicPartition, end: Position) -> bool {
         let Some(&id) = self.by_name.get(name) else {
@@ -384,7 +391,8 @@ impl<T> Scheduler<T> {
         let is_rewind = tracker.next_offset() > Some(to.offset)
             || matches!(cause, JumpCause::NewTopic | JumpCause::TopicIdChange);
         tracker.follow(to, cause);
-        // The consumer never delivered the deferred record. After the jump, that record is either skipped or offered as a new one.
+        // The consumer never delivered the deferred record. After the jump, that record is either
+        // skipped or offered as a new one.
         if let Some(deferred) = partition.assigned.deferred.take() {
             tracker.finish(deferred.receipt);
         }

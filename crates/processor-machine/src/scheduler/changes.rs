@@ -12,7 +12,8 @@ use super::Scheduler;
 /// The partitions that a periodic task may visit on average, whether or not they have changed.
 pub(super) const SWEPT: usize = 500;
 
-/// Spaces out a task's passes over all partitions, so that their cost per run of the task does not grow with the assignment.
+/// Spaces out a task's passes over all partitions, so that their cost per run of the task does not
+/// grow with the assignment.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Sweep {
@@ -21,7 +22,8 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Counts a run of the task, and returns whether it should visit all `partitions`. For a small assignment it always should.
+    /// Counts a run of the task, and returns whether it should visit all `partitions`. For a small
+    /// assignment it always should.
     pub const fn is_due(&mut self, partitions: usize) -> bool {
         self.credit += SWEPT;
         let is_due = self.credit >= partitions;
@@ -151,7 +153,8 @@ impl<T> Scheduler<T> {
         ids
     }
 
-    /// Returns the assigned partitions whose commit may have changed since the previous call, and those with staged records, in no order.
+    /// Returns the assigned partitions whose commit may have changed since the previous call, and
+    /// those with staged records, in no order.
     pub fn take_uncommitted(&mut self) -> Vec<TopicPartition> {
         let mut names = Vec::new();
         self.changes.retain(List::Commit, |id| {
@@ -168,7 +171,8 @@ impl<T> Scheduler<T> {
         names
     }
 
-    /// Lists a partition for [`take_uncommitted`](Self::take_uncommitted) again, because its commit has failed or was postponed.
+    /// Lists a partition for [`take_uncommitted`](Self::take_uncommitted) again, because its commit
+    /// has failed or was postponed.
     pub fn commit_again(&mut self, name: &TopicPartition) {
         if let Some(&id) = self.by_name.get(name) {
             self.changes.add_to(List::Commit, id);

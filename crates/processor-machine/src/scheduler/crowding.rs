@@ -1,14 +1,16 @@
 //! Makes room in a partition that failures have nearly filled.
 //!
-//! A record is *stuck* if it has failed, or waits for a key that is failing. Stuck records cost the healthy ones nothing until they
-//! exhaust the partition's memory or its commit metadata. A partition is *crowded* when they take most of its part of either.
+//! A record is *stuck* if it has failed, or waits for a key that is failing. Stuck records cost the
+//! healthy ones nothing until they exhaust the partition's memory or its commit metadata. A
+//! partition is *crowded* when they take most of its part of either.
 //!
-//! The retry budget alone would let that happen whenever records fail faster than it retries them. While other calls succeed, a crowded
-//! partition therefore *hurries* its oldest retry if that record's end is near: the retry starts next, and needs no permit.
+//! The retry budget alone would let that happen whenever records fail faster than it retries them.
+//! While other calls succeed, a crowded partition therefore *hurries* its oldest retry if that
+//! record's end is near: the retry starts next, and needs no permit.
 //!
-//! With [`WhenFull::GiveUp`], it otherwise *sacrifices* its oldest failed record: it hurries that, even out of a backoff, and makes the
-//! call the record's last. Giving the record up without a call would lose those that an outage has left behind, although they would
-//! succeed by now.
+//! With [`WhenFull::GiveUp`], it otherwise *sacrifices* its oldest failed record: it hurries that,
+//! even out of a backoff, and makes the call the record's last. Giving the record up without a call
+//! would lose those that an outage has left behind, although they would succeed by now.
 //!
 //! A *permit* is the retry budget's consent to one call that is likely to fail. The *overdraft* is
 //! the one record that the processor may hold beyond its memory budget. A key's *onset* is the time
@@ -35,7 +37,8 @@ use crate::commit_metadata::room_for_holes;
 use crate::queue::{Batch, Onset};
 use crate::tracker::Tracker;
 
-/// Stuck records crowd a partition at this fraction of its commit metadata. The rest is for the records that pass them.
+/// Stuck records crowd a partition at this fraction of its commit metadata. The rest is for the
+/// records that pass them.
 const METADATA_PART: (usize, usize) = (3, 4);
 
 /// Stuck records crowd a partition at this fraction of its share of the memory. The shares are half
@@ -43,11 +46,12 @@ const METADATA_PART: (usize, usize) = (3, 4);
 /// all of those before a record can succeed.
 const MEMORY_PART: (u64, u64) = (2, 3);
 
-/// A record's end is near if it has at most this many attempts left. Many more are a way to wait for a recovery, like a deadline.
+/// A record's end is near if it has at most this many attempts left. Many more are a way to wait
+/// for a recovery, like a deadline.
 const FEW_ATTEMPTS: u32 = 16;
 
-/// No record is given up early until its key has been failing for this long. A backlog of few keys always fills the memory, and an
-/// error that passes must still get its retries.
+/// No record is given up early until its key has been failing for this long. A backlog of few keys
+/// always fills the memory, and an error that passes must still get its retries.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// Replaces [`GRACE`] if no call has succeeded since the key began to fail. That suggests an
@@ -199,7 +203,8 @@ impl<T> Scheduler<T> {
         } = &mut self.partitions[id];
         let failures = &mut assigned.failures;
         let route = *route;
-        // A partition that awaits a success is content with less room, which must not make it seem less crowded.
+        // A partition that awaits a success is content with less room, which must not make it seem
+        // less crowded.
         let awaits_success = std::mem::take(&mut failures.awaits_success);
         // A partition hurries one retry at a time.
         if queue.hurried_retry().is_none()
@@ -211,7 +216,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Hurries the retries whose turn has come. The start of each lets its partition join the line again.
+    /// Hurries the retries whose turn has come. The start of each lets its partition join the line
+    /// again.
     #[inline]
     pub(super) fn make_room(&mut self, route: RouteId, now: Instant) {
         while let Some(id) = self.routes[route.0].relief.take_turn(now) {

@@ -1,10 +1,12 @@
 //! Keeps a route's records from starting before their timestamp plus its delay.
 //!
-//! A partition stops at its first record that is not due, which stays with the consumer. Waiting thus takes no slot and no attempt.
+//! A partition stops at its first record that is not due, which stays with the consumer. Waiting
+//! thus takes no slot and no attempt.
 //!
-//! A record's age counts from its timestamp, or from when a member first saw the log end beyond it, if that is earlier or the
-//! timestamp is missing. Counting from when it becomes the first in line would let one wrong clock cost a delay for each record. Only
-//! such records make commits carry those [observed log ends], without which each new owner would begin the wait again.
+//! A record's age counts from its timestamp, or from when a member first saw the log end beyond it,
+//! if that is earlier or the timestamp is missing. Counting from when it becomes the first in line
+//! would let one wrong clock cost a delay for each record. Only such records make commits carry
+//! those [observed log ends], without which each new owner would begin the wait again.
 //!
 //! A *route* is a set of partitions that share a handler and its limits. A *slot* is the right to
 //! run one of a route's concurrent handler calls. A *job* is a processor that stops at the end of
@@ -125,7 +127,8 @@ pub(super) struct Delay {
 pub(super) struct Delays {
     /// When the next record of each delayed partition is due.
     pub(super) waiting: Index<Instant>,
-    /// The observed log ends of each revoked partition, with about the time of its revocation. If it returns, its wait continues.
+    /// The observed log ends of each revoked partition, with about the time of its revocation. If
+    /// it returns, its wait continues.
     departed: BTreeMap<TopicPartition, (ObservedEnds, Instant)>,
     /// The time of the latest view of any log.
     now: Option<Instant>,
@@ -177,7 +180,8 @@ const fn millis(time: WallTime) -> i64 {
 }
 
 impl<T> Scheduler<T> {
-    /// Notes the partition's log end, and returns which records it may take; `None` if its route has no delay.
+    /// Notes the partition's log end, and returns which records it may take; `None` if its route
+    /// has no delay.
     pub(super) fn due(&mut self, id: usize, view: impl FnOnce() -> LogView) -> Option<Due> {
         let delay = self.route_of(id).limits.delay?;
         let view = view();
@@ -193,7 +197,8 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Notes a change of a partition's log end. A delayed partition may take no turn for a whole delay.
+    /// Notes a change of a partition's log end. A delayed partition may take no turn for a whole
+    /// delay.
     pub fn see_log_end(&mut self, name: &TopicPartition, view: LogView) {
         if let Some(id) = self.assigned_id(name) {
             self.see(id, view);
@@ -218,7 +223,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Continues the wait of a newly assigned partition from the `metadata` of its commit at `offset`.
+    /// Continues the wait of a newly assigned partition from the `metadata` of its commit at
+    /// `offset`.
     pub fn restore_delay(
         &mut self,
         name: &TopicPartition,
@@ -239,7 +245,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Adds what [`restore_delay`](Self::restore_delay) needs to the `metadata` of a commit at `offset`, within `limit` characters.
+    /// Adds what [`restore_delay`](Self::restore_delay) needs to the `metadata` of a commit at
+    /// `offset`, within `limit` characters.
     pub fn store_delay(
         &self,
         name: &TopicPartition,
@@ -275,8 +282,9 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Stops the partition at its next record, which [`Due`] does not include, until that is due. From now on, the caller must pass
-    /// the changes of its log end to [`see_log_end`](Self::see_log_end).
+    /// Stops the partition at its next record, which [`Due`] does not include, until that is due.
+    /// From now on, the caller must pass the changes of its log end to
+    /// [`see_log_end`](Self::see_log_end).
     pub fn delay(&mut self, name: &TopicPartition, offset: i64, timestamp: i64, view: LogView) {
         let Some(id) = self.assigned_id(name) else {
             return;
@@ -302,8 +310,8 @@ impl<T> Scheduler<T> {
         self.refresh(id);
     }
 
-    /// Compares the system clock with the monotonic one, on which the delays run. If it has jumped ahead, as after a suspension of
-    /// the host, each waiting record is examined again.
+    /// Compares the system clock with the monotonic one, on which the delays run. If it has jumped
+    /// ahead, as after a suspension of the host, each waiting record is examined again.
     #[doc(hidden)]
     pub fn compare_clocks(&mut self, now: Instant, wall: WallTime) {
         let previous = self.delays.clocks.replace((now, wall));

@@ -1,6 +1,8 @@
-//! The failure policy: what a route's calls have shown about the service behind its handler, and which calls may therefore start.
+//! The failure policy: what a route's calls have shown about the service behind its handler, and
+//! which calls may therefore start.
 //!
-//! Every kind of handler reports the ends of its calls to one [`Dependency`]. It answers three questions:
+//! Every kind of handler reports the ends of its calls to one [`Dependency`]. It answers three
+//! questions:
 //!
 //! | question | part |
 //! |---|---|
@@ -8,8 +10,8 @@
 //! | Is a rejection for load an outage? | [`Dependency::rejected`] |
 //! | May a retry start, or a first attempt that follows a failed one? | [`budget`], with the clocks in [`pacing`] |
 //!
-//! "The failure policy" in `docs/design/processor.md` gives the reasons, and `tests/dependency.rs` simulates the failures that the
-//! rules are for.
+//! "The failure policy" in `docs/design/processor.md` gives the reasons, and `tests/dependency.rs`
+//! simulates the failures that the rules are for.
 //!
 //! The *dependency* is the service that a route's handler calls. A *route* is a set of partitions
 //! that share a handler and its limits. A *slot* is the right to run one of a route's concurrent
@@ -37,7 +39,8 @@ use super::work::{Call, CallStage, Outcome};
 /// This many failures suggest that the dependency is at fault, and not the records.
 pub(super) const OUTAGE_FAILURES: u32 = 8;
 
-/// Rejections without a success are an outage after this time, by which a quota per second has been renewed.
+/// Rejections without a success are an outage after this time, by which a quota per second has been
+/// renewed.
 pub(super) const QUOTA_PERIOD: Duration = Duration::from_secs(2);
 
 /// The time between two calls to a dependency that is down.
@@ -50,7 +53,8 @@ pub(super) struct FailedWrites {
     outages: u32,
     /// The failed writes that had several records and an ordinary error.
     errors: u32,
-    /// The errors have suggested an outage, and no record that had failed alone has succeeded since.
+    /// The errors have suggested an outage, and no record that had failed alone has succeeded
+    /// since.
     is_recovery_awaited: bool,
     /// The outages that a success has ended, which identifies the current one.
     pub(super) recoveries: u32,
@@ -121,7 +125,8 @@ pub(super) struct Dependency {
     budget: RetryBudget,
     pub(super) writes: FailedWrites,
     overload: Option<Rejections>,
-    /// The time in which failed calls have used more than half of the slots. Each such call moves its end.
+    /// The time in which failed calls have used more than half of the slots. Each such call moves
+    /// its end.
     crowded: Option<Range<Instant>>,
     /// Until when `crowded` is reported. A call counts only once it has failed, so this allows time
     /// for the running calls to fail too.

@@ -1,4 +1,5 @@
-//! Starts and ends the calls that have records of one partition. They start as soon as they have a slot, unlike a [sink](super::sink)'s writes.
+//! Starts and ends the calls that have records of one partition. They start as soon as they have a
+//! slot, unlike a [sink](super::sink)'s writes.
 //!
 //! A failed batch is narrowed down by the sink's search.
 //!

@@ -1,7 +1,8 @@
 //! Decides which calls still start while a partition is handed back, or while the processor stops.
 //!
-//! A call that is cancelled at the deadline may already have had its effect, which the next owner then repeats. A drain therefore
-//! starts no call that might not end in time, and waits for none that cannot start.
+//! A call that is cancelled at the deadline may already have had its effect, which the next owner
+//! then repeats. A drain therefore starts no call that might not end in time, and waits for none
+//! that cannot start.
 //!
 //! A *drain* is the time in which a partition's calls may end before it is released. A *slot* is
 //! the right to run one of a route's concurrent handler calls. A *route* is a set of partitions
@@ -62,14 +63,16 @@ pub enum Drain {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Closing {
     deadline: Instant,
-    /// No call starts this close to the deadline, however short the recent ones were. The longest margin closes first.
+    /// No call starts this close to the deadline, however short the recent ones were. The longest
+    /// margin closes first.
     margin: Reverse<Duration>,
 }
 
 impl Closing {
     /// The latest time at which a call may start and still be expected to end by the deadline.
     fn last_start(self, route: &Route, phase: SchedulerPhase) -> Option<Instant> {
-        // A share group's record that does not start has wasted its attempt, so a call that just fits is worth the risk.
+        // A share group's record that does not start has wasted its attempt, so a call that just
+        // fits is worth the risk.
         let factor = match phase {
             SchedulerPhase::UsingUpAcquired => 1,
             _ => SAFETY_FACTOR,
@@ -114,7 +117,8 @@ impl<T> Scheduler<T> {
         self.phase == SchedulerPhase::Halted
     }
 
-    /// Ends a call that has no result. Its records are retried, unless a share group is stopping, whose close releases them.
+    /// Ends a call that has no result. Its records are retried, unless a share group is stopping,
+    /// whose close releases them.
     pub fn abandon(&mut self, work: Work<T>, now: Instant) {
         // A record that was taken back after its handler had returned is not called again, because
         // later records of its key may have run.
@@ -147,8 +151,9 @@ impl<T> Scheduler<T> {
         self.refresh(id);
     }
 
-    /// Lets the partition start the records of `drain` for as long as their calls can end within `period`. Returns whether a call or
-    /// a write is running, or a call is still to come. Call it after each change, until it returns `false`.
+    /// Lets the partition start the records of `drain` for as long as their calls can end within
+    /// `period`. Returns whether a call or a write is running, or a call is still to come. Call it
+    /// after each change, until it returns `false`.
     pub fn drain(
         &mut self,
         name: &TopicPartition,
@@ -167,11 +172,13 @@ impl<T> Scheduler<T> {
         // No call starts within `margin` of the deadline. With `None`, no call starts at all.
         let margin = match drain {
             Drain::Running => None,
-            // The intake of all partitions waits for a revocation, and the next owner reads a backlog just as well.
+            // The intake of all partitions waits for a revocation, and the next owner reads a
+            // backlog just as well.
             Drain::Collected if self.phase == SchedulerPhase::Running && has_backlog => None,
             // Writes start only in the first half of a drain, which leaves time for a slow one.
             Drain::Collected => route.is_sink().then_some(half),
-            // A record whose outputs or letter are unacknowledged at the deadline is repeated like one whose call is cancelled.
+            // A record whose outputs or letter are unacknowledged at the deadline is repeated like
+            // one whose call is cancelled.
             Drain::All if !write_time.is_zero() => {
                 let needed = (route.recent_call_time() + write_time).saturating_mul(SAFETY_FACTOR);
                 // The latest write may have waited for an election. The writes in the first half of
@@ -180,7 +187,8 @@ impl<T> Scheduler<T> {
             }
             Drain::All => Some(Duration::ZERO),
         };
-        // A shutdown can overtake a revocation. Both then drain the partition, and the earlier deadline cancels its calls.
+        // A shutdown can overtake a revocation. Both then drain the partition, and the earlier
+        // deadline cancels its calls.
         let deadline = self.partitions[id]
             .closing
             .map_or(period.end, |other| other.deadline.min(period.end));
@@ -199,7 +207,8 @@ impl<T> Scheduler<T> {
         if let Some(closing) = closing {
             self.closing.insert((closing, id));
         }
-        // The revision stays the same. Otherwise a shutdown and a revocation that drain one partition could keep waking each other.
+        // The revision stays the same. Otherwise a shutdown and a revocation that drain one
+        // partition could keep waking each other.
         self.partitions[id].assigned.is_open = last_start.is_some();
         self.refresh(id);
         let will_start = last_start.is_some_and(|last| match self.wait_of(id) {
@@ -210,7 +219,8 @@ impl<T> Scheduler<T> {
         will_start || self.partitions[id].is_busy()
     }
 
-    /// Closes the draining partitions whose time is up. A worker takes its next call before the drain can look again.
+    /// Closes the draining partitions whose time is up. A worker takes its next call before the
+    /// drain can look again.
     pub(super) fn close_late_partitions(&mut self, now: Instant) {
         while let Some(&(closing, id)) = self.closing.first()
             && closing.last_start(self.route_of(id), self.phase) < Some(now)
@@ -232,7 +242,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Whether a share group has a call or a write that is running, or a call that can start by `deadline`.
+    /// Whether a share group has a call or a write that is running, or a call that can start by
+    /// `deadline`.
     pub fn is_busy(&self, deadline: Instant) -> bool {
         // A partition without a turn has no record ready, and no drain waits for the reason.
         let mut ready = self.routes[RouteId::ONLY.0].slot_claims.partitions();

@@ -44,7 +44,8 @@ pub enum Progress {
     Reading,
     /// All records of the partition have been admitted, and some are unfinished.
     Handling,
-    /// The partition started beyond its end, which may mean that its committed offset is out of range.
+    /// The partition started beyond its end, which may mean that its committed offset is out of
+    /// range.
     Beyond,
     /// Every record before the partition's end has finished.
     Finished,
@@ -82,7 +83,8 @@ impl<T> Partition<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// Forgets the partition's end. After a truncation or in a recreated topic, the position might never reach it.
+    /// Forgets the partition's end. After a truncation or in a recreated topic, the position might
+    /// never reach it.
     pub(super) fn reset_end(&mut self, id: usize) {
         if self.limits.is_bounded {
             self.last_call_id += 1;
@@ -99,7 +101,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// The partitions whose end is unknown, and those that the consumer has read to the log end before it: their log has shrunk.
+    /// The partitions whose end is unknown, and those that the consumer has read to the log end
+    /// before it: their log has shrunk.
     pub fn ends_to_look_up(
         &self,
         is_at_log_end: impl Fn(&TopicPartition) -> bool,

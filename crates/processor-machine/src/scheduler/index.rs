@@ -1,9 +1,11 @@
-//! Keeps partitions sorted by a value that changes, so that finding the first few needs no scan of all.
+//! Keeps partitions sorted by a value that changes, so that finding the first few needs no scan of
+//! all.
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
 
-/// The keys and ids of the partitions that have a key. With the key `()`, it is a set of partitions.
+/// The keys and ids of the partitions that have a key. With the key `()`, it is a set of
+/// partitions.
 #[derive(Debug)]
 pub(super) struct Index<K> {
     /// The key of each partition, by its id.

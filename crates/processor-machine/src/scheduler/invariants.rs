@@ -1,4 +1,5 @@
-//! Recomputes what the scheduler caches. The model test calls it after every step, to find a change that lacks its `refresh`.
+//! Recomputes what the scheduler caches. The model test calls it after every step, to find a change
+//! that lacks its `refresh`.
 
 use std::collections::BTreeSet;
 

@@ -108,7 +108,8 @@ pub(super) struct Assigned {
     /// The scheduler has paused the partition in the consumer, which is not the application's
     /// pause.
     pub(super) is_paused: bool,
-    /// The partition is being handed back, so it takes no more records, and a sink writes those that it has without waiting.
+    /// The partition is being handed back, so it takes no more records, and a sink writes those
+    /// that it has without waiting.
     pub(super) is_draining: bool,
     /// Where the partition stops under `until_end`.
     pub(super) end: End,
@@ -210,7 +211,8 @@ impl<T> Partition<T> {
         self.running > 0 || self.stage.writing > 0
     }
 
-    /// Whether this reception of the record has not finished, and no rewind or revocation has made it stale.
+    /// Whether this reception of the record has not finished, and no rewind or revocation has made
+    /// it stale.
     pub(super) fn is_unfinished(&self, receipt: Receipt) -> bool {
         self.tracker()
             .is_some_and(|tracker| tracker.is_unfinished(receipt))
@@ -237,7 +239,8 @@ impl<T> Partition<T> {
     /// metadata sets no limit.
     #[inline]
     pub(super) fn metadata_room(&self, limits: &Limits) -> usize {
-        /// A full partition waits for room for more than `limit / STEP` records, or each finished record would cause an intake round.
+        /// A full partition waits for room for more than `limit / STEP` records, or each finished
+        /// record would cause an intake round.
         const STEP: usize = 256;
         let (Some(limit), Some(tracker)) = (limits.binding_metadata, &self.assigned.tracker) else {
             return usize::MAX;

@@ -1,11 +1,12 @@
 //! Decides which partitions to pause.
 //!
-//! Records that a partition cannot take yet occupy the consumer's buffer. A pause lets the buffer drop them when another partition
-//! needs the memory, at the price of fetching them again. A partition is therefore paused only if it has stalled, or if it keeps the
-//! buffer from fetching for a partition that would make better use of it.
+//! Records that a partition cannot take yet occupy the consumer's buffer. A pause lets the buffer
+//! drop them when another partition needs the memory, at the price of fetching them again. A
+//! partition is therefore paused only if it has stalled, or if it keeps the buffer from fetching
+//! for a partition that would make better use of it.
 //!
-//! A review visits the partitions that have changed, which is enough to resume in time. It visits all when a [`Sweep`] is due, and when
-//! something has changed that concerns all.
+//! A review visits the partitions that have changed, which is enough to resume in time. It visits
+//! all when a [`Sweep`] is due, and when something has changed that concerns all.
 //!
 //! The terms of this module:
 //!
@@ -48,10 +49,12 @@ const SLOWER_CALL: Duration = Duration::from_millis(5);
 /// not fetch it again within [`STALL`].
 const LARGE_BATCH: u64 = 8;
 
-/// A partition with less work than this in the processor will soon free its memory in the buffer without a pause.
+/// A partition with less work than this in the processor will soon free its memory in the buffer
+/// without a pause.
 const SUPPLY: Duration = Duration::from_secs(1);
 
-/// For how long the buffer may be unable to fetch for a partition that lacks records, before others are paused for it.
+/// For how long the buffer may be unable to fetch for a partition that lacks records, before others
+/// are paused for it.
 mod patience {
     use std::time::Duration;
 
@@ -74,7 +77,8 @@ mod patience {
 pub struct Shortage {
     /// The time since the buffer last fetched anything.
     pub lasted: Duration,
-    /// Whether earlier pauses have made the buffer drop many records, compared with those that it has fetched since.
+    /// Whether earlier pauses have made the buffer drop many records, compared with those that it
+    /// has fetched since.
     pub has_evicted_much: bool,
 }
 
@@ -198,7 +202,8 @@ impl Starved {
                 let call_time = measured.map(|time| route.effective_call_time(time, now));
                 let patience = match (is_caught_up(&partition.name), call_time) {
                     (false, _) if route.has_idle_slots() && !route.is_stopped() => {
-                        // If the batches of equally fast partitions do not fit together, each pause drops what another needs next.
+                        // If the batches of equally fast partitions do not fit together, each pause
+                        // drops what another needs next.
                         starved.wastes_slots = !shortage.has_evicted_much;
                         patience::LAGGING
                     }
@@ -300,8 +305,9 @@ impl Reviews {
 }
 
 impl<T> Partition<T> {
-    /// Whether failures have kept the partition's oldest record for long. Such a partition need not be silent: a sink's search
-    /// finishes a few records with each write, and a full partition starts another record whenever its share grows.
+    /// Whether failures have kept the partition's oldest record for long. Such a partition need not
+    /// be silent: a sink's search finishes a few records with each write, and a full partition
+    /// starts another record whenever its share grows.
     fn is_held_by_failures(&self, is_full: bool, now: Instant) -> bool {
         let oldest = || self.tracker()?.oldest();
         (self.has_failed_writes() || (self.assigned.last_error.is_some() && is_full))
@@ -310,8 +316,8 @@ impl<T> Partition<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// Returns the partitions to pause (`true`) and to resume (`false`) before the next round, in order. They come in groups, because
-    /// each command makes the buffer reconsider its requests.
+    /// Returns the partitions to pause (`true`) and to resume (`false`) before the next round, in
+    /// order. They come in groups, because each command makes the buffer reconsider its requests.
     pub fn take_pauses(&mut self) -> Vec<(Vec<TopicPartition>, bool)> {
         self.is_intake_due = false;
         let commands = std::mem::take(&mut self.reviews.commands);
@@ -338,13 +344,14 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Whether, as of the latest [`review`](Self::review), reviews and rounds have something to do although no new record arrives.
+    /// Whether, as of the latest [`review`](Self::review), reviews and rounds have something to do
+    /// although no new record arrives.
     pub const fn has_backlog(&self) -> bool {
         self.overdraft.is_some() || self.reviews.has_backlog
     }
 
-    /// Reconsiders the pauses; call it periodically. `is_caught_up` says whether a partition was at the log end in its last
-    /// Fetch response.
+    /// Reconsiders the pauses; call it periodically. `is_caught_up` says whether a partition was at
+    /// the log end in its last Fetch response.
     pub fn review(
         &mut self,
         now: Instant,
@@ -356,7 +363,8 @@ impl<T> Scheduler<T> {
         if is_sweep {
             self.restore_shares();
         }
-        // An overdraft that now fits is admitted again as an ordinary record, so that its partition's other keys can start.
+        // An overdraft that now fits is admitted again as an ordinary record, so that its
+        // partition's other keys can start.
         if let Some(overdraft) = self.overdraft
             && self.fits(overdraft.partition, overdraft.bytes.saturating_mul(2))
         {
@@ -404,7 +412,8 @@ impl<T> Scheduler<T> {
                 && !partition.is_delayed()
                 && !is_overdraft_stalled
             {
-                // Only a partition with a lease can get the overdraft, and a pause would end the lease.
+                // Only a partition with a lease can get the overdraft, and a pause would end the
+                // lease.
                 self.set_paused(id, false);
             } else if partition.assigned.is_open
                 && partition.assigned.backlog != Backlog::None
@@ -434,7 +443,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Enlarges shares that were reduced because partitions were assigned while the others held too much.
+    /// Enlarges shares that were reduced because partitions were assigned while the others held too
+    /// much.
     fn restore_shares(&mut self) {
         if self.budget.is_share_reduced(self.partitions.len()) {
             let budget = self.divide_budget();

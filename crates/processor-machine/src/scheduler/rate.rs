@@ -1,12 +1,14 @@
 //! The rate limit: a sliding window over the starts of calls.
 //!
-//! A token bucket would allow twice the limit in the period after a rest. A call enters the window only once its handler has been
-//! entered, so that a delay between the scheduler and the handler cannot bring two calls closer together than the limit allows.
+//! A token bucket would allow twice the limit in the period after a rest. A call enters the window
+//! only once its handler has been entered, so that a delay between the scheduler and the handler
+//! cannot bring two calls closer together than the limit allows.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// Starts within this fraction of the period share an entry, which bounds the memory for any number of calls.
+/// Starts within this fraction of the period share an entry, which bounds the memory for any number
+/// of calls.
 const RESOLUTION: u32 = 1024;
 
 /// A limit on the calls that start within any period.

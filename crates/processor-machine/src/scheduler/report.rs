@@ -86,7 +86,8 @@ impl<T> Scheduler<T> {
         routes.map(|route| route.dependency.failing_keys()).sum()
     }
 
-    /// Keeps the error of each partition's lowest failing record, which is the one that can block its commits.
+    /// Keeps the error of each partition's lowest failing record, which is the one that can block
+    /// its commits.
     pub fn note_error(&mut self, work: &Work<T>, error: &str) {
         let owners = work.others.iter().map(|(owner, _)| owner);
         let others = owners.zip(work.other_heads());
@@ -136,7 +137,8 @@ impl<T> Scheduler<T> {
             && route.slot_claims.last_start.is_some_and(|at| at <= since)
     }
 
-    /// Whether staged or unread records of the partition wait for room in its commit metadata, and not just for a slot.
+    /// Whether staged or unread records of the partition wait for room in its commit metadata, and
+    /// not just for a slot.
     #[doc(hidden)]
     pub fn waits_for_metadata(&self, name: &TopicPartition) -> bool {
         self.get(name).is_some_and(|found| {
@@ -148,7 +150,8 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Whether a slot is free, but records that wait for their keys fill the partition's memory, so that no other key can be read.
+    /// Whether a slot is free, but records that wait for their keys fill the partition's memory, so
+    /// that no other key can be read.
     #[doc(hidden)]
     pub fn is_blocked_by_keys(&self, name: &TopicPartition) -> bool {
         self.by_name.get(name).is_some_and(|&id| {
@@ -206,7 +209,8 @@ impl<T> Scheduler<T> {
             next_due[route.0].get_or_insert(until.saturating_duration_since(now));
         }
         let routes = self.routes.iter().enumerate().map(|(index, route)| {
-            // A breaker and a lowered limit outlast the revocation of their route's records, but then they hold nothing back.
+            // A breaker and a lowered limit outlast the revocation of their route's records, but
+            // then they hold nothing back.
             let floor = route.adaptive.as_ref().and_then(|limit| limit.floor(now));
             let has_partitions = || partitions().any(|(_, partition)| partition.route.0 == index);
             RouteReport {

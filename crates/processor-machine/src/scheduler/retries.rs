@@ -21,7 +21,8 @@ use crate::queue::{Batch, Dispatch};
 pub(super) type Backoffs<T> = BTreeMap<(Instant, u64), (usize, Batch<T>)>;
 
 impl<T> Scheduler<T> {
-    /// Ends the backoffs of the calls that `is_removed` selects by their partition's id and state, and by their records.
+    /// Ends the backoffs of the calls that `is_removed` selects by their partition's id and state,
+    /// and by their records.
     pub(super) fn extract_backoffs(
         &mut self,
         is_removed: impl Fn(usize, &Partition<T>, &Batch<T>) -> bool,
@@ -65,7 +66,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Retries what failed during the breaker's outage at once. Poison records are singled out only while others are still succeeding.
+    /// Retries what failed during the breaker's outage at once. Poison records are singled out only
+    /// while others are still succeeding.
     #[cold]
     pub(super) fn retry_all(&mut self, route: RouteId) {
         let waiting = self.extract_backoffs(|_, partition, batch| {
@@ -117,7 +119,8 @@ impl<T> Scheduler<T> {
         earlier(retry, delay)
     }
 
-    /// Ends the backoffs and other waits that are due, and grants the permits for retries and probes.
+    /// Ends the backoffs and other waits that are due, and grants the permits for retries and
+    /// probes.
     pub fn end_backoffs(&mut self, now: Instant) {
         while let Some(first) = self.backoffs.first_entry() {
             let (due, _) = *first.key();

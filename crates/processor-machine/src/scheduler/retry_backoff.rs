@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use actor_kit::Backoff;
 
-/// A backoff that never exceeds its maximum, because the processor promises to recover within that time.
+/// A backoff that never exceeds its maximum, because the processor promises to recover within that
+/// time.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RetryBackoff(pub(super) Backoff);
 
@@ -28,7 +29,8 @@ impl RetryBackoff {
         self.limit(self.0.longest(random))
     }
 
-    /// Subtracts the jitter that exceeds the maximum. A plain cap would give half of the retries the same delay.
+    /// Subtracts the jitter that exceeds the maximum. A plain cap would give half of the retries
+    /// the same delay.
     fn limit(self, delay: Duration) -> Duration {
         delay.min(self.max()) - delay.saturating_sub(self.max())
     }

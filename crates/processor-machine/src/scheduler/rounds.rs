@@ -1,4 +1,5 @@
-//! Tracks which partitions have leased records, and which of those need a turn in the next intake round.
+//! Tracks which partitions have leased records, and which of those need a turn in the next intake
+//! round.
 //!
 //! In a large assignment, the lease of a partition that takes no records is *deferred*: the
 //! consumer keeps it, but does not offer it again until the scheduler *recalls* it. Every way out
@@ -24,7 +25,8 @@ pub(super) enum Backlog {
     None,
     /// The consumer had records of this partition at the end of the previous intake round.
     Known,
-    /// The consumer has offered records of this partition in the current intake round, or will in the next.
+    /// The consumer has offered records of this partition in the current intake round, or will in
+    /// the next.
     Offered,
     /// The consumer has records of this partition, and does not offer them.
     Deferred,

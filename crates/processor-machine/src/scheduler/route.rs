@@ -1,4 +1,5 @@
-//! The partitions that share a handler, its slots and its limits. A processor without routes has one.
+//! The partitions that share a handler, its slots and its limits. A processor without routes has
+//! one.
 //!
 //! The terms of this module:
 //!
@@ -33,7 +34,8 @@ use crate::queue::Dispatch;
 /// The most routes of a processor. [`RouteSet`] is a `u64` with one bit per route.
 pub const MAX_ROUTES: usize = u64::BITS as usize;
 
-/// The time that a call of a paused or held route is taken to last, when its memory is weighed against another route's.
+/// The time that a call of a paused or held route is taken to last, when its memory is weighed
+/// against another route's.
 const STOPPED_PACE: Duration = Duration::from_secs(60);
 
 /// Calls of this length make the health report the partitions that wait for them.
@@ -202,7 +204,8 @@ pub(super) struct Route {
     pub(super) running: usize,
     /// A bound on `running` so far. It doubles when it is exceeded.
     pub(super) running_bound: usize,
-    /// The last deliveries that a stopping share group [starts regardless](Scheduler::exempt) of the route's waits.
+    /// The last deliveries that a stopping share group [starts regardless](Scheduler::exempt) of
+    /// the route's waits.
     pub(super) exempt: BTreeSet<RecordId>,
     /// The route's handler has returned outputs that are written outside a transaction.
     pub(super) has_outputs: bool,
@@ -320,7 +323,8 @@ impl Route {
         // The reserve stays free for the next records of partitions that have caught up.
         let reserve = match self.source {
             Source::Log if self.is_at_maximum() => spare(slots),
-            // In a share group the broker chooses the partition, so a record that is acquired for a reserved slot would usually have to wait.
+            // In a share group the broker chooses the partition, so a record that is acquired for a
+            // reserved slot would usually have to wait.
             Source::Log | Source::ShareGroup => 0,
         };
         self.slot_claims.allowance(id, slots, available, reserve)
@@ -387,7 +391,8 @@ impl Route {
         Duration::from_nanos(self.recent_call_nanos)
     }
 
-    /// Whether a partition that waits for a slot is merely queueing, as opposed to waiting behind slow or hanging calls.
+    /// Whether a partition that waits for a slot is merely queueing, as opposed to waiting behind
+    /// slow or hanging calls.
     pub(super) fn calls_are_ending(&self, now: Instant) -> bool {
         self.recent_call_time() < SLOW_CALL
             && self.last_return.is_some_and(|at| now < at + SLOW_CALL)
@@ -411,8 +416,9 @@ impl Route {
     #[inline]
     pub(super) fn adapt_to_success(&mut self, call: &Call, now: Instant) {
         if let Some(adaptive) = &mut self.adaptive {
-            // A share group acquires no more than its slots can take, so a slot is in use from the request for its record. Calls that
-            // are shorter than a round trip would otherwise never fill the limit.
+            // A share group acquires no more than its slots can take, so a slot is in use from the
+            // request for its record. Calls that are shorter than a round trip would otherwise
+            // never fill the limit.
             let acquired = match self.source {
                 Source::Log => 0,
                 Source::ShareGroup => (self.fresh + self.requested) / self.batch_size,
@@ -421,7 +427,8 @@ impl Route {
         }
     }
 
-    /// Reports a call that has failed under load to an adaptive limit. Returns whether a lower limit is the remedy.
+    /// Reports a call that has failed under load to an adaptive limit. Returns whether a lower
+    /// limit is the remedy.
     pub(super) fn adapt_to_overload(
         &mut self,
         call: &Call,
@@ -549,7 +556,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// The tasks that the route needs for its calls. There are spare ones, since a task can be busy without a slot.
+    /// The tasks that the route needs for its calls. There are spare ones, since a task can be busy
+    /// without a slot.
     pub fn workers(&self, route: RouteId) -> usize {
         let route = &self.routes[route.0];
         if route.is_exempt() {
@@ -560,7 +568,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Reports that the handler of a [metered](super::Work::is_metered) call has been entered, or never will be.
+    /// Reports that the handler of a [metered](super::Work::is_metered) call has been entered, or
+    /// never will be.
     pub fn entered(&mut self, route: RouteId, now: Instant) {
         self.routes[route.0].meter(self.limiter.as_mut(), |limiter| limiter.entered(now));
     }

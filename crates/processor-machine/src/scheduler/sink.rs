@@ -1,9 +1,10 @@
 //! The calls of `run_sink`. Its handler, the *sink*, stores batches of records. A call is a *write*
 //! with records of any partitions, and waits until its batch is due.
 //!
-//! The [`collector`] knows what could be written next, [`writes`] starts a write, [`search`] narrows a failed one down, and
-//! [`partial_writes`] ends a write whose records have different results. A sink's state is its route's [`Collector`] and each
-//! partition's [`Writer`]. The calls of `run_batches` use the search and the partial writes too, but no collector.
+//! The [`collector`] knows what could be written next, [`writes`] starts a write, [`search`]
+//! narrows a failed one down, and [`partial_writes`] ends a write whose records have different
+//! results. A sink's state is its route's [`Collector`] and each partition's [`Writer`]. The calls
+//! of `run_batches` use the search and the partial writes too, but no collector.
 //!
 //! A *search* repeats the records of a failed write in smaller writes, to find the one that caused
 //! the failure. Those records are *suspects*, until they are *acquitted* and may join full writes
@@ -27,7 +28,8 @@ use super::drain::SchedulerPhase;
 use super::work::{CallEnd, Purpose};
 use super::{Outcome, RouteId, Scheduler, Work};
 
-/// After a write, this many partitions that are still full suffice to show that the next write is due.
+/// After a write, this many partitions that are still full suffice to show that the next write is
+/// due.
 const FULL_CHECKS: usize = 32;
 
 impl<T> Scheduler<T> {

@@ -1,8 +1,9 @@
 //! Holds records whose last call has ended, until their outputs are durable.
 //!
-//! A *staged* record has released its slot, but is still unfinished for the tracker. It counts against the budget with its outputs,
-//! and the [gates] keep those within the memory. The records of a key are staged in offset order. A packed record that has never failed
-//! is then nothing but its entry in the [state array](crate::segments).
+//! A *staged* record has released its slot, but is still unfinished for the tracker. It counts
+//! against the budget with its outputs, and the [gates] keep those within the memory. The records
+//! of a key are staged in offset order. A packed record that has never failed is then nothing but
+//! its entry in the [state array](crate::segments).
 //!
 //! A *slot* is the right to run one of the concurrent handler calls. A *packed* record is a small
 //! one whose bytes are stored with that array; any other record needs an *object*, its
@@ -55,7 +56,8 @@ const EARLY_COMMIT: u64 = 4;
 /// The allocation of a record's outputs, and its entries in the lists of a transaction.
 const STAGED_OVERHEAD: u64 = 96;
 
-/// This much of a transaction's copy of the outputs counts too. Counting all of it would halve the large outputs that can wait.
+/// This much of a transaction's copy of the outputs counts too. Counting all of it would halve the
+/// large outputs that can wait.
 const COUNTED_COPY: u64 = 224;
 
 impl State {
@@ -84,10 +86,12 @@ impl Outputs {
     }
 }
 
-/// The staged records of all partitions together, on which each partition's [`Backpressure`] depends.
+/// The staged records of all partitions together, on which each partition's [`Backpressure`]
+/// depends.
 #[derive(Debug, Default)]
 pub(super) struct Staging {
-    /// The most bytes that staging a record has added, since a transaction or a response last left room.
+    /// The most bytes that staging a record has added, since a transaction or a response last left
+    /// room.
     largest: u64,
     /// The partitions with [`ExcessMemory::Repaying`].
     repaying: usize,
@@ -97,7 +101,8 @@ pub(super) struct Staging {
     new_bytes: u64,
     /// The bytes that the latest transaction has committed.
     committed_bytes: u64,
-    /// Since the latest transaction began, staged records have kept a partition from starting or taking others.
+    /// Since the latest transaction began, staged records have kept a partition from starting or
+    /// taking others.
     is_waiting_for_commit: bool,
     /// A record has been staged for a transaction.
     has_transactions: bool,
@@ -170,7 +175,8 @@ fn is_staged(record: Stored<'_>) -> bool {
 }
 
 impl Stage {
-    /// Drops all records, and returns the memory that this frees. The open transaction keeps its outputs until it ends.
+    /// Drops all records, and returns the memory that this frees. The open transaction keeps its
+    /// outputs until it ends.
     pub(super) fn clear(&mut self) -> u64 {
         let old = std::mem::take(self);
         // `Staging` still counts the partition in this way, until its gate is refreshed.
@@ -192,12 +198,14 @@ impl Stage {
         }
     }
 
-    /// The record whose staging is certain to let a transaction free some of the partition's memory.
+    /// The record whose staging is certain to let a transaction free some of the partition's
+    /// memory.
     fn needed(&self, tracker: &Tracker) -> Option<Receipt> {
         self.awaited.or_else(|| tracker.first())
     }
 
-    /// The lowest record that is not staged, if later outputs wait for it and fewer than `reach` staged records precede it.
+    /// The lowest record that is not staged, if later outputs wait for it and fewer than `reach`
+    /// staged records precede it.
     fn next_in_line(&self, tracker: &Tracker, reach: usize) -> Option<Receipt> {
         if !self.is_sequential || self.held.is_some() {
             return None;
@@ -437,7 +445,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Whether so much has been staged since the last transaction began that the next should not wait for its interval.
+    /// Whether so much has been staged since the last transaction began that the next should not
+    /// wait for its interval.
     pub const fn is_commit_urgent(&self) -> bool {
         self.staging.new_bytes >= self.limits.bytes / EARLY_COMMIT
             || self.staging.is_waiting_for_commit
@@ -450,7 +459,8 @@ impl<T> Scheduler<T> {
         self.staging.committed_bytes = 0;
     }
 
-    /// Drops the outputs of a staged record that cannot be written, and returns it as running, to be given up.
+    /// Drops the outputs of a staged record that cannot be written, and returns it as running, to
+    /// be given up.
     pub fn reject(
         &mut self,
         name: &TopicPartition,

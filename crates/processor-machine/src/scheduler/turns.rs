@@ -1,8 +1,9 @@
 //! The order in which a route's partitions get its slots, and how many each may take.
 //!
-//! Turns divide the slots among the partitions that have a record ready, so one that has caught up loses all its slots. If the calls
-//! of another partition then hang, its next record waits for their timeout. No call is interrupted, so the slots must be kept free
-//! before a hang begins. The [allowance](SlotClaims::allowance) does that.
+//! Turns divide the slots among the partitions that have a record ready, so one that has caught up
+//! loses all its slots. If the calls of another partition then hang, its next record waits for
+//! their timeout. No call is interrupted, so the slots must be kept free before a hang begins. The
+//! [allowance](SlotClaims::allowance) does that.
 //!
 //! A *route* is a set of partitions that share a handler and its limits. A *slot* is the right to
 //! run one of a route's concurrent handler calls. A partition has *caught up* if it has started all
@@ -12,13 +13,16 @@ pub(super) mod current;
 
 use std::time::{Duration, Instant};
 
-/// For how long a partition that has caught up is expected to receive more records, and a success at half of the slots counts.
+/// For how long a partition that has caught up is expected to receive more records, and a success
+/// at half of the slots counts.
 const RECENT: Duration = Duration::from_secs(10);
 
-/// Stands for the partitions that have had no record yet. They may stay idle, so they get no reserve.
+/// Stands for the partitions that have had no record yet. They may stay idle, so they get no
+/// reserve.
 pub(super) const UNSEEN: usize = usize::MAX;
 
-/// One in this many slots is spare, rounded to the nearest number. A route with fewer than 8 slots has none, and limits no partition.
+/// One in this many slots is spare, rounded to the nearest number. A route with fewer than 8 slots
+/// has none, and limits no partition.
 const SPARE_PARTS: usize = 16;
 
 pub(super) const fn half(slots: usize) -> usize {
@@ -60,8 +64,9 @@ pub(super) struct SlotClaims {
 }
 
 impl SlotClaims {
-    /// The calls that the partition may run, if others leave it `available` of the `slots`. While another partition has traffic, it
-    /// takes more than half only after a success at that load, and leaves the `reserve` to partitions with fewer calls than that.
+    /// The calls that the partition may run, if others leave it `available` of the `slots`. While
+    /// another partition has traffic, it takes more than half only after a success at that load,
+    /// and leaves the `reserve` to partitions with fewer calls than that.
     #[inline]
     pub(super) fn allowance(
         &self,

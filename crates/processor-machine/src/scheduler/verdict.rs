@@ -85,7 +85,8 @@ pub enum Next {
     Backoff,
     /// The handler has reported an outage, so the call uses no attempt.
     Outage,
-    /// The handler has reported an overload, and the route's limit has fallen. The call uses no attempt.
+    /// The handler has reported an overload, and the route's limit has fallen. The call uses no
+    /// attempt.
     Overloaded,
     /// The circuit breaker takes the failure for an outage.
     BreakerOpen,
@@ -93,14 +94,17 @@ pub enum Next {
     Singly,
     /// The batch or the sink's write is retried in parts.
     InParts,
-    /// The record's last attempt is repeated once other records have shown whether this is an outage.
+    /// The record's last attempt is repeated once other records have shown whether this is an
+    /// outage.
     AwaitEvidence,
-    /// The record has no attempt left, or its partition needs the room. The caller skips it, writes its dead letter or stops.
+    /// The record has no attempt left, or its partition needs the room. The caller skips it, writes
+    /// its dead letter or stops.
     GiveUp,
 }
 
 impl<T> Partition<T> {
-    /// The rest of the record's retry deadline. A batch has none, because its records may not be at fault.
+    /// The rest of the record's retry deadline. A batch has none, because its records may not be at
+    /// fault.
     fn time_left(&self, work: &Work<T>, route: &Route, now: WallTime) -> Option<Duration> {
         let limit = route.limits.retry_for?;
         if work.len() != 1 {
@@ -113,8 +117,8 @@ impl<T> Partition<T> {
 }
 
 impl<T> Scheduler<T> {
-    /// Returns the call's slot while its record keeps running, as while the application stores its dead letter. The result is always
-    /// `true`.
+    /// Returns the call's slot while its record keeps running, as while the application stores its
+    /// dead letter. The result is always `true`.
     pub fn detach(&mut self, work: &mut Work<T>, now: Instant) -> bool {
         self.returned(work, now);
         let id = work.owner.partition;
@@ -182,7 +186,8 @@ impl<T> Scheduler<T> {
             // marked.
             None => {
                 let blame = route.blame(&mut work, &self.partitions[id], last, now);
-                // The bad records of a crowded partition open the breaker, and would keep out the records that could close it.
+                // The bad records of a crowded partition open the breaker, and would keep out the
+                // records that could close it.
                 if is_sacrificed { Blame::Record } else { blame }
             }
         };

@@ -2,14 +2,16 @@
 //!
 //! Every condition that holds a call back is a variant of [`Wait`]. To add one:
 //!
-//! 1. Add its variant. The compiler then lists the two matches that must know it: whether a drain waits for it, and what the
-//!    health reports.
-//! 2. If it concerns a whole route, return it from [`Route::own_wait`]. The route then counts as [stopped](Route::is_stopped).
-//!    The scheduler wakes at [`Route::next_wait_end`], and calls [`Route::end_waits`], where you clear its state.
-//! 3. If it concerns one partition, return it from [`Partition::wait_with`]. That result is cached, so call
-//!    [`Scheduler::refresh`] when its cause changes.
+//! 1. Add its variant. The compiler then lists the two matches that must know it: whether a drain
+//!    waits for it, and what the health reports.
+//! 2. If it concerns a whole route, return it from [`Route::own_wait`]. The route then counts as
+//!    [stopped](Route::is_stopped). The scheduler wakes at [`Route::next_wait_end`], and calls
+//!    [`Route::end_waits`], where you clear its state.
+//! 3. If it concerns one partition, return it from [`Partition::wait_with`]. That result is cached,
+//!    so call [`Scheduler::refresh`] when its cause changes.
 //!
-//! A delay of single records needs no variant: put them into a [backoff](super::retries), which holds only their keys.
+//! A delay of single records needs no variant: put them into a [backoff](super::retries), which
+//! holds only their keys.
 //!
 //! The terms of this module:
 //!
@@ -46,7 +48,8 @@ use super::{RouteId, RouteSet, Scheduler};
 pub enum Wait {
     /// The application has paused the route.
     Paused,
-    /// The coordinator has not confirmed the membership within the session timeout, so another member may own the partition.
+    /// The coordinator has not confirmed the membership within the session timeout, so another
+    /// member may own the partition.
     Unconfirmed,
     /// The partition is being handed back, or the processor is stopping.
     Closed,
@@ -64,7 +67,8 @@ pub enum Wait {
     Outage,
     /// A sink's whole store is down, so its next write starts at this time.
     StoreDown(Instant),
-    /// The handler has requested that no call starts before this time, or a sink is spacing its failed writes.
+    /// The handler has requested that no call starts before this time, or a sink is spacing its
+    /// failed writes.
     Hold(Instant),
     /// A rate limit allows the next call at this time, if that is known yet.
     RateLimit(Option<Instant>),
@@ -86,7 +90,8 @@ pub enum Intent {
     Pause,
     /// A sink's batch is filling.
     Batch,
-    /// Calls are ending, and a rate limit, an adaptive limit or a sink's batches make the partitions queue for them.
+    /// Calls are ending, and a rate limit, an adaptive limit or a sink's batches make the
+    /// partitions queue for them.
     Turn,
 }
 
@@ -158,8 +163,9 @@ impl Route {
 }
 
 impl<T> Partition<T> {
-    /// Why none of the partition's records is ready, whatever its route allows. [`Scheduler::refresh`] caches the result.
-    /// `for_outputs` is the wait while staged outputs fill the memory.
+    /// Why none of the partition's records is ready, whatever its route allows.
+    /// [`Scheduler::refresh`] caches the result. `for_outputs` is the wait while staged outputs
+    /// fill the memory.
     pub(super) fn wait_with(&self, startable_fresh: usize, for_outputs: Wait) -> Option<Wait> {
         if !self.assigned.is_open {
             Some(Wait::Closed)
@@ -221,7 +227,8 @@ impl<T> Scheduler<T> {
         if route.is_sink() {
             return route.collector.has_write(self.is_write_urgent());
         }
-        // A partition whose next records are about to be admitted keeps its turn meanwhile, or a slow one would take its slot.
+        // A partition whose next records are about to be admitted keeps its turn meanwhile, or a
+        // slow one would take its slot.
         let first = route.slot_claims.first();
         first.is_some_and(|claim| self.partitions[claim.partition].wait.is_none())
     }
@@ -236,7 +243,8 @@ impl<T> Scheduler<T> {
         self.is_runnable(route) && (self.limiter.is_none() || !self.routes.iter().any(goes_first))
     }
 
-    /// The routes for which [`start`](Self::start) has work. If they take turns, that is the next one.
+    /// The routes for which [`start`](Self::start) has work. If they take turns, that is the next
+    /// one.
     pub fn startable(&self) -> RouteSet {
         let routes = (0..self.routes.len()).map(RouteId);
         if self.limiter.is_none() {

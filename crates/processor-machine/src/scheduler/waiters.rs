@@ -1,7 +1,9 @@
-//! Indexes the full partitions that another partition's change can let continue, by freeing the pool or the overdraft.
+//! Indexes the full partitions that another partition's change can let continue, by freeing the
+//! pool or the overdraft.
 //!
-//! The first few take all that a call has freed, so visiting the rest would cost each call in proportion to their number. The index
-//! is brought up to date before each use, and a call pays nothing for it.
+//! The first few take all that a call has freed, so visiting the rest would cost each call in
+//! proportion to their number. The index is brought up to date before each use, and a call pays
+//! nothing for it.
 //!
 //! The *overdraft* is the one record that the processor may hold beyond its memory budget. Each
 //! partition has a *share* of the memory budget, and the *pool* is the memory that any partition
@@ -96,12 +98,14 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// The waiting partitions that the free memory of the pool suffices for, and the next one for the overdraft. Some may appear twice.
+    /// The waiting partitions that the free memory of the pool suffices for, and the next one for
+    /// the overdraft. Some may appear twice.
     pub(super) fn contenders(&mut self) -> Vec<usize> {
         self.update_waiters();
         let mut found = Vec::new();
         for route in (0..self.routes.len()).filter(|route| !self.routes[*route].is_stopped()) {
-            // Small needs may overtake large ones, but only with the memory that the longest waiting cannot use.
+            // Small needs may overtake large ones, but only with the memory that the longest
+            // waiting cannot use.
             for order in [WaiterOrder::Age, WaiterOrder::Need] {
                 let mut pool = self.budget.pool_free();
                 let mut misses = 0;
@@ -136,7 +140,8 @@ impl<T> Scheduler<T> {
         self.update_waiters();
         let first = |route| {
             let earlier = self.waiters.up_to(WaiterOrder::Claim, route, claim - 1);
-            // A stopped route can have many claimants, of which only those with room in their own shares want records.
+            // A stopped route can have many claimants, of which only those with room in their own
+            // shares want records.
             let most = if self.routes[route].is_stopped() {
                 MISSES
             } else {

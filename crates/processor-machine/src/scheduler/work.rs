@@ -11,7 +11,8 @@ use super::RouteId;
 use crate::queue::{Batch, PendingRecord};
 use crate::state::Finish;
 
-/// The records of one handler call. They count as running until it is passed to [`Scheduler::settle`](super::Scheduler::settle).
+/// The records of one handler call. They count as running until it is passed to
+/// [`Scheduler::settle`](super::Scheduler::settle).
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Work<T> {
@@ -25,7 +26,8 @@ pub struct Work<T> {
     pub(super) others: Vec<(Owner, Batch<T>)>,
 }
 
-/// A partition and one period of owning it. A call that outlasts a revocation must not finish the next period's records.
+/// A partition and one period of owning it. A call that outlasts a revocation must not finish the
+/// next period's records.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Owner {
     pub(crate) partition: usize,
@@ -114,7 +116,8 @@ pub(super) struct CallEnd<'a> {
     pub(super) now: Instant,
 }
 
-/// Whether a call has used the handler's dependency. Only then does its success show that the dependency works.
+/// Whether a call has used the handler's dependency. Only then does its success show that the
+/// dependency works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Contact {
@@ -172,14 +175,16 @@ pub enum Outcome {
     Failed,
     /// The handler has named the record as faulty, so it is retried alone.
     Named,
-    /// A sink has named the record with an outage, so it joins a later write after a backoff of its own.
+    /// A sink has named the record with an outage, so it joins a later write after a backoff of its
+    /// own.
     Unavailable,
     /// No record is at fault, so the call is retried whole.
     Outage,
     /// Like `Outage`, but the route's lower limit is the remedy, so the call is no evidence of an
     /// outage.
     Overloaded,
-    /// The call ended without a result. It is retried whole after the longest backoff, or in a sink's next write.
+    /// The call ended without a result. It is retried whole after the longest backoff, or in a
+    /// sink's next write.
     Abandoned,
 }
 
@@ -227,7 +232,8 @@ impl<T> Work<T> {
         self.call.is_metered
     }
 
-    /// Whether this call keeps the route's other calls from starting until [`Scheduler::waited`](super::Scheduler::waited).
+    /// Whether this call keeps the route's other calls from starting until
+    /// [`Scheduler::waited`](super::Scheduler::waited).
     pub const fn is_solo(&self) -> bool {
         self.call.turn_place > 0
     }

@@ -68,7 +68,8 @@ impl Batches {
         }
     }
 
-    /// Finishes all records, and checks their order. The handler gets a call's offsets and the time since the start.
+    /// Finishes all records, and checks their order. The handler gets a call's offsets and the time
+    /// since the start.
     fn run(mut self, handler: impl Fn(&[i64], Duration) -> Response) -> Self {
         let mut running = VecDeque::new();
         while self.stored.iter().map(Vec::len).sum::<usize>() + self.given_up.len()

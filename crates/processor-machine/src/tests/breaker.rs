@@ -1,4 +1,5 @@
-//! The circuit breaker beside a handler whose successes return at once, and whose failures have waited.
+//! The circuit breaker beside a handler whose successes return at once, and whose failures have
+//! waited.
 
 use std::time::{Duration, Instant};
 

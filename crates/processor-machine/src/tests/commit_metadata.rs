@@ -183,8 +183,8 @@ fn a_length_limit_ends_the_ranges_before_any_entry_that_it_drops(sweep: &Sweep) 
 }
 
 sweep!(mutated_and_resealed_metadata_is_rejected_or_keeps_the_invariants);
-/// The damage gets a valid checksum, so that it reaches the parser. What that accepts must be a commit that a tracker could have
-/// made, and a tracker must carry it on without passing an entry.
+/// The damage gets a valid checksum, so that it reaches the parser. What that accepts must be a
+/// commit that a tracker could have made, and a tracker must carry it on without passing an entry.
 fn mutated_and_resealed_metadata_is_rejected_or_keeps_the_invariants(sweep: &Sweep) {
     let (fixtures, mut accepted) = (fixtures(), 0);
     let seeds: usize = sweep.size(20_000, 200_000);

@@ -39,7 +39,8 @@ fn one_in<const N: u64>(number: usize) -> bool {
     fastrand::Rng::with_seed(number as u64).u64(..N) == 0
 }
 
-/// Runs the check for each seed, with a member that has been healthy for a while. It receives the rate of that time.
+/// Runs the check for each seed, with a member that has been healthy for a while. It receives the
+/// rate of that time.
 fn each_world(setup: Setup, check: impl Fn(World, f64)) {
     for seed in 0..seeds(1).min(20) {
         let mut world = World::new(setup, seed);
@@ -51,7 +52,8 @@ fn each_world(setup: Setup, check: impl Fn(World, f64)) {
     }
 }
 
-/// Compares the rate of the healthy records with that of a member which gives each failing record up at once.
+/// Compares the rate of the healthy records with that of a member which gives each failing record
+/// up at once.
 fn healthy_records_keep_their_rate(setup: Setup, seconds: u32) {
     let mut once = setup;
     (once.max_attempts, once.has_breaker) = (1, false);
@@ -366,7 +368,8 @@ fn a_quota_is_used_up_without_a_flood_of_rejections() {
                     measured.rate, measured.rejections
                 );
                 check!(measured.rate, >= 0.9 * 40.0);
-                // Without an adaptive limit, a rejection is an outage, and each success pays for more calls.
+                // Without an adaptive limit, a rejection is an outage, and each success pays for
+                // more calls.
                 check!(measured.rejections, <= if target.is_zero() { 60 * 40 * 32 } else { 60 * 10 });
             },
         );

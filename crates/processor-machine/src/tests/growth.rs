@@ -130,7 +130,8 @@ fn assert_flat(create: impl Fn(usize) -> World, step: impl Fn(&mut World)) {
     assert!(many <= 2 * few, "{few} visits, then {many}");
 }
 
-/// Idle partitions, records that fit a share, records that need the pool, and records that need the overdraft.
+/// Idle partitions, records that fit a share, records that need the pool, and records that need the
+/// overdraft.
 const LOADS: [Option<u64>; 4] = [None, Some(300), Some(3 * SHARE), Some(100_000 * SHARE)];
 
 #[test]

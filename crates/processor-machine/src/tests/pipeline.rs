@@ -1,4 +1,5 @@
-//! The intake and the turns of a transform whose calls are short, and whose outputs take long to write.
+//! The intake and the turns of a transform whose calls are short, and whose outputs take long to
+//! write.
 
 use std::time::{Duration, Instant};
 
@@ -47,7 +48,8 @@ impl Pipeline {
         }
     }
 
-    /// Like the reader, it ends a partition's turn after one record beyond the quota. Returns the number of admitted records.
+    /// Like the reader, it ends a partition's turn after one record beyond the quota. Returns the
+    /// number of admitted records.
     fn round(&mut self) -> usize {
         let (scheduler, mut admitted) = (&mut self.scheduler, 0);
         scheduler.begin_round();

@@ -578,7 +578,8 @@ fn explore(sweep: &Sweep, feed: Feed) {
             }
             check_invariants(&model.scheduler);
             let metrics = model.scheduler.report(model.now);
-            // Each call may stage more than was reserved for it, and so may each partition's oldest record.
+            // Each call may stage more than was reserved for it, and so may each partition's oldest
+            // record.
             let slots: u64 = model
                 .routes
                 .iter()

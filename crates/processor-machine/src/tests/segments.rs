@@ -17,7 +17,8 @@ use crate::{
 const HOUR: Duration = Duration::from_secs(3600);
 const BUDGET: u64 = 1 << 20;
 
-/// What each unfinished record counted besides its size in 0.1.4, and what the intake still expects of it.
+/// What each unfinished record counted besides its size in 0.1.4, and what the intake still expects
+/// of it.
 const OVERHEAD: u64 = 480;
 
 /// One partition with an endless backlog.

@@ -101,7 +101,8 @@ fn many_bad_records_restart_the_search_only_once() {
     sink.admit(0, 0..256);
     let writes = std::iter::from_fn(|| sink.write(|(_, offset)| offset % 4 == 0));
     let rows: usize = writes.map(|rows| rows.len()).sum();
-    // A search writes each record at most once at each of its nine sizes, and the first one has ended after 512 rows.
+    // A search writes each record at most once at each of its nine sizes, and the first one has
+    // ended after 512 rows.
     assert!(rows <= 9 * 256 + 512, "{rows}");
 }
 
@@ -127,7 +128,8 @@ fn one_bad_partition_acquits_the_others_of_its_write() {
     assert_eq!(sizes, [32, 16, 8, 4, 2, 2, 28, 1, 1]);
 }
 
-/// Writes everything to a store that rejects the writes that `fails` selects by their number and their size. Returns their sizes.
+/// Writes everything to a store that rejects the writes that `fails` selects by their number and
+/// their size. Returns their sizes.
 fn sizes(sink: &mut Sink, fails: impl Fn(usize, usize) -> bool) -> Vec<usize> {
     let mut sizes = Vec::new();
     while let Some(work) = sink.start() {

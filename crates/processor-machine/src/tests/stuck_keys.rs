@@ -1,4 +1,5 @@
-//! The tracker's commits behind stuck keys, against a model of the log. `docs/commit-metadata.md` defines K1 to K4.
+//! The tracker's commits behind stuck keys, against a model of the log. `docs/commit-metadata.md`
+//! defines K1 to K4.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -92,9 +93,11 @@ struct Model {
     /// The receipts from before a rewind.
     stale: Vec<Receipt>,
     finished: BTreeSet<i64>,
-    /// The finished offsets that a seek has passed. A transaction need not list the highest of them.
+    /// The finished offsets that a seek has passed. A transaction need not list the highest of
+    /// them.
     passed: BTreeSet<i64>,
-    /// The restarts from version 3, and those of them whose predecessor had not read to the end of its own restored entries.
+    /// The restarts from version 3, and those of them whose predecessor had not read to the end of
+    /// its own restored entries.
     restarts: (usize, usize),
 }
 
@@ -239,7 +242,8 @@ impl Model {
             .min(commit.position.offset)
     }
 
-    /// Reads the commit as the specification says, compares it with the truth, and returns the offsets that it declares finished.
+    /// Reads the commit as the specification says, compares it with the truth, and returns the
+    /// offsets that it declares finished.
     fn check(&self, commit: &Commit) -> BTreeSet<i64> {
         let (seed, listed, start) = (self.seed, decode(commit), self.resumption(commit));
         assert!(commit.metadata.len() <= self.limit, "seed {seed}");
@@ -374,7 +378,8 @@ fn k1_k2_k3_k5_a_commit_declares_exactly_the_finished_records_through_restarts(s
     );
 }
 
-/// Reads `offsets`, and finishes each record at once unless its key is below `stuck`. Returns the delivered offsets.
+/// Reads `offsets`, and finishes each record at once unless its key is below `stuck`. Returns the
+/// delivered offsets.
 fn run(
     tracker: &mut Tracker,
     offsets: std::ops::Range<i64>,

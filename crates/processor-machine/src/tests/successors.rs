@@ -1,4 +1,5 @@
-//! What a successor repeats or skips after the events that random runs rarely combine: jumps, leader epochs and other logs.
+//! What a successor repeats or skips after the events that random runs rarely combine: jumps,
+//! leader epochs and other logs.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

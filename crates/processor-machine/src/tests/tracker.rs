@@ -21,7 +21,8 @@ fn covers(checkpoint: &Checkpoint, offset: i64) -> bool {
             .any(|range| range.contains(&offset))
 }
 
-/// Records arrive with gaps and finish in any order. Owners change, and compaction removes records in between.
+/// Records arrive with gaps and finish in any order. Owners change, and compaction removes records
+/// in between.
 #[test]
 fn p01_a_checkpoint_covers_exactly_the_finished_records() {
     for seed in 0..200 {

@@ -43,7 +43,8 @@ impl Worker {
         }
     }
 
-    /// Ends the running call after `time`. Returns the partition of the next one, and whether that has the route to itself.
+    /// Ends the running call after `time`. Returns the partition of the next one, and whether that
+    /// has the route to itself.
     fn call(&mut self, time: Duration) -> Option<(i32, bool)> {
         let work = self.work.take()?;
         self.now += time;

@@ -1,7 +1,7 @@
 //! Describes a tracker's state for a commit.
 //!
-//! A checkpoint lists each unfinished record as a *hole* between finished ranges. If that does not fit into the metadata, it is
-//! [folded](super::folding).
+//! A checkpoint lists each unfinished record as a *hole* between finished ranges. If that does not
+//! fit into the metadata, it is [folded](super::folding).
 //!
 //! A fold replaces the holes of a stuck key with one *entry*, which declares that key's records
 //! unfinished from an offset on. The tracker keeps its latest fold, so that later commits only add
@@ -50,7 +50,8 @@ pub struct Commit {
 }
 
 impl Tracker {
-    /// What may be committed now, with a hole for each unfinished record; `None` before the position is known.
+    /// What may be committed now, with a hole for each unfinished record; `None` before the
+    /// position is known.
     pub fn checkpoint(&self) -> Option<Checkpoint> {
         self.checkpoint_with(self.unfinished.holes(i64::MIN))
     }
@@ -223,7 +224,8 @@ impl Tracker {
         }
         let mut entries = Vec::from_iter(self.restored.entries_from(next.offset));
         entries.sort_unstable();
-        // A restored range at the position is passed only up to the first entry, where a stuck key's record may be (K1).
+        // A restored range at the position is passed only up to the first entry, where a stuck
+        // key's record may be (K1).
         if let Some(first) = ranges.first_mut()
             && first.start == position.offset
         {

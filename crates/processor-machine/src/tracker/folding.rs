@@ -1,4 +1,5 @@
-//! Replaces the holes of stuck keys with one entry per key, so that the metadata grows with the keys and not with their records.
+//! Replaces the holes of stuck keys with one entry per key, so that the metadata grows with the
+//! keys and not with their records.
 //!
 //! A *hole* is a range of unfinished offsets between two finished ranges. An *entry* declares a
 //! key's records unfinished from an offset on, even within the finished ranges. K2 and K3 are
@@ -13,7 +14,8 @@
 //! folded   1..6  7..8, except `a` from 2
 //! ```
 //!
-//! A hole is closed only as a whole, since closing a part of it would add ranges. The hole at the committed offset always stays.
+//! A hole is closed only as a whole, since closing a part of it would add ranges. The hole at the
+//! committed offset always stays.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -52,7 +54,8 @@ struct Candidate<'a> {
 }
 
 impl Tracker {
-    /// Keeps the fold of the present state, unless an earlier owner's ranges or another topic's offsets are part of it.
+    /// Keeps the fold of the present state, unless an earlier owner's ranges or another topic's
+    /// offsets are part of it.
     pub(super) fn keep_fold(&self) {
         if self.fold.get().is_some() || !self.restored.is_empty() || self.omits_ranges() {
             return;
@@ -118,7 +121,8 @@ impl Tracker {
                 .from
                 .map(|from| (Fingerprint::of(candidate.key), from))
         });
-        // The lower offset wins, so that two keys with one fingerprint would repeat records instead of skipping them (K2).
+        // The lower offset wins, so that two keys with one fingerprint would repeat records instead
+        // of skipping them (K2).
         let mut lowest = BTreeMap::new();
         for (key, from) in carried.chain(added) {
             let known = lowest.entry(key).or_insert(from);

@@ -1,8 +1,9 @@
 //! Remembers which keys have finished a record after an unfinished offset.
 //!
-//! An entry in the commit metadata declares all of a key's records from some offset on unfinished, so it must begin after the key's
-//! last finished record (K3). Key order alone does not ensure that: an operator can skip a later record, a processor can be
-//! unordered, and so can its predecessor. The tracker therefore relies on no order, and observes it instead.
+//! An entry in the commit metadata declares all of a key's records from some offset on unfinished,
+//! so it must begin after the key's last finished record (K3). Key order alone does not ensure
+//! that: an operator can skip a later record, a processor can be unordered, and so can its
+//! predecessor. The tracker therefore relies on no order, and observes it instead.
 //!
 //! An *overtaker* is such a record. K3 is an invariant in `docs/commit-metadata.md`.
 
@@ -78,8 +79,9 @@ impl Overtakers {
         }
     }
 
-    /// Keeps the last record of each key that has an earlier unfinished one. The next pruning is due after as many further records as
-    /// this one has visited, so each record pays a constant part of it.
+    /// Keeps the last record of each key that has an earlier unfinished one. The next pruning is
+    /// due after as many further records as this one has visited, so each record pays a constant
+    /// part of it.
     pub(super) fn prune(&mut self, unfinished: &Segments) {
         if self.records.len() <= MIN_LENGTH + self.prune_at {
             return;

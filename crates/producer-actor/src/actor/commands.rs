@@ -143,7 +143,8 @@ impl ProducerActor {
     }
 }
 
-/// Adopts the consumer's broker list, so that the producer does not depend on the bootstrap servers.
+/// Adopts the consumer's broker list, so that the producer does not depend on the bootstrap
+/// servers.
 impl Handler<SnapshotChanged> for ProducerActor {
     type Result = ();
 

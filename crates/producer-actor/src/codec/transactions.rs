@@ -1,4 +1,5 @@
-//! Sends the requests to the transaction coordinator and the group coordinator, and converts their responses.
+//! Sends the requests to the transaction coordinator and the group coordinator, and converts their
+//! responses.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ use crate::machine::{Call, Protocol, Request, Response, Session};
 /// The first version of TxnOffsetCommit and of EndTxn that selects protocol version 2.
 const V2: i16 = 5;
 
-/// The version of InitProducerId that added epoch bumps (KIP-360), and of TxnOffsetCommit that added the member (KIP-447).
+/// The version of InitProducerId that added epoch bumps (KIP-360), and of TxnOffsetCommit that
+/// added the member (KIP-447).
 const KAFKA_2_5: i16 = 3;
 
 /// Sends one request to a coordinator. An error code in the response is returned as
@@ -157,8 +159,8 @@ pub(crate) async fn coordinate(
     Ok(response.unwrap_or_else(Response::Error))
 }
 
-/// The topics of a TxnOffsetCommit request, and their ids if it is sent by id. A name then has two entries if the topic was
-/// recreated while the offsets were being chosen.
+/// The topics of a TxnOffsetCommit request, and their ids if it is sent by id. A name then has two
+/// entries if the topic was recreated while the offsets were being chosen.
 fn offset_topics(
     offsets: &BTreeMap<TopicPartition, InputOffset>,
     is_by_id: bool,

@@ -1,4 +1,5 @@
-//! The state behind the lock: the machine, and the senders, receipts and flushes that wait for it. It does no I/O.
+//! The state behind the lock: the machine, and the senders, receipts and flushes that wait for it.
+//! It does no I/O.
 //!
 //! An application gets a *receipt* for each record, which is the future of its result. A *set* is
 //! records whose receipts share one *promise*, through which they get their results. Sets have
@@ -293,7 +294,8 @@ impl Intake {
         }
     }
 
-    /// Fails every record that has no result, because the actor has gone. Returns the failures that no flush has reported.
+    /// Fails every record that has no result, because the actor has gone. Returns the failures that
+    /// no flush has reported.
     pub(crate) fn stop(&mut self) -> Tally {
         self.close();
         for effect in self.machine.abandon() {

@@ -167,7 +167,8 @@ impl Sender {
     /// Waits for the results of all sets before `point`, or of all records so far. Returns the
     /// failures since this handle's previous flush.
     fn report_after(&self, point: Option<CallId>) -> impl Future<Output = Tally> + Send + use<> {
-        // The start is fixed now, so that another flush of this handle that ends first does not take the failures.
+        // The start is fixed now, so that another flush of this handle that ends first does not
+        // take the failures.
         let reported = Arc::clone(&self.reported);
         let start = lock(&reported.unreported).hold(*lock(&reported.at));
         let end = self.core.with(Intake::begin_flush);

@@ -66,8 +66,9 @@ impl Sender {
 }
 
 impl OpenTransaction {
-    /// Runs the commit's task on the actor's thread. From now on, a close waits for the transaction instead of aborting it.
-    /// If it is [in doubt](Self::is_in_doubt), the task can await the verdict.
+    /// Runs the commit's task on the actor's thread. From now on, a close waits for the transaction
+    /// instead of aborting it. If it is [in doubt](Self::is_in_doubt), the task can await the
+    /// verdict.
     pub fn begin_commit<F: Future<Output = ()> + Send + 'static>(
         self,
         task: impl FnOnce(Self, oneshot::Receiver<Verdict>) -> F,
@@ -105,7 +106,8 @@ impl OpenTransaction {
         *lock(&self.late_failure) = Some(error);
     }
 
-    /// Lets the next `begin` start its wait, after an unknown result. That transaction still opens only when this one is dropped.
+    /// Lets the next `begin` start its wait, after an unknown result. That transaction still opens
+    /// only when this one is dropped.
     pub fn end_turn(&mut self) {
         self.transaction_lock = None;
     }

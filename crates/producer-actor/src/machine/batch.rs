@@ -1,6 +1,7 @@
 //! A batch in wire format, and the callers that wait for its records.
 //!
-//! A record is encoded when it is appended. Each attempt adds only the header, so a retry sends the same bytes.
+//! A record is encoded when it is appended. Each attempt adds only the header, so a retry sends the
+//! same bytes.
 //!
 //! A *set* is the records that one caller waits for: those of a `send_all` call or of a processor's
 //! transaction, or an application's consecutive records for one partition. A [`Run`] is the part of
@@ -38,14 +39,16 @@ use super::queue::Queue;
 use crate::intake::results::Promise;
 use crate::{Placement, Ticket, View};
 
-/// The memory of a batch, of a run and of a set's receipts, apart from the records. It includes the spare room in their lists,
-/// and the queue that a batch may have to itself. A list of runs starts with room for four.
+/// The memory of a batch, of a run and of a set's receipts, apart from the records. It includes the
+/// spare room in their lists, and the queue that a batch may have to itself. A list of runs starts
+/// with room for four.
 const BATCH_OVERHEAD: usize =
     size_of::<Batch>() + size_of::<Sent>() + 4 * size_of::<Run>() + size_of::<Queue>();
 const RUN_OVERHEAD: usize = 2 * size_of::<Run>();
 const RECEIPTS_OVERHEAD: usize = 256;
 
-/// The records of a run share the deadline of the first, so they expire at most this much too early.
+/// The records of a run share the deadline of the first, so they expire at most this much too
+/// early.
 const RUN_TIME: Duration = Duration::from_millis(10);
 
 /// Records of one set that have no result yet, and that are consecutive in their batch.
@@ -81,7 +84,8 @@ impl Run {
         self.receipts.is_some()
     }
 
-    /// Whether the records of `next` are recent enough for this run, and have the same properties apart from those in their bytes.
+    /// Whether the records of `next` are recent enough for this run, and have the same properties
+    /// apart from those in their bytes.
     pub(super) fn takes(&self, next: &Self) -> bool {
         self.placement == next.placement
             && self.is_timestamped == next.is_timestamped
@@ -137,7 +141,8 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// Identifies a batch. A rebuild creates batches with new ids, so an id always stands for the same records once its batch is closed.
+/// Identifies a batch. A rebuild creates batches with new ids, so an id always stands for the same
+/// records once its batch is closed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct BatchId(u64);
 
@@ -150,7 +155,8 @@ impl BatchId {
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     id: BatchId,
-    /// The records without a result, in order. The others stay in the bytes until the batch is rebuilt.
+    /// The records without a result, in order. The others stay in the bytes until the batch is
+    /// rebuilt.
     runs: VecDeque<Run>,
     /// The ticket of each of a processor's outputs in this batch, so that an output needs no run of
     /// its own.
@@ -402,7 +408,8 @@ impl Batch {
         }
     }
 
-    /// Puts the records that have no result into closed batches of at most `limit` bytes. The first gets at most `first` records.
+    /// Puts the records that have no result into closed batches of at most `limit` bytes. The first
+    /// gets at most `first` records.
     pub(super) fn rebuild(self, pool: &mut BatchPool, limit: usize, first: usize) -> Vec<Self> {
         let mut batches = Vec::new();
         let mut last = Self::new(pool);

@@ -28,7 +28,8 @@ const CAUTION: Duration = Duration::from_secs(60);
 /// outweighs the shorter wait.
 const DISTANT: Duration = Duration::from_millis(5);
 
-/// A broker that needs this long for a write gets its next request after that time divided by [`GATHERING_DIVISOR`].
+/// A broker that needs this long for a write gets its next request after that time divided by
+/// [`GATHERING_DIVISOR`].
 const SLOW: Duration = Duration::from_millis(100);
 const GATHERING_DIVISOR: u32 = 20;
 /// The limit of that delay, however slow the broker is.
@@ -130,8 +131,8 @@ impl Broker {
         timeout: Duration,
     ) -> Option<Instant> {
         let latency = self.latency.unwrap_or_default();
-        // A broker serves one request of a connection at a time. Where its own work causes the latency, five small requests would
-        // take five times as long as one large one.
+        // A broker serves one request of a connection at a time. Where its own work causes the
+        // latency, five small requests would take five times as long as one large one.
         let is_distant = (DISTANT..2 * round_trip).contains(&latency);
         if self.connecting_since.is_some() {
             return None;
@@ -140,7 +141,8 @@ impl Broker {
             // No request is in flight.
             (None, Backlog::Small) => self.gathers_until.unwrap_or(now),
             (None, _) => now,
-            // An abort cannot withdraw requests, so a long queue at the broker would use up the next transaction's time too.
+            // An abort cannot withdraw requests, so a long queue at the broker would use up the
+            // next transaction's time too.
             _ if latency * MAX_IN_FLIGHT as u32 > timeout / 4 => return None,
             // A closed batch gains nothing by waiting.
             (Some(_), Backlog::Closed) => now,

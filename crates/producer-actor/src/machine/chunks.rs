@@ -194,7 +194,8 @@ impl Chunks {
 
     /// The contents, which share the buffers. Nothing may be appended afterwards.
     pub(super) fn share(&mut self) -> Vec<Bytes> {
-        // A processor counts its outputs by their size, and up to half of a medium batch is spare room.
+        // A processor counts its outputs by their size, and up to half of a medium batch is spare
+        // room.
         let capacity = self.last.capacity();
         if capacity != CHUNK && capacity - self.last.len() > BLOCK {
             self.last.shrink_to_fit();

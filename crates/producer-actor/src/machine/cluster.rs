@@ -35,7 +35,8 @@ pub(super) struct Topic {
     pub(super) updated: Instant,
     /// When the topic last received a record.
     pub(super) used: Instant,
-    /// The most bytes in a batch of several records. It shrinks when a broker rejects a batch as too large.
+    /// The most bytes in a batch of several records. It shrinks when a broker rejects a batch as
+    /// too large.
     pub(super) batch_size: usize,
     /// Chooses the partitions of records without a key.
     pub(super) spread: Spread,
@@ -192,8 +193,9 @@ impl Cluster {
         self.topics.get(&to.topic)?.leaders.get(to.index()?)
     }
 
-    /// Replaces the leader after a failure, and returns whether the new one is known. As in Java, a `hint` counts only if its leader
-    /// epoch is newer, so that two brokers cannot keep referring to each other (KIP-951).
+    /// Replaces the leader after a failure, and returns whether the new one is known. As in Java, a
+    /// `hint` counts only if its leader epoch is newer, so that two brokers cannot keep referring
+    /// to each other (KIP-951).
     pub(super) fn replace_leader(&mut self, to: &Destination, hint: Option<(NodeId, i32)>) -> bool {
         let topic = self.topics.get_mut(&to.topic);
         let Some((leader, epoch)) = topic.and_then(|topic| topic.leaders.get_mut(to.index()?))

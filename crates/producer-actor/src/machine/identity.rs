@@ -9,7 +9,8 @@ pub(crate) struct ProducerId {
     pub(crate) epoch: i16,
 }
 
-/// The version of the transaction protocol. Version 2 (KIP-890) adds partitions implicitly and bumps the epoch in EndTxn.
+/// The version of the transaction protocol. Version 2 (KIP-890) adds partitions implicitly and
+/// bumps the epoch in EndTxn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Protocol {
     V1,
@@ -46,7 +47,8 @@ pub(super) enum Mode {
 /// Who starts a new epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Epochs {
-    /// Brokers keep the epoch per partition, so an idempotent producer bumps it for one partition at any time.
+    /// Brokers keep the epoch per partition, so an idempotent producer bumps it for one partition
+    /// at any time.
     Producer,
     /// A transactional producer gets the next epoch only after its transaction has ended.
     Coordinator,

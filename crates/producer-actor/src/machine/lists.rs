@@ -1,6 +1,7 @@
 //! Waits for the results of lists. A list has the records of one `send_all`.
 //!
-//! A list succeeds when all its records are written. Its first failure is its result, and withdraws its other records.
+//! A list succeeds when all its records are written. Its first failure is its result, and withdraws
+//! its other records.
 //!
 //! To *withdraw* a record is to fail it without a further attempt. A *run* is consecutive records
 //! of one batch, and its `set` is the id of their list.

@@ -1,17 +1,20 @@
 //! A partition's transmitted batches, and their sequence numbers.
 //!
-//! A broker recognizes a duplicate by its first and last sequence number alone. If other records ever had the numbers of a batch in
-//! its log, it would acknowledge them and drop them. Only this module assigns numbers, and it keeps three rules:
+//! A broker recognizes a duplicate by its first and last sequence number alone. If other records
+//! ever had the numbers of a batch in its log, it would acknowledge them and drop them. Only this
+//! module assigns numbers, and it keeps three rules:
 //!
 //! 1. The counter advances at a batch's first transmission, as in Java.
-//! 2. It moves back only over batches that the broker has rejected before their append, in every transmission.
+//! 2. It moves back only over batches that the broker has rejected before their append, in every
+//!    transmission.
 //! 3. If any other batch leaves the pipeline without an acknowledgement, the epoch is *spent*: it
 //!    numbers no further batch.
 //!
 //! A batch is *in doubt* if the broker may have appended it without the producer knowing, as after
 //! a lost response.
 //!
-//! [`search`] and [`withdrawn`] describe the two cases in which a batch is sent under the first number of another.
+//! [`search`] and [`withdrawn`] describe the two cases in which a batch is sent under the first
+//! number of another.
 //!
 //! An *output* is a record that a processor writes for one of its input records. The processor
 //! *withdraws* an output that must no longer be written, for example because its input partition
@@ -19,9 +22,10 @@
 //!
 //! # Rounds
 //!
-//! Several batches can be in flight. Once one has failed, no further one is sent, and the *round* ends when all have their responses.
-//! The batches that are known not to be in the log then leave the pipeline, so between rounds it has only batches in doubt. Those
-//! are sent again one at a time.
+//! Several batches can be in flight. Once one has failed, no further one is sent, and the *round*
+//! ends when all have their responses. The batches that are known not to be in the log then leave
+//! the pipeline, so between rounds it has only batches in doubt. Those are sent again one at a
+//! time.
 
 mod counter;
 mod search;
@@ -44,7 +48,8 @@ use super::batch::{Batch, BatchId};
 use super::identity::{Epochs, Mode, ProducerId};
 use crate::Outcome;
 
-/// For how long an acknowledgement shows that the leader knows the producer. A leader forgets it with its records.
+/// For how long an acknowledgement shows that the leader knows the producer. A leader forgets it
+/// with its records.
 const PROOF_LIFETIME: Duration = Duration::from_secs(1);
 
 /// What the responses have shown about a batch.
@@ -82,7 +87,8 @@ pub(super) struct Sent {
     topic_id: Option<Uuid>,
     fate: Fate,
     attempt: Attempt,
-    /// How often the broker has closed the connection at a request that had only this batch, and was its largest.
+    /// How often the broker has closed the connection at a request that had only this batch, and
+    /// was its largest.
     closes: u32,
 }
 
@@ -243,8 +249,9 @@ impl Pipeline {
         self.numbering.counter.exhausted()
     }
 
-    /// Whether a new batch may follow those in flight to `leader`. A broker that does not know the producer accepts any sequence
-    /// number, so a later batch could overtake a rejected one (KAFKA-15591).
+    /// Whether a new batch may follow those in flight to `leader`. A broker that does not know the
+    /// producer accepts any sequence number, so a later batch could overtake a rejected one
+    /// (KAFKA-15591).
     pub(super) fn accepts_more(&self, now: Instant, mode: Mode, leader: NodeId) -> bool {
         let Numbering { counter, proof } = self.numbering;
         let Some(last) = self.sent.last() else {
@@ -265,7 +272,8 @@ impl Pipeline {
     /// Numbers a new batch, and begins its first attempt.
     ///
     /// # Panics
-    /// If the batch could not get numbers of its own. The producer then stops with an error, which is better than a silent loss.
+    /// If the batch could not get numbers of its own. The producer then stops with an error, which
+    /// is better than a silent loss.
     pub(super) fn transmit(
         &mut self,
         batch: Batch,
@@ -311,7 +319,8 @@ impl Pipeline {
         Some(self.sent[0].transmit())
     }
 
-    /// Removes a batch that `node` has acknowledged, and returns it with the producer id that it had.
+    /// Removes a batch that `node` has acknowledged, and returns it with the producer id that it
+    /// had.
     pub(super) fn acknowledged(
         &mut self,
         id: BatchId,
@@ -385,7 +394,8 @@ impl Pipeline {
         self.sent.get(index)
     }
 
-    /// Ends a round that has a failure, once all its batches have their responses. Returns that failure.
+    /// Ends a round that has a failure, once all its batches have their responses. Returns that
+    /// failure.
     pub(super) fn end_round(&mut self) -> Option<Box<Rejection>> {
         if !self.has_failed()
             || self
@@ -401,8 +411,8 @@ impl Pipeline {
         self.failure.take()
     }
 
-    /// Between rounds, removes the batches that are known not to be in the log. The gap that a rejected batch leaves in the sequence
-    /// has kept all later ones out too.
+    /// Between rounds, removes the batches that are known not to be in the log. The gap that a
+    /// rejected batch leaves in the sequence has kept all later ones out too.
     #[must_use]
     pub(super) fn release_unwritten(&mut self) -> Vec<Batch> {
         if self.is_in_flight() {
@@ -434,7 +444,8 @@ impl Pipeline {
         self.release_after(0)
     }
 
-    /// Between rounds, removes the batches that were sent to an earlier topic of this name, and all that follow them.
+    /// Between rounds, removes the batches that were sent to an earlier topic of this name, and all
+    /// that follow them.
     #[must_use]
     pub(super) fn release_unless_sent_to(&mut self, topic_id: Uuid) -> Vec<Batch> {
         let current = self
@@ -487,7 +498,8 @@ impl Pipeline {
         batches
     }
 
-    /// Makes an idempotent producer's next new batch start an epoch, with which the broker forgets the partition's numbers.
+    /// Makes an idempotent producer's next new batch start an epoch, with which the broker forgets
+    /// the partition's numbers.
     pub(super) fn renew_epoch(&mut self) {
         if self.epochs == Epochs::Producer {
             self.numbering.counter.spend();

@@ -67,7 +67,8 @@ pub(super) struct Queue {
     pub(super) destination: Destination,
     /// The batches that are in flight or in doubt. They precede the others.
     pub(super) pipeline: Pipeline,
-    /// The batches that are not in the log, and have no sequence numbers. Only the last can be open.
+    /// The batches that are not in the log, and have no sequence numbers. Only the last can be
+    /// open.
     unsent: VecDeque<Batch>,
     unsent_memory: usize,
     pub(super) state: QueueState,
@@ -149,7 +150,8 @@ impl Queue {
         Some(self.pipeline.transmit(batch, mode, topic_id))
     }
 
-    /// Makes the batches that `release` removes from the pipeline wait again, unless all their records have results.
+    /// Makes the batches that `release` removes from the pipeline wait again, unless all their
+    /// records have results.
     pub(super) fn requeue(&mut self, release: impl FnOnce(&mut Pipeline) -> Vec<Batch>) {
         for batch in release(&mut self.pipeline).into_iter().rev() {
             if !batch.runs().is_empty() {
@@ -199,7 +201,8 @@ impl Queue {
         });
     }
 
-    /// Replaces an unsent batch with the result of its [rebuild](Batch::rebuild), if it still exists.
+    /// Replaces an unsent batch with the result of its [rebuild](Batch::rebuild), if it still
+    /// exists.
     pub(super) fn rebuild(
         &mut self,
         pool: &mut BatchPool,

@@ -1,7 +1,8 @@
 //! Where the cluster has refused idempotence. The producer writes there without sequence numbers.
 //!
-//! A refusal can end at any time, for example when an ACL arrives. So it is valid only briefly, and only until a write fails:
-//! the retry of that write is what could cause a duplicate. The next batch then tries idempotence again.
+//! A refusal can end at any time, for example when an ACL arrives. So it is valid only briefly, and
+//! only until a write fails: the retry of that write is what could cause a duplicate. The next
+//! batch then tries idempotence again.
 
 use std::collections::BTreeMap;
 use std::fmt;

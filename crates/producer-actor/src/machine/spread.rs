@@ -4,8 +4,8 @@
 //! (KIP-794), the partitions get equal numbers of bytes, and one that falls behind gets fewer.
 //! Equal numbers of turns would give the slowest broker the most (KAFKA-10888).
 //!
-//! Java changes the partition after every `batch.size` bytes. This producer's default is 60 times as large, so a slow
-//! stream would stay in one partition for minutes or hours.
+//! Java changes the partition after every `batch.size` bytes. This producer's default is 60 times
+//! as large, so a slow stream would stay in one partition for minutes or hours.
 
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
@@ -47,7 +47,8 @@ pub(super) struct Spread {
     /// The partition of the latest turn.
     current: usize,
     turn: StickyState,
-    /// How many more bytes each partition has received than the one that was chosen last had. It is empty until the first record.
+    /// How many more bytes each partition has received than the one that was chosen last had. It is
+    /// empty until the first record.
     leads: Vec<usize>,
     /// When the leads were last halved.
     halved_at: Instant,
@@ -101,7 +102,8 @@ impl Spread {
         if let Some((placed, _)) = unfinished.filter(|(_, own)| *own >= best_rank) {
             return self.place(placed, bytes);
         }
-        // A partition that is passed over loses its share, so that it is not flooded when it recovers.
+        // A partition that is passed over loses its share, so that it is not flooded when it
+        // recovers.
         let level = self.leads[best];
         if level > 0 {
             for lead in &mut self.leads {

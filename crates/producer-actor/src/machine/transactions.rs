@@ -6,13 +6,15 @@
 //!                             -> Drain -> Abort -> Init -> Idle
 //! ```
 //!
-//! The writer sends its batches from `Open` on, and the offsets follow them. In protocol version 1, each partition is first
-//! announced with AddPartitionsToTxn; version 2 needs neither that nor `AddOffsets`.
+//! The writer sends its batches from `Open` on, and the offsets follow them. In protocol version 1,
+//! each partition is first announced with AddPartitionsToTxn; version 2 needs neither that nor
+//! `AddOffsets`.
 //!
 //! Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
-//! whose new epoch fences delayed requests to the coordinator. The abort comes first because older coordinators fence a
-//! producer whose own InitProducerId finds its transaction open. [`abort`] describes `Drain`, and the steps that can
-//! replace `Abort`. These steps are retried indefinitely, unless there has been a fatal error.
+//! whose new epoch fences delayed requests to the coordinator. The abort comes first because older
+//! coordinators fence a producer whose own InitProducerId finds its transaction open. [`abort`]
+//! describes `Drain`, and the steps that can replace `Abort`. These steps are retried indefinitely,
+//! unless there has been a fatal error.
 //!
 //! The *writer* batches and sends the records. A *session* is the producer id and epoch that
 //! InitProducerId has assigned, with the version of the protocol. A transaction is *settled* once
@@ -55,7 +57,8 @@ use crate::{
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Step {
     Idle,
-    /// Waits for the partitions of a list's records. The broker knows nothing of the transaction yet.
+    /// Waits for the partitions of a list's records. The broker knows nothing of the transaction
+    /// yet.
     Route,
     /// Takes an application's records, until it requests the commit.
     Open,
@@ -65,7 +68,8 @@ enum Step {
     CommitOffsets,
     /// Waits for the acknowledgement of all records.
     Flush,
-    /// Repeats EndTxn until the coordinator reports a result. An abort would hide whether an earlier attempt has committed.
+    /// Repeats EndTxn until the coordinator reports a result. An abort would hide whether an
+    /// earlier attempt has committed.
     Commit,
     /// Waits for the responses to the Produce requests of a transaction that has failed.
     Drain,
@@ -73,7 +77,8 @@ enum Step {
     Abort,
     /// Repeats an `Add` request, which succeeds only while the epoch is the producer's.
     CheckEpoch,
-    /// Sends InitProducerId while the transaction is open, so that the coordinator aborts it with a higher epoch.
+    /// Sends InitProducerId while the transaction is open, so that the coordinator aborts it with a
+    /// higher epoch.
     Fence,
     /// Repeats the abort with the next epoch, to find out who fenced the producer.
     Probe,
@@ -122,7 +127,8 @@ struct Active {
     /// The group member whose offsets the transaction commits; `None` without offsets.
     member: Option<Member>,
     feed: Feed,
-    /// The offsets that the group coordinator has yet to accept, with one entry per request. The last is sent next.
+    /// The offsets that the group coordinator has yet to accept, with one entry per request. The
+    /// last is sent next.
     offsets: Vec<Arc<BTreeMap<TopicPartition, InputOffset>>>,
     /// The start of the transaction's timeout. It is no later than the start of the coordinator's.
     started: Instant,
@@ -132,7 +138,8 @@ struct Active {
     monitor: Option<WriteMonitor>,
     /// The first failure.
     error: Option<TransactionError>,
-    /// The first fatal error, and when it becomes the result although the transaction has not been settled.
+    /// The first fatal error, and when it becomes the result although the transaction has not been
+    /// settled.
     fatal: Option<(FatalError, Instant)>,
     evidence: Evidence,
 }
@@ -173,13 +180,15 @@ struct Evidence {
     lost_response: bool,
     /// A Produce or TxnOffsetCommit request got no response, so it may still write.
     lost_write: bool,
-    /// The latest AddPartitionsToTxn or AddOffsetsToTxn that succeeded. Protocol version 2 has neither.
+    /// The latest AddPartitionsToTxn or AddOffsetsToTxn that succeeded. Protocol version 2 has
+    /// neither.
     last_add: Option<Request>,
     /// An EndTxn may have committed.
     may_have_committed: bool,
     /// An EndTxn may have committed or aborted.
     may_have_ended: bool,
-    /// The commit has met a newer epoch, which is a successor's or that of the coordinator's own abort.
+    /// The commit has met a newer epoch, which is a successor's or that of the coordinator's own
+    /// abort.
     is_commit_fenced: bool,
     /// What the responses say about a commit that has failed.
     verdict: Verdict,
@@ -187,8 +196,8 @@ struct Evidence {
     blocked: Option<ApiKey>,
     /// Whether the transaction has been in [`Step::Probe`], which is tried only once.
     has_probed: bool,
-    /// The probed epoch may be a successor's. The coordinator would then give both instances the same next epoch, taking one
-    /// request for a retry of the other, so the epoch is bumped twice.
+    /// The probed epoch may be a successor's. The coordinator would then give both instances the
+    /// same next epoch, taking one request for a retry of the other, so the epoch is bumped twice.
     may_share_epoch: bool,
 }
 
@@ -199,10 +208,12 @@ pub(super) struct Transactions {
     pub(super) calls: VecDeque<(CallId, TransactionCall)>,
     /// The current transaction, until it is settled. Its caller may have its result earlier.
     active: Option<Active>,
-    /// An application's transaction whose outcome is unknown, until its handle is dropped. The handle's owner may still have to rewind
-    /// the inputs, and a transaction that began earlier could commit offsets beyond them.
+    /// An application's transaction whose outcome is unknown, until its handle is dropped. The
+    /// handle's owner may still have to rewind the inputs, and a transaction that began earlier
+    /// could commit offsets beyond them.
     unsettled: Option<CallId>,
-    /// Since when the producer has waited for the brokers without progress; `None` while it is idle or waits for the application.
+    /// Since when the producer has waited for the brokers without progress; `None` while it is idle
+    /// or waits for the application.
     stalled_since: Option<Instant>,
     step: Step,
     /// `None` until the first InitProducerId has succeeded.
@@ -211,7 +222,8 @@ pub(super) struct Transactions {
     needs_init: bool,
     /// InitProducerId must not name the session's epoch, which the coordinator has rejected.
     is_epoch_stale: bool,
-    /// The producer was fenced or has abandoned an abort, so every later call fails with this error.
+    /// The producer was fenced or has abandoned an abort, so every later call fails with this
+    /// error.
     stopped_by: Option<FatalError>,
     /// The transaction coordinator; `None` if it must be looked up.
     coordinator: Option<Peer>,
@@ -330,7 +342,8 @@ impl Transactions {
         }
     }
 
-    /// Moves to the next step and returns `true`, or else sends the current step's request if it is due.
+    /// Moves to the next step and returns `true`, or else sends the current step's request if it is
+    /// due.
     fn take_step(&mut self, writer: &mut Writer) -> bool {
         let (Some(active), Some(session)) = (&mut self.active, self.session) else {
             return self.take_step_between_transactions(writer);
@@ -375,7 +388,8 @@ impl Transactions {
                 }
                 _ => return self.enter(Step::CommitOffsets),
             },
-            // A broker verifies one request of a transaction at a time, and fails the other with a retriable error.
+            // A broker verifies one request of a transaction at a time, and fails the other with a
+            // retriable error.
             Step::CommitOffsets if writer.has_records() && !active.offsets.is_empty() => {
                 return false;
             }
@@ -521,7 +535,8 @@ impl Transactions {
             && let Some(monitor) = active.monitor.take()
         {
             monitor.end(writer, active.started, &mut active.report);
-            // A transaction with a rejected record could not have committed, whatever has ended its search for more.
+            // A transaction with a rejected record could not have committed, whatever has ended its
+            // search for more.
             if let Some(first) = active.rejection().cloned()
                 && let Some(TransactionError::Aborted(AbortCause::Transient(_))) = active.error
             {

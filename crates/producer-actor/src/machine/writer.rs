@@ -1,7 +1,8 @@
 //! Writes records to their partitions, and gives each record one result.
 //!
-//! Each partition has a queue of batches. A transient failure makes the queue back off and look its leader up again. The writer knows
-//! a record only by its set and its index there. Receipts, lists, processors and transactions wait for sets, and learn of them through [`Event`]s.
+//! Each partition has a queue of batches. A transient failure makes the queue back off and look its
+//! leader up again. The writer knows a record only by its set and its index there. Receipts, lists,
+//! processors and transactions wait for sets, and learn of them through [`Event`]s.
 //!
 //! A *set* is the records that one caller waits for. An application gets a *receipt* for each
 //! record, and a *list* is the records of one `send_all` call. An *output* is a record that a
@@ -45,7 +46,8 @@ use super::{CallId, Effect, ProducerId, RequestId, Time};
 use crate::intake::{Status, Totals};
 use crate::{ProduceError, ProducerConfig, Ticket, Unavailable};
 
-/// Above the default `socket.request.max.bytes`, a broker disconnects instead of returning an error.
+/// Above the default `socket.request.max.bytes`, a broker disconnects instead of returning an
+/// error.
 const MAX_REQUEST_BYTES: usize = 100_000_000;
 
 #[derive(Debug)]
@@ -64,8 +66,9 @@ pub(crate) struct Writer {
     /// one record, and leave this map when they acknowledge it. A transaction that fails again at
     /// one of them therefore holds back the last stable offset of no healthy partition.
     pub(super) suspects: BTreeMap<Destination, Unavailable>,
-    /// The failed outputs that the processor has not withdrawn yet. No batch is sent meanwhile: if the failure stops the processor,
-    /// it must be able to withdraw the outputs that are ordered after it.
+    /// The failed outputs that the processor has not withdrawn yet. No batch is sent meanwhile: if
+    /// the failure stops the processor, it must be able to withdraw the outputs that are ordered
+    /// after it.
     pub(super) failed_outputs: BTreeSet<Ticket>,
     /// Until when a processor's outputs may be sent.
     pub(crate) window: SendWindow,
@@ -89,8 +92,9 @@ pub(crate) struct Writer {
     lookups: Lookups,
     /// The InitProducerId requests of an idempotent producer.
     id_requests: IdRequests,
-    /// The topics that have been missing for a whole delivery timeout, and when each is forgotten. Their records fail after one lookup.
-    /// Otherwise a caller that writes one record at a time would wait for the whole timeout for each.
+    /// The topics that have been missing for a whole delivery timeout, and when each is forgotten.
+    /// Their records fail after one lookup. Otherwise a caller that writes one record at a time
+    /// would wait for the whole timeout for each.
     missing_topics: BTreeMap<Arc<str>, Instant>,
     /// When the next Produce request is due.
     next_request: Option<Instant>,

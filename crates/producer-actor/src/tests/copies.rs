@@ -13,7 +13,8 @@ use crate::{Placement, View};
 
 const VALUE: [u8; 1_000] = [7; 1_000];
 
-/// Keeps large writes from the broker, whose allocations would count too. It notes the size of the latest.
+/// Keeps large writes from the broker, whose allocations would count too. It notes the size of the
+/// latest.
 struct Socket<T>(T, Arc<AtomicUsize>);
 
 impl Connect for Socket<Pipe> {
@@ -62,7 +63,8 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for Socket<T> {
     }
 }
 
-/// Enqueues `count` records for a known topic. Returns the allocations, their bytes, and the bytes of the socket's large write.
+/// Enqueues `count` records for a known topic. Returns the allocations, their bytes, and the bytes
+/// of the socket's large write.
 fn enqueue(count: usize) -> (u64, u64, usize) {
     let written = Arc::new(AtomicUsize::new(0));
     let allocated = allocation_counter::measure(|| {

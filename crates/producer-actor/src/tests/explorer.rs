@@ -1,10 +1,12 @@
-//! A bounded model checker for the producer. It runs the real machine against a model of a cluster, in every order of events.
+//! A bounded model checker for the producer. It runs the real machine against a model of a cluster,
+//! in every order of events.
 //!
-//! Each state must satisfy G1 to G4 and G8 of `docs/guide/producing.md`, and no sequence number may be used for two records. A
-//! valid record or transaction may fail only for a reason of its own, such as its deadline (G7). From each state, all work must
-//! end if no further fault happens.
+//! Each state must satisfy G1 to G4 and G8 of `docs/guide/producing.md`, and no sequence number may
+//! be used for two records. A valid record or transaction may fail only for a reason of its own,
+//! such as its deadline (G7). From each state, all work must end if no further fault happens.
 //!
-//! [`scenarios`] has the bounds. Set `EXPLORER_SCENARIO` to a part of a name to run only those that match.
+//! [`scenarios`] has the bounds. Set `EXPLORER_SCENARIO` to a part of a name to run only those that
+//! match.
 
 mod automaton;
 mod client;
@@ -77,7 +79,8 @@ fn the_guarantees_hold_in_every_order_of_events(sweep: &Sweep) {
     let states: usize = reports.iter().map(|report| report.states).sum();
     println!("{states} states in all");
 
-    // A change to the machine's pacing could otherwise take the search away from the states that matter.
+    // A change to the machine's pacing could otherwise take the search away from the states that
+    // matter.
     if chosen.len() == scenarios::ALL.len() {
         let kinds = HashSet::<_>::from_iter(reports.iter().flat_map(|it| &it.event_kinds));
         assert_eq!(kinds.len(), Event::KINDS, "an event has never happened");

@@ -1,4 +1,5 @@
-//! What the broker cannot show: the bytes of a retry, the search for a rejected record, warnings and allocations.
+//! What the broker cannot show: the bytes of a retry, the search for a rejected record, warnings
+//! and allocations.
 
 mod compression;
 
@@ -291,7 +292,8 @@ fn a_record_that_is_rerouted_during_add_partitions_is_written_only_to_an_announc
                     test.describe(12);
                     continue;
                 }
-                // The topic has been recreated, and only then does the response to AddPartitionsToTxn arrive.
+                // The topic has been recreated, and only then does the response to
+                // AddPartitionsToTxn arrive.
                 Effect::RequestMetadata(..) => {
                     test.describe(4);
                     announced.extend(pending.iter().map(TopicPartition::partition));

@@ -1,4 +1,5 @@
-//! gzip members (RFC 1952) around a raw inflater. In gzip mode, `flate2` allocates a new state at every reset.
+//! gzip members (RFC 1952) around a raw inflater. In gzip mode, `flate2` allocates a new state at
+//! every reset.
 //!
 //! The trailer's checksum uses `crc32fast`, which is faster than `crc-fast` for small members.
 
@@ -34,7 +35,8 @@ impl Gzip {
         }
     }
 
-    /// Decompresses all gzip members of `input`. Like Java's `GZIPInputStream`, it ignores other bytes after a member.
+    /// Decompresses all gzip members of `input`. Like Java's `GZIPInputStream`, it ignores other
+    /// bytes after a member.
     pub(super) fn decompress(
         &mut self,
         input: &[u8],
@@ -70,7 +72,8 @@ impl Gzip {
         output: &mut Vec<u8>,
     ) -> Result<bool, CodecError> {
         if output.len() == output.capacity() {
-            // Allow one byte over the cap, to distinguish output that fits exactly from output that is too large.
+            // Allow one byte over the cap, to distinguish output that fits exactly from output that
+            // is too large.
             let needed = output.len() + 1;
             let capacity = next_capacity(output.capacity(), needed, cap.saturating_add(1));
             output.reserve_exact(capacity - output.len());

@@ -1,8 +1,8 @@
 //! The lz4 frame format as Kafka uses it, on top of the block decoder of `lz4_flex`.
 //!
-//! That crate's frame decoder rejects the wrong header checksum of old producers (KAFKA-3160), allocates twice the
-//! declared block size per batch, copies its output, and accepts linked blocks, which Kafka does not. Unlike Java, this
-//! module accepts concatenated frames.
+//! That crate's frame decoder rejects the wrong header checksum of old producers (KAFKA-3160),
+//! allocates twice the declared block size per batch, copies its output, and accepts linked blocks,
+//! which Kafka does not. Unlike Java, this module accepts concatenated frames.
 
 use lz4_flex::block::{DecompressError, decompress_into};
 use twox_hash::XxHash32;
@@ -23,8 +23,8 @@ const STORED: u32 = 0x8000_0000;
 /// One byte of a block expands to at most 255 bytes.
 const MAX_OUT_PER_BYTE: usize = 255;
 
-/// Whether to verify a frame's header checksum. Producers before Kafka 0.10, which wrote magic 0, computed it wrongly
-/// (KAFKA-3160).
+/// Whether to verify a frame's header checksum. Producers before Kafka 0.10, which wrote magic 0,
+/// computed it wrongly (KAFKA-3160).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HeaderChecksum {
     Verify,
@@ -86,8 +86,9 @@ pub(super) fn decompress(
     Ok(())
 }
 
-/// An upper bound on the decompressed size of a frame with several blocks. It is close, because encoders fill every
-/// block but the last. Returns `None` for a single block, whose bound is too loose.
+/// An upper bound on the decompressed size of a frame with several blocks. It is close, because
+/// encoders fill every block but the last. Returns `None` for a single block, whose bound is too
+/// loose.
 pub(super) fn max_output(input: &[u8]) -> Option<usize> {
     let mut rest = input;
     let frame = header(&mut rest, HeaderChecksum::Ignore, usize::MAX).ok()?;
@@ -177,8 +178,8 @@ fn store(
     Ok(())
 }
 
-/// Decompresses one block into `output`, after its `filled` bytes. A block does not declare its decompressed size, so
-/// if the space is too small it is doubled and the block is decoded again.
+/// Decompresses one block into `output`, after its `filled` bytes. A block does not declare its
+/// decompressed size, so if the space is too small it is doubled and the block is decoded again.
 fn decode(
     block: &[u8],
     largest_block: usize,

@@ -1,4 +1,5 @@
-//! Decompresses all chunks or frames of an entry into one buffer, which no input can grow beyond the cap.
+//! Decompresses all chunks or frames of an entry into one buffer, which no input can grow beyond
+//! the cap.
 
 mod gzip;
 mod lz4;
@@ -48,8 +49,9 @@ impl Codecs {
         }
     }
 
-    /// Estimates the buffer size for `input` from the previous batches. The bound from an lz4 frame's blocks is
-    /// preferred, but it is untrusted and therefore limited by the size of recent batches.
+    /// Estimates the buffer size for `input` from the previous batches. The bound from an lz4
+    /// frame's blocks is preferred, but it is untrusted and therefore limited by the size of recent
+    /// batches.
     pub(crate) fn guess(&self, codec: Compression, input: &[u8]) -> usize {
         let expansion = &self.expansion[codec as usize];
         let bound = match codec {
@@ -67,8 +69,8 @@ impl Codecs {
         self.expansion[codec as usize].estimate(input).max(input)
     }
 
-    /// Decompresses `input`, replacing the contents of `output`. `output` grows as needed up to `cap` bytes; no size
-    /// that the input declares can make it larger.
+    /// Decompresses `input`, replacing the contents of `output`. `output` grows as needed up to
+    /// `cap` bytes; no size that the input declares can make it larger.
     pub(crate) fn decompress(
         &mut self,
         codec: Compression,
@@ -105,11 +107,11 @@ impl Codecs {
 /// Estimates a batch's decompressed size from the previous batches.
 #[derive(Clone, Copy)]
 struct Expansion {
-    /// Output bytes per input byte, in sixteenths. It falls gradually, because a small batch compresses worse than its
-    /// neighbours.
+    /// Output bytes per input byte, in sixteenths. It falls gradually, because a small batch
+    /// compresses worse than its neighbours.
     ratio: usize,
-    /// Roughly the largest recent output. It limits the estimate, because the ratio of a batch that compressed to
-    /// almost nothing does not predict the next one.
+    /// Roughly the largest recent output. It limits the estimate, because the ratio of a batch that
+    /// compressed to almost nothing does not predict the next one.
     largest: Option<usize>,
 }
 
@@ -119,8 +121,8 @@ impl Expansion {
         largest: None,
     };
     const MAX_RATIO: usize = 1024 * 16;
-    /// An estimate within this ratio and [`ORDINARY_BYTES`](Self::ORDINARY_BYTES) is used even if no recent batch was
-    /// that large.
+    /// An estimate within this ratio and [`ORDINARY_BYTES`](Self::ORDINARY_BYTES) is used even if
+    /// no recent batch was that large.
     const ORDINARY_RATIO: usize = 8;
     const ORDINARY_BYTES: usize = 256 << 10;
 

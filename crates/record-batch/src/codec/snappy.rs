@@ -2,11 +2,11 @@
 
 use super::{CodecError, extend, take, take_slice};
 
-/// The start of every xerial stream. No valid bare block starts this way: its first element would be a copy, with no
-/// earlier output to copy from.
+/// The start of every xerial stream. No valid bare block starts this way: its first element would
+/// be a copy, with no earlier output to copy from.
 const XERIAL_MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
-/// The size of the version and the lowest compatible version after the magic. Producers write various values, so both
-/// are ignored.
+/// The size of the version and the lowest compatible version after the magic. Producers write
+/// various values, so both are ignored.
 const XERIAL_VERSIONS: usize = 8;
 /// A block expands by at most 64 output bytes for every 3 input bytes.
 const MAX_BYTES_OUT: usize = 64;
@@ -20,13 +20,15 @@ pub(super) fn decompress(input: &[u8], cap: usize, output: &mut Vec<u8>) -> Resu
     } else {
         let mut rest = input;
         while !rest.is_empty() {
-            // Streams may be concatenated. The magic cannot be a chunk's length, which it would make negative.
+            // Streams may be concatenated. The magic cannot be a chunk's length, which it would
+            // make negative.
             if rest.starts_with(&XERIAL_MAGIC) {
                 take_slice(&mut rest, XERIAL_MAGIC.len() + XERIAL_VERSIONS)
                     .ok_or("the xerial header ends early")?;
                 continue;
             }
-            // snappy-java treats an incomplete length as the end of the stream, so brokers store such batches.
+            // snappy-java treats an incomplete length as the end of the stream, so brokers store
+            // such batches.
             if filled > 0 && rest.len() < size_of::<i32>() {
                 break;
             }

@@ -1,4 +1,5 @@
-//! The fast path for small batches. It reports no errors: anything unusual ends the run, and [`Decoder::decode`] takes over.
+//! The fast path for small batches. It reports no errors: anything unusual ends the run, and
+//! [`Decoder::decode`] takes over.
 
 use bytes::Bytes;
 
@@ -15,12 +16,13 @@ const MAX_RECORDS: usize = 32;
 const MAX_COPIED_BYTES: usize = 16 << 10;
 
 impl Decoder {
-    /// Decodes the consecutive small v2 batches that start at byte `at` of `records`, with the checks of
-    /// [`decode`](Self::decode), and omits those that `filter` skips. If the first batch is compressed, all share one vector from
-    /// `buffers`; otherwise nothing is copied.
+    /// Decodes the consecutive small v2 batches that start at byte `at` of `records`, with the
+    /// checks of [`decode`](Self::decode), and omits those that `filter` skips. If the first batch
+    /// is compressed, all share one vector from `buffers`; otherwise nothing is copied.
     ///
-    /// The run ends before a batch that is large, empty, corrupt, of an older format or not entirely within `limits`, and before
-    /// a marker that `filter` must read. Returns `None` if it would not start with a record; call `decode` then.
+    /// The run ends before a batch that is large, empty, corrupt, of an older format or not
+    /// entirely within `limits`, and before a marker that `filter` must read. Returns `None` if it
+    /// would not start with a record; call `decode` then.
     pub fn decode_run(
         &mut self,
         records: &Bytes,
@@ -113,9 +115,9 @@ impl Decoder {
         Some(run)
     }
 
-    /// Returns a batch's decompressed records if the batch is valid and suits the run; `copies` is whether the run
-    /// copies its batches. A batch that is unlikely to fit into `free` bytes is left compressed, since the next run
-    /// would decompress it again.
+    /// Returns a batch's decompressed records if the batch is valid and suits the run; `copies` is
+    /// whether the run copies its batches. A batch that is unlikely to fit into `free` bytes is
+    /// left compressed, since the next run would decompress it again.
     #[inline]
     fn validated_body<'a>(
         &'a mut self,

@@ -8,8 +8,9 @@ use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
 
 use crate::Compression;
 
-/// Compresses the output of [`put_record`](super::put_record) at the codec's default level. Every codec is available in
-/// every build; without the feature `libzstd`, zstd compresses less and more slowly.
+/// Compresses the output of [`put_record`](super::put_record) at the codec's default level. Every
+/// codec is available in every build; without the feature `libzstd`, zstd compresses less and more
+/// slowly.
 ///
 /// ```
 /// use record_batch::{Compression, encode::compress};

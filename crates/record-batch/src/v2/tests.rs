@@ -2,7 +2,8 @@ use proptest::prelude::*;
 
 use super::{any_fields, short_fields};
 
-/// Generates bytes that often form a valid record: a length that fits, followed by mostly small numbers.
+/// Generates bytes that often form a valid record: a length that fits, followed by mostly small
+/// numbers.
 fn almost_a_record() -> impl Strategy<Value = Vec<u8>> {
     let byte = prop_oneof![6 => 0..8u8, 1 => Just(0x80), 1 => any::<u8>()];
     let body = prop::collection::vec(byte, 5..60);
@@ -22,7 +23,8 @@ fn almost_a_record() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(20_000))]
 
-    /// The fast path is only an optimization: whenever it parses a record, the slow path must agree.
+    /// The fast path is only an optimization: whenever it parses a record, the slow path must
+    /// agree.
     #[test]
     fn the_fast_path_agrees_with_the_slow_path(record in almost_a_record(), at in 0..3usize) {
         if let Some((short, next)) = short_fields(&record, at) {
@@ -39,7 +41,8 @@ proptest! {
 
 #[test]
 fn typical_records_take_the_fast_path() {
-    // The record has length 27, timestamp delta 300, offset delta 200, a three-byte key, a null value and no headers.
+    // The record has length 27, timestamp delta 300, offset delta 200, a three-byte key, a null
+    // value and no headers.
     let mut record = vec![
         27 << 1,
         0,

@@ -46,7 +46,8 @@ fn batch(count: i32) -> TestBatch {
     TestBatch::new(0, &records)
 }
 
-/// Counts the allocations for decoding a batch with a warm decoder and reading every field of its records.
+/// Counts the allocations for decoding a batch with a warm decoder and reading every field of its
+/// records.
 fn allocations(codec: Codec, count: i32) -> u64 {
     let bytes = Bytes::from(batch(count).codec(codec).encode());
     let mut decoder = Decoder::new(DecodeOptions::default());
@@ -200,8 +201,8 @@ impl Buffers for Sizes {
     }
 }
 
-/// The decompressed size is estimated from earlier batches, but one that compressed to almost nothing must not inflate
-/// the estimate.
+/// The decompressed size is estimated from earlier batches, but one that compressed to almost
+/// nothing must not inflate the estimate.
 #[test]
 fn a_highly_compressed_batch_does_not_inflate_the_next_buffer() {
     let values = |compressible: usize| -> Vec<TestRecord> {
@@ -248,8 +249,8 @@ fn a_highly_compressed_batch_does_not_inflate_the_next_buffer() {
     }
 }
 
-/// The blocks of an lz4 frame bound its output. Garbage blocks can suggest 255 times their size, so the bound is
-/// limited by earlier batches.
+/// The blocks of an lz4 frame bound its output. Garbage blocks can suggest 255 times their size, so
+/// the bound is limited by earlier batches.
 #[test]
 fn the_buffer_for_hostile_lz4_blocks_is_bounded_by_earlier_batches() {
     let frame = lz4(&[], lz4_flex::frame::FrameInfo::new());

@@ -6,8 +6,8 @@ use crate::support::encoder::{Codec, TestBatch, gzip, xerial};
 use crate::support::vectors;
 
 const CAP: usize = 8 << 20;
-/// The test's allocator never grows a block in place, so a growing buffer briefly exists twice. The largest codec state
-/// is gzip's, of about 50 KB.
+/// The test's allocator never grows a block in place, so a growing buffer briefly exists twice. The
+/// largest codec state is gzip's, of about 50 KB.
 const MAX_MEMORY: u64 = 2 * CAP as u64 + (64 << 10);
 
 /// Asserts that decoding a batch with this compressed body stops at the cap, with bounded memory.
@@ -34,7 +34,8 @@ fn a_1_gb_gzip_bomb_stops_at_the_cap() {
     assert_stops_at_cap(Codec::Gzip, &bomb);
 }
 
-/// Builds a zstd frame from `header` and `runs` RLE blocks, each of which expands 4 bytes to 128 KiB.
+/// Builds a zstd frame from `header` and `runs` RLE blocks, each of which expands 4 bytes to
+/// 128 KiB.
 fn zstd_runs(header: &[u8], runs: usize) -> Vec<u8> {
     let mut frame = 0xFD2F_B528u32.to_le_bytes().to_vec();
     frame.extend(header);
@@ -92,7 +93,8 @@ fn a_20_mb_snappy_bomb_stops_at_the_cap() {
     assert_stops_at_cap(Codec::SnappyXerial, &bomb);
 }
 
-/// Decodes a batch with this compressed body, which must fail. Returns the error and the peak memory.
+/// Decodes a batch with this compressed body, which must fail. Returns the error and the peak
+/// memory.
 fn expect_error(codec: Codec, body: &[u8]) -> (BatchErrorKind, u64) {
     let bytes = Bytes::from(TestBatch::run(0, 1).codec(codec).encode_body(body));
     let entry = entries(&bytes).next().unwrap().unwrap();

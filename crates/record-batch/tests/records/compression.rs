@@ -172,7 +172,8 @@ fn a_wrong_lz4_header_checksum_is_accepted_only_for_magic_0() {
     assert_corrupt(Codec::Lz4, &body, "header checksum");
 }
 
-/// Builds an lz4 frame with this descriptor, a valid header checksum, and the three records in one uncompressed block.
+/// Builds an lz4 frame with this descriptor, a valid header checksum, and the three records in one
+/// uncompressed block.
 fn stored_frame(flg: u8, bd: u8, optional: &[u8]) -> Vec<u8> {
     let descriptor = [&[flg, bd], optional].concat();
     let checksum = twox_hash::XxHash32::oneshot(0, &descriptor).to_be_bytes()[2];
@@ -233,8 +234,8 @@ fn lz4_block_checksums_and_sizes_are_validated() {
     frame[7..11].copy_from_slice(&(65_537u32 | 1 << 31).to_le_bytes());
     frame.extend([0; 70_000]);
     assert_corrupt(Codec::Lz4, &frame, "larger than its frame allows");
-    // This block exceeds the limit only when decompressed: one literal, then a match that grows by 255 bytes per input
-    // byte.
+    // This block exceeds the limit only when decompressed: one literal, then a match that grows by
+    // 255 bytes per input byte.
     let mut block = vec![0x1f, b'a', 1, 0];
     block.extend([255; 300]);
     block.extend([0, 0x50]);
@@ -361,7 +362,8 @@ fn cap_is_exact_and_names_the_offsets() {
     }
 }
 
-/// Java's `GZIPInputStream` and Kafka's `Lz4BlockInputStream` ignore these bytes, so brokers store such batches.
+/// Java's `GZIPInputStream` and Kafka's `Lz4BlockInputStream` ignore these bytes, so brokers store
+/// such batches.
 #[test]
 fn padding_after_the_last_gzip_member_or_lz4_frame_is_ignored() {
     let body = three().body;

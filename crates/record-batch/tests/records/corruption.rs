@@ -164,7 +164,8 @@ fn one_corrupt_record_fails_its_whole_batch() {
 
 #[test]
 fn fields_that_overrun_their_record_are_rejected() {
-    // The bytes are the attributes, the timestamp delta, offset delta 1, the key, the value and the headers.
+    // The bytes are the attributes, the timestamp delta, offset delta 1, the key, the value and the
+    // headers.
     assert_eq!(
         problem_of(&sized(&[0, 0, 2, 2])),
         RecordProblem::Length {

@@ -57,8 +57,8 @@ fn vectors_match_their_remarks_on_read_committed_and_check_crcs() {
     assert_eq!(read.records.len(), 3);
 }
 
-/// A truncated vector must not cause a panic, yield a record that the whole vector lacks, or move the position beyond
-/// the vector.
+/// A truncated vector must not cause a panic, yield a record that the whole vector lacks, or move
+/// the position beyond the vector.
 #[test]
 fn a_truncated_vector_yields_a_prefix_of_its_records() {
     for vector in vectors::all() {

@@ -1,5 +1,5 @@
-//! Tests of the public API. Expected values come from the vectors in `tests/fixtures.txt`, which other decoders
-//! confirmed, and from an encoder that shares no code with the reader.
+//! Tests of the public API. Expected values come from the vectors in `tests/fixtures.txt`, which
+//! other decoders confirmed, and from an encoder that shares no code with the reader.
 
 mod allocations;
 mod bombs;

@@ -149,7 +149,8 @@ fn iteration_can_resume_after_any_record() {
     }
 }
 
-/// `cursor_after` must agree with plain iteration, for batch sizes around multiples of the index's stride.
+/// `cursor_after` must agree with plain iteration, for batch sizes around multiples of the index's
+/// stride.
 #[test]
 fn cursor_after_agrees_with_iteration() {
     let sizes = [0, 1, 2, 31, 32, 33, 63, 64, 65, 255, 256, 257, 300, 546];

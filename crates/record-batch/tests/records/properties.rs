@@ -101,7 +101,8 @@ prop_compose! {
     }
 }
 
-/// Decodes every readable entry of `bytes`, iterates over all records and headers, and returns the number of records.
+/// Decodes every readable entry of `bytes`, iterates over all records and headers, and returns the
+/// number of records.
 fn read_all(bytes: &Bytes, options: DecodeOptions) -> usize {
     let mut decoder = Decoder::new(options);
     let aborted = [(0, 0), (5, 3)].map(|(producer_id, first_offset)| AbortedTransaction {
@@ -210,7 +211,8 @@ proptest! {
         }
     }
 
-    /// Corruption anywhere, with or without CRC checks, causes no panic and no memory use beyond the cap.
+    /// Corruption anywhere, with or without CRC checks, causes no panic and no memory use beyond
+    /// the cap.
     #[test]
     fn corrupt_batches_neither_panic_nor_exceed_the_memory_cap(
         (batch, _) in batch(),
@@ -231,7 +233,8 @@ proptest! {
             }
             let bytes = Bytes::from(bytes);
             let memory = measure(|| { read_all(&bytes, options); });
-            // The bound allows for a growing buffer, which briefly exists twice, and for gzip's state.
+            // The bound allows for a growing buffer, which briefly exists twice, and for gzip's
+            // state.
             let most = 2 * CAP as u64 + (64 << 10);
             prop_assert!(memory.bytes_max <= most, "{memory:?}");
         }

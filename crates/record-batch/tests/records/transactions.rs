@@ -98,7 +98,8 @@ fn control_batch_only_moves_the_position() {
 
 #[test]
 fn a_compacted_committed_transaction_is_delivered() {
-    // Compaction removed offsets 0 to 2 of the transaction, and the records between its marker and offset 30.
+    // Compaction removed offsets 0 to 2 of the transaction, and the records between its marker and
+    // offset 30.
     let first = TestBatch::new(0, &[TestRecord::at(3, "a"), TestRecord::at(4, "b")]);
     let last = TestBatch::run(30, 3);
     let log = log(&[first.of_producer(1), TestBatch::marker(5, 1, COMMIT), last]);

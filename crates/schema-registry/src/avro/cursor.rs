@@ -1,4 +1,5 @@
-//! Reads Avro's binary encoding, and enforces the limits of one datum. Nothing is allocated from a declared size.
+//! Reads Avro's binary encoding, and enforces the limits of one datum. Nothing is allocated from a
+//! declared size.
 
 use std::fmt;
 
@@ -7,8 +8,9 @@ use super::fault::{Fault, Step};
 use super::limits::Limits;
 use super::plan::{Branch, Field, Label, Length, Node, NodeId, Plan, Source, Symbol};
 
-/// The least that a field, an item or an entry counts against the limit on all memory. That bounds the time where the
-/// number of values has no limit: in a reader's defaults, and with a limit that the application has set.
+/// The least that a field, an item or an entry counts against the limit on all memory. That bounds
+/// the time where the number of values has no limit: in a reader's defaults, and with a limit that
+/// the application has set.
 const VALUE_BYTES: usize = 8;
 
 pub(super) struct Cursor<'a> {
@@ -144,7 +146,8 @@ impl<'a> Cursor<'a> {
         self.charge_slots(values.saturating_mul(VALUE_BYTES))
     }
 
-    /// Counts the memory of a collection, which is far larger than dense data, against the total limit only.
+    /// Counts the memory of a collection, which is far larger than dense data, against the total
+    /// limit only.
     #[inline]
     pub(super) fn charge_slots(&mut self, bytes: usize) -> Result<(), Fault> {
         match self.total_allowance.checked_sub(bytes) {
@@ -176,8 +179,9 @@ impl<'a> Cursor<'a> {
         self.depth -= 1;
     }
 
-    /// Starts a field that the reader's schema adds, and returns the data and the value limit to restore afterwards. The
-    /// writer has no influence on the number of such values per record, so the data need not pay for them.
+    /// Starts a field that the reader's schema adds, and returns the data and the value limit to
+    /// restore afterwards. The writer has no influence on the number of such values per record, so
+    /// the data need not pay for them.
     #[inline]
     pub(super) fn divert(&mut self, source: &'a Source) -> (&'a [u8], usize) {
         let resume_at = (self.data, self.values.saturating_add(1));
@@ -330,7 +334,8 @@ impl<'a> Cursor<'a> {
         self.pick(branches, "union")
     }
 
-    /// The fault for a node that has no value. After [`select`](Self::select), that is only a mismatch.
+    /// The fault for a node that has no value. After [`select`](Self::select), that is only a
+    /// mismatch.
     #[cold]
     pub(super) fn mismatch(&mut self, node: &Node) -> Fault {
         match node {
@@ -370,7 +375,8 @@ impl<'a> Cursor<'a> {
         Ok(count > 0)
     }
 
-    /// Passes over a value without building it. The contents of strings and decimals are not validated.
+    /// Passes over a value without building it. The contents of strings and decimals are not
+    /// validated.
     pub(super) fn skip(&mut self, id: NodeId) -> Result<(), Fault> {
         let (node, _) = self.select(id)?;
         self.skip_node(node)

@@ -1,12 +1,13 @@
 //! Deserializes a datum into a serde type, straight from its bytes.
 //!
-//! A `Deserialize` implementation may ignore its input, or recover from an error halfway through a value. The decoder
-//! then returns to the value's start and skips it, so that later fields are not read from the wrong bytes. A fault in
-//! the data fails the record even if the type ignores the error.
+//! A `Deserialize` implementation may ignore its input, or recover from an error halfway through a
+//! value. The decoder then returns to the value's start and skips it, so that later fields are not
+//! read from the wrong bytes. A fault in the data fails the record even if the type ignores the
+//! error.
 //!
-//! For an Avro union, a `serde_json::Value` needs the value together with the name of its branch, whereas an untagged
-//! enum needs the bare value. Both call `deserialize_any`, so the call does not show which form is wanted. The decoder
-//! therefore recognizes `Value` by its Rust type name.
+//! For an Avro union, a `serde_json::Value` needs the value together with the name of its branch,
+//! whereas an untagged enum needs the bare value. Both call `deserialize_any`, so the call does not
+//! show which form is wanted. The decoder therefore recognizes `Value` by its Rust type name.
 
 mod access;
 
@@ -43,8 +44,8 @@ struct Decoder<'a> {
     unfinished: usize,
 }
 
-/// Skips a value that was not read to its end. As a guard, it lets the result be written straight to the caller; a copy
-/// of a string that has just been written stalls the CPU.
+/// Skips a value that was not read to its end. As a guard, it lets the result be written straight
+/// to the caller; a copy of a string that has just been written stalls the CPU.
 struct SkipGuard<'d, 'a> {
     decoder: &'d mut Decoder<'a>,
     node: &'a Node,
@@ -65,8 +66,9 @@ impl Drop for SkipGuard<'_, '_> {
 }
 
 impl<'a> Decoder<'a> {
-    /// Leaves the cursor after the value, whatever `seed` does. A `Deserialize` implementation may ignore its input, or
-    /// recover from an error halfway through it; the next field must not be read from that position.
+    /// Leaves the cursor after the value, whatever `seed` does. A `Deserialize` implementation may
+    /// ignore its input, or recover from an error halfway through it; the next field must not be
+    /// read from that position.
     #[inline]
     fn read<'de, S>(&mut self, id: NodeId, seed: S) -> Result<S::Value, Fault>
     where
@@ -131,8 +133,9 @@ struct Value<'d, 'a> {
     label: Option<&'a Label>,
 }
 
-/// Whether the visitor builds a `serde_json::Value`, which receives what `to_json` prints. Other callers of
-/// `deserialize_any`, such as an untagged enum, need a union's bare value, and serde has no other way to tell them apart.
+/// Whether the visitor builds a `serde_json::Value`, which receives what `to_json` prints. Other
+/// callers of `deserialize_any`, such as an untagged enum, need a union's bare value, and serde has
+/// no other way to tell them apart.
 #[inline]
 fn is_json<'de, V: Visitor<'de>>() -> bool {
     type_name::<V::Value>() == type_name::<serde_json::Value>()
@@ -156,7 +159,8 @@ fn visit_double<'de, V: Visitor<'de>>(number: f64, visitor: V) -> Result<V::Valu
 }
 
 impl Value<'_, '_> {
-    /// Kept apart from the containers, so that its locals are not on the stack at each level of nesting.
+    /// Kept apart from the containers, so that its locals are not on the stack at each level of
+    /// nesting.
     fn scalar<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         let Self { decoder, node, .. } = self;
         match node {
@@ -309,8 +313,8 @@ impl<'de> Deserializer<'de> for Value<'_, '_> {
         }
     }
 
-    /// A union's branch selects the variant with its full name, or else with its simple name in any case. An optional
-    /// string or symbol selects the variant with that text.
+    /// A union's branch selects the variant with its full name, or else with its simple name in any
+    /// case. An optional string or symbol selects the variant with that text.
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &str,

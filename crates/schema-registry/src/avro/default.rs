@@ -1,4 +1,5 @@
-//! Converts a reader's defaults from JSON to the binary encoding, so that the decoder reads them like any other data.
+//! Converts a reader's defaults from JSON to the binary encoding, so that the decoder reads them
+//! like any other data.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,8 @@ use uuid::Uuid;
 use super::types::{Logical, Type, TypeId, Types};
 use crate::Error;
 
-/// A record's default includes the defaults of the fields that it omits, so a short one can expand without end.
+/// A record's default includes the defaults of the fields that it omits, so a short one can expand
+/// without end.
 const MAX_DEPTH: usize = 128;
 /// The limit for the values and bytes of all defaults together.
 const MAX_SIZE: usize = 8 << 20;

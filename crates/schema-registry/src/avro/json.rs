@@ -137,7 +137,8 @@ impl<'a> Writer<'a> {
         self.put(b"}")
     }
 
-    /// Orders a map's output by key. Of two entries with the same key the later one stays, as in Java.
+    /// Orders a map's output by key. Of two entries with the same key the later one stays, as in
+    /// Java.
     fn sort(&mut self, first: usize, mut entries: Vec<Entry<'_>>) -> Result<(), Fault> {
         // The copy is not refunded, which bounds the time of sorting nested maps.
         self.cursor.charge(self.out.len() - first)?;
@@ -185,7 +186,8 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// The limit applies to the buffer's capacity. Near the limit the buffer grows more slowly than by doubling.
+    /// The limit applies to the buffer's capacity. Near the limit the buffer grows more slowly than
+    /// by doubling.
     #[cold]
     fn grow(&mut self, needed: usize) -> Result<(), Fault> {
         let capacity = self.out.capacity();

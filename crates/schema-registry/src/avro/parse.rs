@@ -1,5 +1,6 @@
-//! Parses a schema as leniently as Confluent's Java deserializer does: only what determines the encoding must be valid.
-//! Names may have any characters, an invalid logical type is ignored, and a writer's defaults are not read.
+//! Parses a schema as leniently as Confluent's Java deserializer does: only what determines the
+//! encoding must be valid. Names may have any characters, an invalid logical type is ignored, and a
+//! writer's defaults are not read.
 
 use std::collections::{HashMap, HashSet};
 
@@ -9,7 +10,8 @@ use super::default::{self, Declared};
 use super::types::{Field, Logical, Name, Type, TypeId, Types, simple_name};
 use crate::Error;
 
-/// The limit for all full names together. Each use of a name repeats its namespace, so the text's size is no bound.
+/// The limit for all full names together. Each use of a name repeats its namespace, so the text's
+/// size is no bound.
 const MAX_NAME_BYTES: usize = 16 << 20;
 
 const INT_TIMES: [&str; 2] = ["date", "time-millis"];

@@ -1,6 +1,6 @@
-//! Compiles a writer's schema, or a writer's and a reader's, into the nodes that the decoder follows. This is the
-//! specification's schema resolution. Types that do not match become a node that fails, because a record that selects
-//! another branch of a union can still be read.
+//! Compiles a writer's schema, or a writer's and a reader's, into the nodes that the decoder
+//! follows. This is the specification's schema resolution. Types that do not match become a node
+//! that fails, because a record that selects another branch of a union can still be read.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -98,7 +98,8 @@ impl Plan {
         let written = TypeRef(Side::Writer, writer.root);
         let wanted = reader.map_or(written, |reader| TypeRef(Side::Reader, reader.root));
         compiler.id(written, wanted);
-        // Each node appends the pairs that it refers to, so a long chain of types needs no recursion.
+        // Each node appends the pairs that it refers to, so a long chain of types needs no
+        // recursion.
         let mut nodes = Vec::new();
         while let Some(&(written, wanted)) = compiler.pairs.get(nodes.len()) {
             nodes.push(compiler.node(written, wanted));
@@ -122,7 +123,8 @@ enum Side {
     Reader,
 }
 
-/// A type in one of the two schemas. A dropped field pairs a writer's type with itself, and a default a reader's.
+/// A type in one of the two schemas. A dropped field pairs a writer's type with itself, and a
+/// default a reader's.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct TypeRef(Side, TypeId);
 

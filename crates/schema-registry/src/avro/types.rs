@@ -1,4 +1,5 @@
-//! A parsed schema. Its types refer to each other by index, so recursive and long chains of types need no recursion.
+//! A parsed schema. Its types refer to each other by index, so recursive and long chains of types
+//! need no recursion.
 
 use std::fmt;
 use std::ops::Index;
@@ -55,7 +56,8 @@ pub(super) enum Logical {
     },
     BigDecimal,
     Uuid,
-    /// A date, time, timestamp or duration, which is presented as it is stored. Holds the logical type's name.
+    /// A date, time, timestamp or duration, which is presented as it is stored. Holds the logical
+    /// type's name.
     Time(&'static str),
 }
 

@@ -8,8 +8,8 @@ use serde_json::{Map, Value};
 
 use super::pattern;
 
-/// Calls `visit` for `value` and each object in it that may be a schema. A `$ref` can point into any keyword, so only those
-/// that hold data are excluded. The parser has limited the depth.
+/// Calls `visit` for `value` and each object in it that may be a schema. A `$ref` can point into
+/// any keyword, so only those that hold data are excluded. The parser has limited the depth.
 pub(super) fn for_each_schema(value: &mut Value, visit: &mut impl FnMut(&mut Map<String, Value>)) {
     match value {
         Value::Array(items) => {
@@ -80,7 +80,8 @@ pub(super) fn normalize(schema: &mut Map<String, Value>) {
     }
 }
 
-/// Percent-encodes the characters that a URI reference must not contain, as in `#/definitions/Page[Item]`.
+/// Percent-encodes the characters that a URI reference must not contain, as in
+/// `#/definitions/Page[Item]`.
 pub(super) fn encode(uri: &str) -> String {
     let mut encoded = String::new();
     let mut has_fragment = false;

@@ -1,4 +1,5 @@
-//! Names the field that a Rust type rejected. The text is parsed again for that, so a valid record pays nothing.
+//! Names the field that a Rust type rejected. The text is parsed again for that, so a valid record
+//! pays nothing.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -51,7 +52,8 @@ pub(super) fn explain<T: DeserializeOwned>(
     error.context(format_args!("at {:?}", String::from_iter(shown)))
 }
 
-/// Leads a type along a path, to collect the names of the fields and variants that it declares there.
+/// Leads a type along a path, to collect the names of the fields and variants that it declares
+/// there.
 #[derive(Clone, Copy)]
 struct NameCollector<'a> {
     path: &'a [&'a Segment],

@@ -108,7 +108,8 @@ impl Translation<'_> {
         let (braced, rest) = self.rest.split_at(end);
         self.rest = rest;
         let name = braced.trim_matches(['{', '}']);
-        // Java's `\p{Alpha}`, `\p{Lower}` and `\p{Upper}` are ASCII, but ECMA 262 has them too and accepts more.
+        // Java's `\p{Alpha}`, `\p{Lower}` and `\p{Upper}` are ASCII, but ECMA 262 has them too and
+        // accepts more.
         let is_shared = matches!(name, "Alpha" | "Lower" | "Upper") && letter == 'p';
         match POSIX_CLASSES.iter().find(|(known, _)| *known == name) {
             Some((_, members)) if !is_shared && (letter == 'p' || self.class.is_none()) => {
@@ -126,7 +127,8 @@ impl Translation<'_> {
         };
     }
 
-    /// Java allows a backslash before any punctuation, while the engine reads `\<` as a word boundary.
+    /// Java allows a backslash before any punctuation, while the engine reads `\<` as a word
+    /// boundary.
     fn literal(&mut self, character: char) {
         if r"^$\.*+?()[]{}|".contains(character) {
             self.output.extend(['\\', character]);

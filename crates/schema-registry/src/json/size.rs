@@ -70,7 +70,8 @@ pub(super) fn prepare(text: &str, keywords: Keywords) -> Result<Cow<'_, str>, Er
     if length == text.len() {
         return Ok(text.into());
     }
-    // Trailing spaces make the validator reserve the exact index, which takes far less memory than doubling it.
+    // Trailing spaces make the validator reserve the exact index, which takes far less memory than
+    // doubling it.
     Ok([text, &" ".repeat(length - text.len())].concat().into())
 }
 

@@ -41,7 +41,8 @@ fn assert_separates(schema: &Schema, valid: &Value, invalid: &Value) {
     );
 }
 
-/// Each row has a pattern, a text in which `java.util.regex` finds it, and one in which it does not.
+/// Each row has a pattern, a text in which `java.util.regex` finds it, and one in which it does
+/// not.
 #[test]
 fn patterns_match_as_in_java() {
     for row in include_str!("patterns.tsv").lines() {
@@ -346,7 +347,8 @@ fn unique_items_compares_values_and_not_their_spelling() {
     }
 }
 
-/// A check that compares items with equal hashes would need millions of comparisons for each of these arrays.
+/// A check that compares items with equal hashes would need millions of comparisons for each of
+/// these arrays.
 #[test]
 fn unique_items_accepts_many_items_that_a_weak_hash_confuses() {
     let nested = |number: u64| {
@@ -362,7 +364,8 @@ fn unique_items_accepts_many_items_that_a_weak_hash_confuses() {
     }
 }
 
-/// Each escaped string that is read takes an allocation, which counts the passes over the innermost array.
+/// Each escaped string that is read takes an allocation, which counts the passes over the innermost
+/// array.
 #[test]
 fn nested_unique_arrays_do_not_hash_their_content_at_every_level() {
     let count = 10_000;

@@ -1,6 +1,8 @@
-//! The validator's view of JSON text, with our own check for `uniqueItems`. Everything else is delegated.
+//! The validator's view of JSON text, with our own check for `uniqueItems`. Everything else is
+//! delegated.
 //!
-//! A custom keyword could replace that check too, but the validator copies the whole array into each of its errors.
+//! A custom keyword could replace that check too, but the validator copies the whole array into
+//! each of its errors.
 
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
 //! Checks `uniqueItems` with one hash per item, in close to linear time.
 //!
-//! The validator's own check builds every item as a tree. It also takes quadratic time for items that its hash confuses,
-//! such as large integers or arrays that differ only in their nesting.
+//! The validator's own check builds every item as a tree. It also takes quadratic time for items
+//! that its hash confuses, such as large integers or arrays that differ only in their nesting.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -14,14 +14,14 @@ pub(super) const ITEM_BYTES: usize = size_of::<u64>();
 const FIRST_SIZE: usize = 256;
 const GROWTH: usize = 8;
 
-/// Different hashes prove that the items differ. Equal ones are confirmed with other random keys, so that even a million
-/// different items are taken for equal ones with a probability below 10⁻¹⁵.
+/// Different hashes prove that the items differ. Equal ones are confirmed with other random keys,
+/// so that even a million different items are taken for equal ones with a probability below 10⁻¹⁵.
 pub(super) fn is_unique<'a, F: Json>(array: &impl Array<'a, F, Node = F::Node<'a>>) -> bool {
     array.len() < 2 || (0..2).any(|_| has_distinct_hashes::<F>(array))
 }
 
-/// An item that is far larger than all others equals none, and is not read to its end. Otherwise, nested arrays would
-/// hash the same data at every level.
+/// An item that is far larger than all others equals none, and is not read to its end. Otherwise,
+/// nested arrays would hash the same data at every level.
 fn has_distinct_hashes<'a, F: Json>(array: &impl Array<'a, F, Node = F::Node<'a>>) -> bool {
     let keys = RandomState::new();
     let mut max_size = FIRST_SIZE;
@@ -39,8 +39,8 @@ fn has_distinct_hashes<'a, F: Json>(array: &impl Array<'a, F, Node = F::Node<'a>
     hashes.windows(2).all(|pair| pair[0] != pair[1])
 }
 
-/// Returns `None` if the value exceeds `size`, which counts values and the bytes of strings. Equal values have the same
-/// size and hash, however they are written. The parser has limited the depth.
+/// Returns `None` if the value exceeds `size`, which counts values and the bytes of strings. Equal
+/// values have the same size and hash, however they are written. The parser has limited the depth.
 fn hash<F: Json>(node: &F::Node<'_>, keys: &RandomState, size: &mut usize) -> Option<u64> {
     *size = size.checked_sub(1)?;
     let kind = node.json_type();

@@ -12,8 +12,9 @@ use crate::Error;
 use crate::http::{Document, Reference};
 use crate::references::Resolved;
 
-/// The root is loaded as a reference, because the validator compares only the schema that it starts from with the meta-schema.
-/// Registries store schemas that fail that comparison, such as one with `"examples": "x"`.
+/// The root is loaded as a reference, because the validator compares only the schema that it starts
+/// from with the meta-schema. Registries store schemas that fail that comparison, such as one with
+/// `"examples": "x"`.
 const ROOT: &str = "json-schema:///registry-root";
 
 pub(super) struct Validator {

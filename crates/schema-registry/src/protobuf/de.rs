@@ -1,7 +1,7 @@
 //! Delivers a value to a serde type.
 //!
-//! A type that accepts anything receives the JSON mapping. A type that requests bytes, a float or an integer receives
-//! the written value, even where JSON would use a string.
+//! A type that accepts anything receives the JSON mapping. A type that requests bytes, a float or
+//! an integer receives the written value, even where JSON would use a string.
 
 mod access;
 mod key;
@@ -34,7 +34,8 @@ enum Request {
 }
 
 impl Node<'_> {
-    /// The common cases are inlined into each field of the user's type, where `request` is a constant.
+    /// The common cases are inlined into each field of the user's type, where `request` is a
+    /// constant.
     #[cfg_attr(not(debug_assertions), inline(always))]
     fn deliver<'de, V: Visitor<'de>>(
         self,
@@ -125,7 +126,8 @@ impl Node<'_> {
 
     fn deliver_variant<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match self.value {
-            // An unknown number is passed as a name, which `#[serde(other)]` catches. As a number it would be an index.
+            // An unknown number is passed as a name, which `#[serde(other)]` catches. As a number
+            // it would be an index.
             Value::Enum(symbols, number) => match symbols.symbol(number) {
                 Some(symbol) => visitor.visit_enum(StrDeserializer::new(symbol)),
                 None => visitor.visit_enum(StrDeserializer::new(&number.to_string())),
@@ -151,7 +153,8 @@ fn signed<'de, V: Visitor<'de>>(value: i64, visitor: V) -> Result<V::Value, Faul
     }
 }
 
-/// `serde_json::Value` would turn NaN into null, so only a type that requests a float receives it as one.
+/// `serde_json::Value` would turn NaN into null, so only a type that requests a float receives it
+/// as one.
 fn float<'de, V: Visitor<'de>>(
     value: f64,
     request: Request,

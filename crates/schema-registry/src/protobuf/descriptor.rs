@@ -1,4 +1,5 @@
-//! The parts of `descriptor.proto` that affect decoding. Other options, services and reserved names are never read.
+//! The parts of `descriptor.proto` that affect decoding. Other options, services and reserved names
+//! are never read.
 
 pub(super) const REQUIRED: i32 = 2;
 pub(super) const REPEATED: i32 = 3;
@@ -53,7 +54,8 @@ pub(super) struct Message {
     pub(super) extensions: Vec<Field>,
     #[prost(message, required, tag = "7")]
     pub(super) options: MessageOptions,
-    /// Set by the parser for the type of a `map<>` or group field. `descriptor.proto` does not use this number.
+    /// Set by the parser for the type of a `map<>` or group field. `descriptor.proto` does not use
+    /// this number.
     #[prost(bool, tag = "19000")]
     pub(super) is_implied: bool,
 }

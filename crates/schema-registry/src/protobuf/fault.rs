@@ -1,4 +1,5 @@
-//! Why a record could not be decoded, and in which field. A fault never holds record data, because errors are logged.
+//! Why a record could not be decoded, and in which field. A fault never holds record data, because
+//! errors are logged.
 
 use std::fmt;
 

@@ -1,7 +1,8 @@
 //! Finds the fields of a message, the elements of a list and the entries of a map.
 //!
-//! A field may occur anywhere and any number of times, but serde and JSON need each one once. One scan of a message
-//! therefore notes where each field is, without entering nested messages. The values are decoded on demand.
+//! A field may occur anywhere and any number of times, but serde and JSON need each one once. One
+//! scan of a message therefore notes where each field is, without entering nested messages. The
+//! values are decoded on demand.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, btree_map};
@@ -23,7 +24,8 @@ pub(super) struct FieldSlot {
     number: u32,
 }
 
-/// A scanned message. Scans must be dropped in the reverse order of their creation, since their slots form a stack.
+/// A scanned message. Scans must be dropped in the reverse order of their creation, since their
+/// slots form a stack.
 pub(super) struct Fields<'a> {
     context: &'a Context<'a>,
     data: &'a [u8],
@@ -118,7 +120,8 @@ impl<'a> Fields<'a> {
     }
 }
 
-/// Fills the slot of a MessageSet's item, which is the group `item` with an extension's number and its message.
+/// Fills the slot of a MessageSet's item, which is the group `item` with an extension's number and
+/// its message.
 #[cold]
 fn scan_item<'a>(
     context: &'a Context<'a>,
@@ -289,7 +292,8 @@ impl<'a> Key<'a> {
     }
 }
 
-/// The entries of a map in the order of their keys. Of entries with the same key, the last one counts.
+/// The entries of a map in the order of their keys. Of entries with the same key, the last one
+/// counts.
 pub(super) struct Entries<'a> {
     context: &'a Context<'a>,
     spent: usize,

@@ -10,7 +10,8 @@ use super::descriptor::{EDITION_2023, EDITION_2024, EDITION_2026, Features, File
 use super::parser;
 use crate::Error;
 
-/// The imports that Confluent's serializers do not register, one name and descriptor per line. Written by `builtin.py`.
+/// The imports that Confluent's serializers do not register, one name and descriptor per line.
+/// Written by `builtin.py`.
 const BUILTIN: &str = include_str!("builtin.txt");
 
 /// The writer's file, followed by its references and the built-in files that any of them import.
@@ -70,8 +71,8 @@ impl Files {
         visible
     }
 
-    /// The file whose messages the indexes count. As in Confluent's client, a file without messages stands for its only
-    /// public import.
+    /// The file whose messages the indexes count. As in Confluent's client, a file without messages
+    /// stands for its only public import.
     pub(super) fn indexed(&self) -> Option<usize> {
         let only_import = |&file: &usize| {
             let mut imports = self.public_imports(file);
@@ -86,7 +87,8 @@ impl Files {
             .find(|&file| !self.all[file].messages.is_empty())
     }
 
-    /// Explains an unknown name. A missing import alone is no error, since it may only define options.
+    /// Explains an unknown name. A missing import alone is no error, since it may only define
+    /// options.
     pub(super) fn advice(&self, file: usize) -> String {
         let mut imports = self.all[file].imports.iter();
         let missing = imports.find(|name| !self.by_name.contains_key(*name));
@@ -96,7 +98,8 @@ impl Files {
     }
 }
 
-/// A registry returns source text or a Base64 descriptor, depending on how the schema was registered.
+/// A registry returns source text or a Base64 descriptor, depending on how the schema was
+/// registered.
 fn read(name: &str, text: &str) -> Result<File, Error> {
     let file = match STANDARD.decode(text) {
         Ok(encoded) => File::decode(encoded.as_slice()).map_err(Error::unusable),

@@ -174,7 +174,8 @@ impl Printer<'_> {
         self.write_all(text.as_bytes()).map_err(|_| over_budget())
     }
 
-    /// The budget pays for the buffer's capacity. Near the limit the buffer grows more slowly than by doubling.
+    /// The budget pays for the buffer's capacity. Near the limit the buffer grows more slowly than
+    /// by doubling.
     #[cold]
     fn grow(&mut self, needed: usize) -> io::Result<()> {
         let capacity = self.output.capacity();

@@ -9,7 +9,8 @@ use super::plan::{Enum, Field, Kind, Message, Name, Plan, Shape, Unset, Utf8};
 use super::reader::Wire;
 use crate::Error;
 
-/// Each full name repeats its package and parents, so a small schema could otherwise take any amount of memory.
+/// Each full name repeats its package and parents, so a small schema could otherwise take any
+/// amount of memory.
 const MAX_NAME_BYTES: usize = 32 << 20;
 /// Protoc's limit.
 const MAX_PACKAGE_PARTS: usize = 101;
@@ -137,8 +138,8 @@ impl<'a> Linker<'a> {
         Ok(id)
     }
 
-    /// Registers the content of a file or message. Returns the messages that indexes count: like Confluent's client, it
-    /// leaves out those that the text does not spell out.
+    /// Registers the content of a file or message. Returns the messages that indexes count: like
+    /// Confluent's client, it leaves out those that the text does not spell out.
     fn declare(
         &mut self,
         site: Site,
@@ -185,7 +186,8 @@ impl<'a> Linker<'a> {
         Ok(counted)
     }
 
-    /// Searches from the innermost scope outwards. A type that the file does not import is the last resort.
+    /// Searches from the innermost scope outwards. A type that the file does not import is the last
+    /// resort.
     fn resolve(&self, site: Site, name: &str) -> Option<Kind> {
         let (start, path) = match name.strip_prefix('.') {
             // A leading dot makes the name absolute. Scope 0 is the root.

@@ -1,7 +1,9 @@
-//! Reads the text of a `.proto` file. The registry has accepted the schema, so this checks only what decoding needs.
+//! Reads the text of a `.proto` file. The registry has accepted the schema, so this checks only
+//! what decoding needs.
 //!
-//! `protox` validates a schema as a compiler must, and does not support editions. It rejects schemas that registries
-//! hold, such as those with Confluent's options but no import, or with both of the fields `user_name` and `username`.
+//! `protox` validates a schema as a compiler must, and does not support editions. It rejects
+//! schemas that registries hold, such as those with Confluent's options but no import, or with both
+//! of the fields `user_name` and `username`.
 
 use super::descriptor::{self, Enum, EnumValue, Features, Field, File, Message, camel_case};
 use super::lexer::Token::{End, Quoted, Symbol, Unterminated, Word};

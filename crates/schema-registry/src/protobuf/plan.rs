@@ -81,7 +81,8 @@ pub(super) struct Field {
     pub(super) shape: Shape,
     /// The wire type of a single value.
     pub(super) wire: Wire,
-    /// Where a scan stores the field's value. The members of a oneof share a slot, so the last one wins.
+    /// Where a scan stores the field's value. The members of a oneof share a slot, so the last one
+    /// wins.
     pub(super) slot: usize,
     pub(super) unset: Unset,
     /// The default as the reader would return it, and the bytes that it refers to.
@@ -89,7 +90,8 @@ pub(super) struct Field {
 }
 
 impl Field {
-    /// Any list of numbers may be packed. As in Java, a value of another wire type counts as an unknown field.
+    /// Any list of numbers may be packed. As in Java, a value of another wire type counts as an
+    /// unknown field.
     #[inline]
     pub(super) fn accepts(&self, wire: Wire) -> bool {
         wire == self.wire
@@ -151,7 +153,8 @@ pub(super) enum Unset {
 }
 
 pub(super) struct Enum {
-    /// The numbers in order, with their names and any JSON names. Of several aliases, only the first is kept.
+    /// The numbers in order, with their names and any JSON names. Of several aliases, only the
+    /// first is kept.
     pub(super) symbols: Vec<(i32, String, Option<String>)>,
     /// Whether this is `google.protobuf.NullValue`.
     pub(super) is_null: bool,

@@ -116,7 +116,8 @@ impl<'a> Reader<'a> {
                 Ok(span(start, self.position))
             }
             Wire::Group => {
-                // The call takes a copy, so that the position can stay in a register on the other paths.
+                // The call takes a copy, so that the position can stay in a register on the other
+                // paths.
                 let (content, end) = self.group(number, 1)?;
                 self.position = end;
                 Ok(content)

@@ -1,8 +1,9 @@
 //! Decides which defaults of unset optional fields a struct receives.
 //!
-//! Serde does not reveal which fields have `#[serde(default)]`, or which names are aliases. A struct therefore receives
-//! the declared defaults at first. If it reports a missing or duplicate field, a rule is added for that field alone, and
-//! the record is decoded again. The schema remembers the missing fields, so that later records need one pass.
+//! Serde does not reveal which fields have `#[serde(default)]`, or which names are aliases. A
+//! struct therefore receives the declared defaults at first. If it reports a missing or duplicate
+//! field, a rule is added for that field alone, and the record is decoded again. The schema
+//! remembers the missing fields, so that later records need one pass.
 
 use std::collections::HashMap;
 use std::sync::{OnceLock, PoisonError, RwLock};
@@ -53,7 +54,8 @@ struct Rule {
     /// Identifies the message type by the address of its fields.
     message: usize,
     index: usize,
-    /// The struct reported this very field as missing. A rule for an alias is a guess that suits only one record.
+    /// The struct reported this very field as missing. A rule for an alias is a guess that suits
+    /// only one record.
     is_certain: bool,
     action: Action,
 }
@@ -96,8 +98,8 @@ impl Required {
     }
 }
 
-/// The address of the type's decoding function. Types can share a name, and `TypeId` would require `T: 'static`. Two
-/// types share this address only if they decode alike.
+/// The address of the type's decoding function. Types can share a name, and `TypeId` would require
+/// `T: 'static`. Two types share this address only if they decode alike.
 #[inline(never)]
 fn identity<T: DeserializeOwned>() -> usize {
     let decode: fn(Node<'static>) -> Result<T, Fault> = T::deserialize;
@@ -134,7 +136,8 @@ impl Rules {
         is_wanted && to.knows(field)
     }
 
-    /// The schema may know the field only by an alias, so the candidates are tried one at a time, the exact name first.
+    /// The schema may know the field only by an alias, so the candidates are tried one at a time,
+    /// the exact name first.
     pub(super) fn note_missing(&mut self, to: &Recipient<'_, '_>, name: &'static str) {
         let mut candidates = Vec::from_iter((0..to.declared.len()).filter(|&index| {
             to.declared[index].unset == Unset::Implied && to.knows(&to.declared[index])

@@ -11,7 +11,8 @@ use super::unset::Rules;
 use super::well_known;
 use crate::memory::{FREE_VALUES, OWN_BASE, OWN_FACTOR, own_limit};
 
-/// A map may receive this many unset fields for each byte of the record. An element of a list takes at least two bytes.
+/// A map may receive this many unset fields for each byte of the record. An element of a list takes
+/// at least two bytes.
 const UNSET_PER_BYTE: usize = 16;
 /// The initial capacity of the stack of slots. Most records need no more, and so take one
 /// allocation.
@@ -22,7 +23,8 @@ pub(super) struct Context<'a> {
     pub(super) unset: RefCell<Rules>,
     /// The slots of all open messages, the innermost last.
     pub(super) slots: RefCell<Vec<FieldSlot>>,
-    /// Bounds all that can outgrow the record: buffers, names and defaults from the schema, and repeated scans.
+    /// Bounds all that can outgrow the record: buffers, names and defaults from the schema, and
+    /// repeated scans.
     budget: Cell<usize>,
     /// What remains for the lists and maps of the Rust type.
     result: Cell<usize>,
@@ -94,7 +96,8 @@ impl<'a> Context<'a> {
         Ok(())
     }
 
-    /// Reads the value after a tag. A group has no length, so each enclosing level passes over its content again.
+    /// Reads the value after a tag. A group has no length, so each enclosing level passes over its
+    /// content again.
     #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn read(
         &self,
@@ -249,7 +252,8 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Calls `then` with the value that JSON shows: never a split message, and a well-known type in its own form.
+    /// Calls `then` with the value that JSON shows: never a split message, and a well-known type in
+    /// its own form.
     pub(super) fn resolved<R, F>(mut self, then: F) -> Result<R, Fault>
     where
         F: FnOnce(Node<'_>) -> Result<R, Fault>,

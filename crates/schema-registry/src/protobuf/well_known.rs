@@ -1,7 +1,7 @@
 //! The types of `google.protobuf` that have their own JSON form.
 //!
-//! A value that has no such form, such as a timestamp after the year 9999, is shown as an ordinary message. The record
-//! is valid, so it must not fail.
+//! A value that has no such form, such as a timestamp after the year 9999, is shown as an ordinary
+//! message. The record is valid, so it must not fail.
 
 use std::borrow::Cow;
 use std::fmt::Write;

@@ -1,5 +1,6 @@
-//! Compares the decoder with `apache-avro`, on generated data and on corrupted copies of it. That crate's schema
-//! resolution departs from the specification, so only the comparison with Java has reader schemas.
+//! Compares the decoder with `apache-avro`, on generated data and on corrupted copies of it. That
+//! crate's schema resolution departs from the specification, so only the comparison with Java has
+//! reader schemas.
 
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::schema::{NamesRef, ResolvedSchema};

@@ -1,4 +1,5 @@
-//! Generates a writer's schema, a reader's that has evolved from it, and data. Some readers cannot read some data.
+//! Generates a writer's schema, a reader's that has evolved from it, and data. Some readers cannot
+//! read some data.
 
 use fastrand::Rng;
 use serde_json::{Map, Value, json};
@@ -225,7 +226,8 @@ impl Generator {
                 .iter()
                 .all(|old| kind(&old.writer) != kind(&new.writer))
             {
-                // Java would read a dropped record as any other record of the union that has matching fields.
+                // Java would read a dropped record as any other record of the union that has
+                // matching fields.
                 let is_kept = new.reader["type"] == "record" || !self.one_in(12);
                 if is_kept && readers.iter().all(|old| kind(old) != kind(&new.reader)) {
                     readers.push(new.reader.clone());

@@ -11,7 +11,8 @@ use schema_registry::{Client, Error, Payload};
 use serde_json::json;
 use tokio::runtime::Runtime;
 
-/// Schema ids as a header has them. The client caches one schema, so it requests each id again at its next turn.
+/// Schema ids as a header has them. The client caches one schema, so it requests each id again at
+/// its next turn.
 static HEADERS: LazyLock<[[u8; 5]; 256]> =
     LazyLock::new(|| std::array::from_fn(|id| [0, 0, 0, 1, id as u8]));
 

@@ -38,7 +38,8 @@ fn defaults_do_not_affect_decoding() {
             b"\0",
             r#""""#,
         ),
-        // Debezium has written the default of a decimal in Base64, and that of a boolean as a number.
+        // Debezium has written the default of a decimal in Base64, and that of a boolean as a
+        // number.
         (decimal(2), json!("AA=="), b"\x02\x07", r#""0.07""#),
         (json!("boolean"), json!(0), b"\x01", "true"),
     ] {

@@ -72,12 +72,14 @@ fn generated_records_agree_with_prost_reflect() {
     }
 }
 
-/// The other direction does not hold: `prost-reflect` also rejects wrong wire types, and errors in overwritten values.
+/// The other direction does not hold: `prost-reflect` also rejects wrong wire types, and errors in
+/// overwritten values.
 #[test]
 fn a_damaged_record_that_prost_reflect_prints_is_printed() {
     let (mut random, mut printed) = (fastrand::Rng::with_seed(1), 0);
     let generators = (0..).map(|seed| (seed, Generator::new(seed, Syntax::Proto3)));
-    // `prost-reflect` reads a map entry whatever its wire type, where Google's libraries skip it as unknown.
+    // `prost-reflect` reads a map entry whatever its wire type, where Google's libraries skip it as
+    // unknown.
     let maps = ["map<", ".Struct", ".Value", ".ListValue"];
     let without_maps =
         generators.filter(|(_, generator)| !maps.iter().any(|map| generator.text.contains(map)));

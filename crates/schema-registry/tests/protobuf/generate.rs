@@ -1,4 +1,5 @@
-//! Generates schemas, and records in every legal encoding: shuffled, repeated, split, packed or not, with unknown fields.
+//! Generates schemas, and records in every legal encoding: shuffled, repeated, split, packed or
+//! not, with unknown fields.
 
 use std::fmt::Write;
 

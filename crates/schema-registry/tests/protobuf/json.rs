@@ -1,4 +1,5 @@
-//! The wire format's rules and the JSON mapping. The expected values follow the Protobuf specification.
+//! The wire format's rules and the JSON mapping. The expected values follow the Protobuf
+//! specification.
 
 use schema_registry::ErrorKind;
 use serde_json::json;

@@ -1,5 +1,6 @@
-//! Protobuf decoding through the public API. Run it with the feature `protobuf` alone: `json-schema` makes serde_json
-//! parse floats exactly, which would hide a detour through JSON text.
+//! Protobuf decoding through the public API. Run it with the feature `protobuf` alone:
+//! `json-schema` makes serde_json parse floats exactly, which would hide a detour through JSON
+//! text.
 
 #[cfg(feature = "test-prost-reflect")]
 mod differential;

@@ -41,7 +41,8 @@ impl Schema {
         Self(id)
     }
 
-    /// A proto3 file that imports the well-known types. Its first message is `A`, with this content.
+    /// A proto3 file that imports the well-known types. Its first message is `A`, with this
+    /// content.
     pub(crate) fn proto3(content: &str) -> Self {
         let text = format!(
             "syntax = 'proto3'; package p; {} message A {{ {content} }}",

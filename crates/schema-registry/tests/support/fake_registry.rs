@@ -1,5 +1,6 @@
-//! A scripted schema registry on loopback. The tests of this crate and of `consumer-app`, the fuzz targets, the stage benchmarks
-//! and the Avro lab include this file, so it depends only on `serde_json`.
+//! A scripted schema registry on loopback. The tests of this crate and of `consumer-app`, the fuzz
+//! targets, the stage benchmarks and the Avro lab include this file, so it depends only on
+//! `serde_json`.
 
 #![allow(dead_code, reason = "each program that includes this file uses a part")]
 
@@ -22,7 +23,8 @@ pub(crate) struct Registry {
 pub(crate) struct State {
     /// Responses by path and query, or by path alone.
     pub(crate) routes: HashMap<String, Value>,
-    /// The headers of each request, by their lower-case names. The values of a repeated header are joined with commas.
+    /// The headers of each request, by their lower-case names. The values of a repeated header are
+    /// joined with commas.
     pub(crate) requests: Vec<HashMap<String, String>>,
     pub(crate) uris: Vec<String>,
     /// Responses that replace the next ones.

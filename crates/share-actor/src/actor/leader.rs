@@ -1,4 +1,5 @@
-//! The connection of a share session. It is never closed for being idle, because that would release the session's locks.
+//! The connection of a share session. It is never closed for being idle, because that would release
+//! the session's locks.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -91,7 +91,8 @@ impl Context {
         }
     }
 
-    /// Whether `at` has passed. If not, the machine advances again at that time, so no deadline can lack its timer.
+    /// Whether `at` has passed. If not, the machine advances again at that time, so no deadline can
+    /// lack its timer.
     pub(super) fn is_due(&mut self, at: Instant) -> bool {
         if self.now < at {
             self.wake_at = Some(self.wake_at.map_or(at, |other| other.min(at)));

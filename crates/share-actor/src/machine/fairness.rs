@@ -1,9 +1,9 @@
 //! Makes the broker serve the partitions that full responses keep passing over.
 //!
-//! A broker fills a response from its first partitions, and rotates their order by the session epoch. That does not reach them all:
-//! a ShareAcknowledge advances the epoch too, so the rotation can fall in step with the polls, and a new session begins it again.
-//! A *priority fetch* is a ShareFetch whose session has only the partitions that have waited
-//! longest.
+//! A broker fills a response from its first partitions, and rotates their order by the session
+//! epoch. That does not reach them all: a ShareAcknowledge advances the epoch too, so the rotation
+//! can fall in step with the polls, and a new session begins it again. A *priority fetch* is a
+//! ShareFetch whose session has only the partitions that have waited longest.
 //!
 //! A partition is *offered* while the session wants its records. A response is *full* if it has
 //! reached the request's record limit, and otherwise *has room*. A full response *passes over* the
@@ -37,8 +37,9 @@ const MEMORY: Duration = Duration::from_secs(60);
 
 /// When each partition was first passed over, since it last had records or was found empty.
 ///
-/// A response passes over all the partitions that it omits, or none. They therefore share one time, and only the exceptions are
-/// listed. Each offered partition is in `waiting`, in `served`, or in *the rest*.
+/// A response passes over all the partitions that it omits, or none. They therefore share one time,
+/// and only the exceptions are listed. Each offered partition is in `waiting`, in `served`, or in
+/// *the rest*.
 #[derive(Debug, Default)]
 pub(super) struct Fairness {
     /// Since when the partitions in neither `waiting` nor `served` have waited, if they do.

@@ -66,8 +66,9 @@ fn renewal_interval(lock_timeout: Duration) -> Duration {
     lock_timeout / 3
 }
 
-/// Whether the same acknowledgement may succeed later, such as after the share coordinator has moved. Locks do not follow a
-/// partition to its next leader, and acknowledgements fail with their session.
+/// Whether the same acknowledgement may succeed later, such as after the share coordinator has
+/// moved. Locks do not follow a partition to its next leader, and acknowledgements fail with their
+/// session.
 const fn is_retriable(code: ErrorCode) -> bool {
     code.is_retried()
         && !is_partition_gone(code)
@@ -298,8 +299,8 @@ impl Ledger {
         self.locks.clear();
     }
 
-    /// Takes the ranges for a request, ascending and disjoint. Renewals go first and alone: they must precede the final
-    /// acknowledgement of their record, and a group may forbid them.
+    /// Takes the ranges for a request, ascending and disjoint. Renewals go first and alone: they
+    /// must precede the final acknowledgement of their record, and a group may forbid them.
     pub(super) fn send(&mut self) -> Vec<AcknowledgementBatch> {
         let renews = self.has_renewals();
         let limit = self.limit.unwrap_or(usize::MAX);

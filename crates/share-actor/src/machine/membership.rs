@@ -17,11 +17,12 @@ const JOIN: i32 = 0;
 /// The member epoch of a heartbeat that leaves.
 const LEAVE: i32 = -1;
 
-/// The coordinator initialises new partitions after a join and assigns them at a later heartbeat. The interval therefore starts
-/// here and grows to the coordinator's.
+/// The coordinator initialises new partitions after a join and assigns them at a later heartbeat.
+/// The interval therefore starts here and grows to the coordinator's.
 const FIRST_INTERVAL: Duration = Duration::from_millis(100);
 
-/// For how long a leave follows a coordinator that moves. One that stays unavailable must not use up the timeout of a close.
+/// For how long a leave follows a coordinator that moves. One that stays unavailable must not use
+/// up the timeout of a close.
 const LEAVE_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -223,7 +224,8 @@ impl Membership {
     /// Prepares the next attempt after a failed request, and starts its backoff.
     fn failed(&mut self, error: WireError, sent_at: Instant, cx: &mut Context) {
         match error {
-            // The group was deleted. On a join, the same code means that the id belongs to another type of group.
+            // The group was deleted. On a join, the same code means that the id belongs to another
+            // type of group.
             WireError::Rejected {
                 code: ErrorCode::GROUP_ID_NOT_FOUND,
                 ..

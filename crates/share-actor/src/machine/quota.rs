@@ -1,7 +1,8 @@
 //! Keeps a session's fetches below a quota that the broker does not reveal.
 //!
-//! Kafka checks quotas after it has acquired a ShareFetch's records, and empties a throttled response. Those records spend a delivery
-//! attempt and return when their locks expire. The throttle time is too short to prevent the next throttle, so the session:
+//! Kafka checks quotas after it has acquired a ShareFetch's records, and empties a throttled
+//! response. Those records spend a delivery attempt and return when their locks expire. The
+//! throttle time is too short to prevent the next throttle, so the session:
 //!
 //! 1. acquires nothing until the broker's measurement has forgotten the burst;
 //! 2. probes with a fetch of no records, then with one of a single record;
@@ -13,7 +14,8 @@ use std::time::{Duration, Instant};
 
 use kafka_wire::share::FetchLimits;
 
-/// How long a response counts against a quota: by default 11 samples of one second, and the current one.
+/// How long a response counts against a quota: by default 11 samples of one second, and the current
+/// one.
 const WINDOW: Duration = Duration::from_secs(12);
 /// The period whose bytes are summed in one sample.
 const SAMPLE: Duration = Duration::from_secs(1);
@@ -143,7 +145,8 @@ impl Quota {
     pub(super) fn exceeded(&mut self, throttle: Duration, lock_timeout: Duration, now: Instant) {
         self.forget_samples(now);
         let bytes: u64 = self.received.iter().map(|(_, bytes)| bytes).sum();
-        // The broker chooses the throttle time so that its count, spread over the window and that time, equals the quota.
+        // The broker chooses the throttle time so that its count, spread over the window and that
+        // time, equals the quota.
         let measured = MARGIN * bytes as f64 / (WINDOW + throttle).as_secs_f64();
         let (rate, backoff) = match self.active(now) {
             None => (measured.max(LOWEST_FIRST_RATE), WINDOW),

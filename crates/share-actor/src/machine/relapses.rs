@@ -1,6 +1,7 @@
 //! Notices a session that keeps failing although it works in between.
 //!
-//! Each failure can end its locks, so the records that it acquires next are the same ones again, and the later ones wait.
+//! Each failure can end its locks, so the records that it acquires next are the same ones again,
+//! and the later ones wait.
 //!
 //! A *relapse* is a failure that follows a success, within `RECOVERY` of the previous failure.
 
@@ -28,7 +29,8 @@ const RECENT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// Every request since the first failure has failed. That is one outage, which ends with the next success.
+    /// Every request since the first failure has failed. That is one outage, which ends with the
+    /// next success.
     Outage,
     /// A request has succeeded since the outage, and none has failed.
     Recovered,

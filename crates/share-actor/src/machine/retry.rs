@@ -8,7 +8,8 @@ use metadata_actor::report_interval;
 use super::context::{Context, Effect};
 use crate::ShareError;
 
-/// The backoff after an error that needs an operator. Each one fails a poll, so the configuration cannot shorten it.
+/// The backoff after an error that needs an operator. Each one fails a poll, so the configuration
+/// cannot shorten it.
 const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]

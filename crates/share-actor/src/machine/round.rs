@@ -1,7 +1,8 @@
 //! Divides a poll's demand among the leaders.
 //!
-//! A round is one ShareFetch to each of some leaders, and the poll waits for all of them. If it returned at the first response, the
-//! other requests would acquire records that the application may never poll for.
+//! A round is one ShareFetch to each of some leaders, and the poll waits for all of them. If it
+//! returned at the first response, the other requests would acquire records that the application
+//! may never poll for.
 //!
 //! A round delays one leader's records by the others' long polls. A caller that always polls again
 //! can therefore have its idle leaders *watched*: each gets a long poll for one record, for which
@@ -24,8 +25,8 @@ use crate::{Demand, IdleLeaders};
 /// How late a response may be before the poll continues without it.
 pub(super) const GRACE: Duration = Duration::from_millis(500);
 
-/// The limit for a long poll that delays another leader's records, or acknowledgements on its own connection. While one leader has
-/// records, the others are fetched at this interval.
+/// The limit for a long poll that delays another leader's records, or acknowledgements on its own
+/// connection. While one leader has records, the others are fetched at this interval.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 
 /// What a session's recent fetches returned. An empty response does not count if its request has
@@ -176,7 +177,8 @@ fn start_round(
     ready.sort_by_key(|session| session.pace.last_round);
     ready.truncate(limits.max_records);
     limits.max_wait = limits.max_wait.min(longest);
-    // Beside a leader that has records, one record suffices to find out whether another has some too.
+    // Beside a leader that has records, one record suffices to find out whether another has some
+    // too.
     let has_promising = ready.iter().any(|session| session.pace.is_promising());
     let is_probed = |session: &Session| has_promising && !session.pace.is_promising();
     let probes = ready.iter().filter(|session| is_probed(session)).count();

@@ -177,7 +177,8 @@ impl Routes {
         self.all.iter()
     }
 
-    /// Follows the assignment, without the topics that metadata lacks or the application has unsubscribed from.
+    /// Follows the assignment, without the topics that metadata lacks or the application has
+    /// unsubscribed from.
     pub(super) fn update(
         &mut self,
         member: &Membership,

@@ -1,4 +1,5 @@
-//! The partitions of one share session. A session is incremental, so a request costs only what has changed since the previous one.
+//! The partitions of one share session. A session is incremental, so a request costs only what has
+//! changed since the previous one.
 //!
 //! A [priority fetch](super::fairness) omits some of the wanted partitions, so that the broker
 //! serves the others.
@@ -92,7 +93,8 @@ impl Selection {
         self.is_established = false;
     }
 
-    /// Returns a request with the partitions that the next ShareFetch adds to the session and removes from it.
+    /// Returns a request with the partitions that the next ShareFetch adds to the session and
+    /// removes from it.
     pub(super) fn next_request(&mut self, now: Instant) -> ShareRequest {
         let added = std::mem::take(&mut self.added);
         let removed = std::mem::take(&mut self.removed);

@@ -1,4 +1,5 @@
-//! The share session with one leader. It has one request in flight, and its locks end with its connection.
+//! The share session with one leader. It has one request in flight, and its locks end with its
+//! connection.
 //!
 //! A *ledger* holds one partition's locks and acknowledgements. A *priority fetch* is a ShareFetch
 //! that omits some partitions, so that the broker serves the others. A response is *full* if it has
@@ -278,7 +279,8 @@ impl Session {
         if self.selection.is_priority_fetch() {
             // The omitted partitions may have records, so the broker must not wait for these.
             limits.max_wait = Duration::ZERO;
-            // An acknowledgement adds its partition to the session, unless the same request forgets it.
+            // An acknowledgement adds its partition to the session, unless the same request forgets
+            // it.
             for (key, ledger) in &self.ledgers {
                 let is_acknowledged = self.epoch != OPEN && ledger.can_send(cx);
                 if is_acknowledged && self.selection.requested(key).is_none() {
@@ -531,7 +533,8 @@ impl Session {
         let deliver_by = if cx.config.renews_locks && self.can_renew() {
             None
         } else {
-            // The locks began between request and response. The second term covers a long poll that exceeds their duration.
+            // The locks began between request and response. The second term covers a long poll that
+            // exceeds their duration.
             Some((self.started + self.lock_timeout).max(cx.now + self.lock_timeout / 2))
         };
         cx.emitted += 1;

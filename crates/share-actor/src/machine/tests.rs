@@ -1,4 +1,5 @@
-//! The ledger against a model of the broker's locks. Whole scenarios run in `consumer-app`, on the test broker.
+//! The ledger against a model of the broker's locks. Whole scenarios run in `consumer-app`, on the
+//! test broker.
 
 mod growth;
 mod selection;
@@ -40,7 +41,8 @@ fn only_held_offsets_are_sent_and_every_acknowledgement_gets_one_result() {
         let mut random = fastrand::Rng::with_seed(seed);
         let (mut ledger, mut cx) = (Ledger::default(), context());
         let mut acquisitions = vec![acquisition()];
-        // For each offset that the broker has locked: its acquisition, and the first final acknowledgement of that delivery.
+        // For each offset that the broker has locked: its acquisition, and the first final
+        // acknowledgement of that delivery.
         let mut locked = BTreeMap::new();
         let (mut unanswered, mut not_held) = (0, Vec::new());
         for step in 0..300 {

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use schema_registry::{Client, Payload};
 
-/// Looks up the schema of `framed` in a loopback registry that has `schema` with the id 1. The registry's
-/// threads have ended on return, so they cannot affect a measurement. JSON validation is off.
+/// Looks up the schema of `framed` in a loopback registry that has `schema` with the id 1. The
+/// registry's threads have ended on return, so they cannot affect a measurement. JSON validation is
+/// off.
 pub(crate) fn payload<'a>(format: &str, schema: &str, framed: &'a [u8]) -> Payload<'a> {
     let registry = fake_registry::Registry::empty();
     registry.add(1, format, schema, &[]);

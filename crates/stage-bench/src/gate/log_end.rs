@@ -1,7 +1,9 @@
-//! Counts the instructions and allocations of one fetch at the log end, on all threads of `consumer-app perf`.
+//! Counts the instructions and allocations of one fetch at the log end, on all threads of
+//! `consumer-app perf`.
 //!
-//! The broker runs in this process. It gets a record only once the previous one was fetched, so each response has one record, however
-//! slowly the client runs. The difference between a long and a short run excludes the start and the close.
+//! The broker runs in this process. It gets a record only once the previous one was fetched, so
+//! each response has one record, however slowly the client runs. The difference between a long and
+//! a short run excludes the start and the close.
 
 use std::path::Path;
 use std::process::Stdio;

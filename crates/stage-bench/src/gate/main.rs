@@ -1,6 +1,6 @@
-//! Counts each stage's instructions under callgrind and compares them with `counts.toml`. A stage fails if it exceeds
-//! its recorded count by more than 5 %. With `UPDATE_COUNTS=1` in the environment, the program rewrites that file
-//! instead. See integration-tests/README.md.
+//! Counts each stage's instructions under callgrind and compares them with `counts.toml`. A stage
+//! fails if it exceeds its recorded count by more than 5 %. With `UPDATE_COUNTS=1` in the
+//! environment, the program rewrites that file instead. See integration-tests/README.md.
 
 use std::path::Path;
 use std::process::ExitCode;

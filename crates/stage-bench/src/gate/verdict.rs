@@ -4,8 +4,8 @@ use std::fmt;
 
 use crate::record::{Record, Tools};
 
-/// The percentage by which a count may change without being reported. Differences between host CPUs and between
-/// versions of the C library are smaller.
+/// The percentage by which a count may change without being reported. Differences between host CPUs
+/// and between versions of the C library are smaller.
 const TOLERANCE: u64 = 5;
 
 /// The differences between the recorded and the measured counts.

@@ -42,21 +42,22 @@ fn planner_sends_no_fetch_for_a_grant_that_predates_the_removal_of_a_partition()
 
 #[test]
 fn i4_planner_returns_a_grant_unused_if_its_lane_can_no_longer_send_the_fetch() {
-    // Case 1: the grant arrives after the broker's only partition has moved to another leader, so the planner no longer
-    // uses that broker. The grant must be returned unused.
+    // Case 1: the grant arrives after the broker's only partition has moved to another leader, so
+    // the planner no longer uses that broker. The grant must be returned unused.
     let mut world = World::assigned(&[ONE]);
     let grant = world.grant(ONE, Lane::Session);
     world.lead(&[TWO]);
     world.snapshot();
     assert_eq!(all(&world.granted(grant)), ["abandon 1"]);
-    // Case 2: the grant for lane 2 arrives after the planner has withdrawn its offer of that lane, because lane 1
-    // failed. The grant must be returned unused.
+    // Case 2: the grant for lane 2 arrives after the planner has withdrawn its offer of that lane,
+    // because lane 1 failed. The grant must be returned unused.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let crossed = world.grant(ONE, Lane::Quick);
     world.unavailable(ONE, Lane::Session);
     assert_eq!(all(&world.granted(crossed)), ["abandon 2"]);
-    // Case 3: the grant arrives while the lane has another Fetch request in flight. It must be returned unused.
+    // Case 3: the grant arrives while the lane has another Fetch request in flight. It must be
+    // returned unused.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let second = world.grant(ONE, Lane::Session);
@@ -84,8 +85,8 @@ fn broker_is_not_fetched_from_after_its_session_lane_fails_until_that_lane_recov
 
 #[test]
 fn i8_late_failure_report_from_a_closed_lane_does_not_block_a_new_lane_to_the_same_broker() {
-    // The partition moves to another broker and back, which closes the lane and replaces it. A failure report from the
-    // closed lane then arrives, and must not block the new lane.
+    // The partition moves to another broker and back, which closes the lane and replaces it. A
+    // failure report from the closed lane then arrives, and must not block the new lane.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.lead(&[TWO]);

@@ -1,5 +1,5 @@
-//! Tests of how the assignment and the partition leaders determine which lanes the planner offers to the buffer, and
-//! for which partitions.
+//! Tests of how the assignment and the partition leaders determine which lanes the planner offers
+//! to the buffer, and for which partitions.
 
 use super::*;
 
@@ -21,7 +21,8 @@ fn assignment_offers_the_buffer_both_lanes_of_each_leader_without_opening_a_conn
         panic!("{effects:?}");
     };
     assert_eq!(candidates[0].leader_epoch, 5);
-    // Passing the planner the same cluster metadata again causes no new offers to the buffer and no other effects.
+    // Passing the planner the same cluster metadata again causes no new offers to the buffer and no
+    // other effects.
     assert!(world.snapshot().is_empty());
 }
 
@@ -56,8 +57,9 @@ fn idle_lanes_are_offered_to_the_buffer_again_when_their_brokers_partitions_chan
         "lane 1 is busy: it is offered again when it is idle"
     );
     assert_eq!(all(&world.idle(ONE, Lane::Session)), ["reserve 1/1 [1]"]);
-    // A partition that is unassigned and assigned again gets a new internal `PartitionId`. The planner must offer the
-    // lanes to the buffer again, with the new id in their list of partitions.
+    // A partition that is unassigned and assigned again gets a new internal `PartitionId`. The
+    // planner must offer the lanes to the buffer again, with the new id in their list of
+    // partitions.
     let again = (PartitionId::new(0, 2), tp(0));
     let added = vec![again.clone()];
     let effects = world.run(|machine, now, effects| {
@@ -124,11 +126,12 @@ fn partition_without_a_leader_is_fetched_from_its_previous_leader_until_a_new_on
     let mut world = World::assigned(&[ONE]);
     world.lead_since(&[(None, -1)]);
     assert_eq!(all(&world.snapshot()), ["refresh"]);
-    // The election ends with the same broker as leader, so the planner reports no leader change and has no other
-    // effects.
+    // The election ends with the same broker as leader, so the planner reports no leader change and
+    // has no other effects.
     world.lead(&[ONE]);
     assert!(world.snapshot().is_empty());
-    // A second election makes another broker the leader, so the planner reports a leader change to the buffer.
+    // A second election makes another broker the leader, so the planner reports a leader change to
+    // the buffer.
     world.lead_since(&[(None, -1)]);
     world.snapshot();
     world.lead(&[TWO]);
@@ -137,8 +140,9 @@ fn partition_without_a_leader_is_fetched_from_its_previous_leader_until_a_new_on
 
 #[test]
 fn topic_that_disappears_from_metadata_is_not_fetched_until_it_reappears() {
-    // Without the topic's metadata, a Fetch request cannot name its partitions. A request without partitions would
-    // return at once and cause a tight loop, so the planner must not offer the broker's lanes to the buffer.
+    // Without the topic's metadata, a Fetch request cannot name its partitions. A request without
+    // partitions would return at once and cause a tight loop, so the planner must not offer the
+    // broker's lanes to the buffer.
     let mut world = World::assigned(&[ONE]);
     world.cluster.topics.clear();
     assert_eq!(
@@ -163,8 +167,8 @@ fn lanes_of_a_leader_are_offered_to_the_buffer_only_once_its_address_is_known() 
         all(&world.snapshot()),
         ["reserve 1/1 [0]", "reserve 1/2 [0]"]
     );
-    // The broker disappears from the metadata but still leads the partition. The planner keeps using its last known
-    // address, so its lanes stay available to the buffer.
+    // The broker disappears from the metadata but still leads the partition. The planner keeps
+    // using its last known address, so its lanes stay available to the buffer.
     world.cluster.brokers.remove(&ONE);
     assert!(world.snapshot().is_empty());
 }
@@ -204,8 +208,8 @@ fn planner_reports_to_the_buffer_whether_the_broker_declined_to_create_a_fetch_s
             "{effects:?}"
         );
     }
-    // A lane's actor stops, and an idle report that it had sent arrives late. The planner ignores the report: it
-    // already offered the lane to the buffer when the actor stopped.
+    // A lane's actor stops, and an idle report that it had sent arrives late. The planner ignores
+    // the report: it already offered the lane to the buffer when the actor stopped.
     world.busy(ONE, Lane::Session);
     world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     let effects = world.idle_in(ONE, Lane::Session, SessionState::None);

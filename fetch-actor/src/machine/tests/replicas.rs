@@ -37,9 +37,9 @@ fn partition_is_fetched_from_its_preferred_replica_instead_of_the_leader() {
     );
 }
 
-/// After a partition is redirected to a read replica, the buffer does not fetch it until the planner offers a lane that
-/// lists it. The planner must send that offer even if it does not know the replica's address and keeps the partition on
-/// its leader.
+/// After a partition is redirected to a read replica, the buffer does not fetch it until the
+/// planner offers a lane that lists it. The planner must send that offer even if it does not know
+/// the replica's address and keeps the partition on its leader.
 #[test]
 fn preferred_replica_with_unknown_address_causes_a_metadata_refresh_and_fetching_from_the_leader() {
     let mut world = World::assigned(&[ONE, ONE]);
@@ -47,21 +47,23 @@ fn preferred_replica_with_unknown_address_causes_a_metadata_refresh_and_fetching
     let offered = ["reserve 1/1 [0, 1]", "reserve 1/2 [0, 1]"];
     assert_eq!(all(&effects)[..2], offered);
     assert_eq!(all(&effects)[2], "refresh");
-    // The preferred replica's address appears in the next snapshot, so the partition moves to that replica.
+    // The preferred replica's address appears in the next snapshot, so the partition moves to that
+    // replica.
     world.cluster.brokers.insert(THREE, address(9003));
     let effects = world.snapshot();
     assert!(
         all(&effects).contains(&"reserve 3/1 [0]".to_owned()),
         "{effects:?}"
     );
-    // The partition is redirected to the replica that it already uses. The planner must still offer that broker's lanes
-    // again, because after any redirect the buffer does not fetch the partition until it receives a new offer.
+    // The partition is redirected to the replica that it already uses. The planner must still offer
+    // that broker's lanes again, because after any redirect the buffer does not fetch the partition
+    // until it receives a new offer.
     let effects = world.read_from(0, Some(THREE));
     assert_eq!(all(&effects), ["reserve 3/1 [0]", "reserve 3/2 [0]"]);
 }
 
-/// One Fetch response may name a preferred read replica for each of its partitions. The planner must then offer each of
-/// the replica's lanes to the buffer once, not once per partition.
+/// One Fetch response may name a preferred read replica for each of its partitions. The planner
+/// must then offer each of the replica's lanes to the buffer once, not once per partition.
 #[test]
 fn redirecting_many_partitions_to_one_replica_offers_each_lane_to_the_buffer_only_once() {
     let mut world = World::assigned(&[ONE; 100]);

@@ -1,4 +1,5 @@
-//! Tests of touches, the requests that keep a broker from evicting an unused fetch session (KIP-227).
+//! Tests of touches, the requests that keep a broker from evicting an unused fetch session
+//! (KIP-227).
 
 use super::*;
 
@@ -47,9 +48,9 @@ fn busy_or_sessionless_lane_gets_no_keep_alive_touch() {
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
-/// The partition moves to another broker and back, so the planner closes the first broker's lane. A late message from
-/// the closed lane then reports that it has a fetch session. That session is gone, so the planner must not schedule a
-/// keep-alive touch.
+/// The partition moves to another broker and back, so the planner closes the first broker's lane. A
+/// late message from the closed lane then reports that it has a fetch session. That session is
+/// gone, so the planner must not schedule a keep-alive touch.
 #[test]
 fn no_keep_alive_request_is_scheduled_for_the_fetch_session_of_a_closed_lane() {
     let mut world = World::assigned(&[ONE]);
@@ -76,7 +77,8 @@ fn fetch_granted_during_a_keep_alive_touch_starts_when_the_touch_ends() {
     world.wait();
     let grant = world.grant(ONE, Lane::Session);
     assert!(world.granted(grant).is_empty());
-    // Only one grant can wait for the touch to end, so a second grant is returned to the buffer unused.
+    // Only one grant can wait for the touch to end, so a second grant is returned to the buffer
+    // unused.
     let second = world.grant(ONE, Lane::Session);
     assert_eq!(all(&world.granted(second)), ["abandon 3"]);
     assert_eq!(all(&world.idle(ONE, Lane::Session)), ["fetch 1/1 2"]);
@@ -93,25 +95,27 @@ fn i4_fetch_queued_behind_a_keep_alive_request_is_cancelled_if_the_lane_fails_or
         world.granted(grant);
         world
     };
-    // The touch fails while a granted Fetch request waits for it to end, so the grant is returned unused.
+    // The touch fails while a granted Fetch request waits for it to end, so the grant is returned
+    // unused.
     let mut world = kept();
     assert_eq!(
         all(&world.unavailable(ONE, Lane::Session)),
         ["abandon 2", "withdraw 1/2"]
     );
-    // The lane's actor stops while a granted Fetch request waits for the touch to end, so the grant is returned unused.
+    // The lane's actor stops while a granted Fetch request waits for the touch to end, so the grant
+    // is returned unused.
     let mut world = kept();
     let effects = world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     assert_eq!(all(&effects), ["abandon 2", "reserve 1/1 [0]"]);
-    // The broker's last partition is unassigned while a granted Fetch request waits for the touch to end, so the grant
-    // is returned unused and the lane is closed.
+    // The broker's last partition is unassigned while a granted Fetch request waits for the touch
+    // to end, so the grant is returned unused and the lane is closed.
     let mut world = kept();
     assert_eq!(
         all(&world.unassign(0)),
         ["abandon 2", "close 1/1", "withdraw 1/2"]
     );
-    // The partition's leader epoch changes while a granted Fetch request waits for the touch to end. The grant has the
-    // old leader epoch, so it is returned unused when the touch ends.
+    // The partition's leader epoch changes while a granted Fetch request waits for the touch to
+    // end. The grant has the old leader epoch, so it is returned unused when the touch ends.
     let mut world = kept();
     world.lead_since(&[(Some(ONE), 6)]);
     assert_eq!(all(&world.snapshot()), ["reserve 1/2 [0]"]);

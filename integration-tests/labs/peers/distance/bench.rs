@@ -87,7 +87,8 @@ impl Bench {
         Ok(())
     }
 
-    /// Runs each workload once, or the first client would meet a broker whose code for it is not compiled yet.
+    /// Runs each workload once, or the first client would meet a broker whose code for it is not
+    /// compiled yet.
     pub(super) fn warm_up(&mut self, entrant: Entrant, rows: &[Row]) -> Result<()> {
         for workload in workloads(rows).into_iter().filter(|it| entrant.runs(*it)) {
             let row = Row::new(workload, Link::Zone);
@@ -144,7 +145,8 @@ impl Bench {
         Ok((pass, rate))
     }
 
-    /// Returns the pass, and the records per second that reached the log. The peer's own count would include its buffer.
+    /// Returns the pass, and the records per second that reached the log. The peer's own count
+    /// would include its buffer.
     fn write(
         &self,
         command: &Command,
@@ -205,8 +207,9 @@ impl Bench {
     }
 }
 
-/// glibc would return the proxy's buffers to the kernel after each large response, and fault them in again for the next. Once
-/// a block of up to 32 MiB is freed, it keeps twice that size (`M_MMAP_THRESHOLD` in mallopt(3)).
+/// glibc would return the proxy's buffers to the kernel after each large response, and fault them
+/// in again for the next. Once a block of up to 32 MiB is freed, it keeps twice that size
+/// (`M_MMAP_THRESHOLD` in mallopt(3)).
 fn keep_freed_memory() {
     drop(hint::black_box(Vec::<u8>::with_capacity(31 << 20)));
 }

@@ -8,7 +8,8 @@ use super::row::Workload;
 use crate::peers::peer::{FRANZ, JAVA, LIBRDKAFKA, OURS, Peer, Program};
 
 pub(super) const NAMES: [&str; 4] = [OURS, JAVA, LIBRDKAFKA, FRANZ];
-/// A tuned pipeline flushes and commits after this many records. Its producer has room for all of them.
+/// A tuned pipeline flushes and commits after this many records. Its producer has room for all of
+/// them.
 const TUNED_POLL_RECORDS: &str = "250000";
 
 #[derive(
@@ -16,7 +17,8 @@ const TUNED_POLL_RECORDS: &str = "250000";
 )]
 pub(crate) enum Settings {
     Default,
-    /// This client with its defaults, which copies with `poll` and `enqueue` instead of `run_transform`.
+    /// This client with its defaults, which copies with `poll` and `enqueue` instead of
+    /// `run_transform`.
     #[value(skip)]
     PollLoop,
     Tuned,
@@ -105,7 +107,8 @@ struct Tuning {
 }
 
 impl Tuning {
-    /// One partition may fill a whole response of 50 MiB, which is each client's default limit and close to the broker's.
+    /// One partition may fill a whole response of 50 MiB, which is each client's default limit and
+    /// close to the broker's.
     fn of(program: Program) -> Self {
         match program {
             Program::Java => Self {

@@ -5,10 +5,12 @@ use std::f64::consts::TAU;
 /// The part of a run in which fetch sizes grow, buffers fill and Java compiles.
 const WARM_UP: f64 = 1.0 / 3.0;
 
-/// The growth per second after the warm-up, from pairs of seconds and a running total; `None` if they span no time.
+/// The growth per second after the warm-up, from pairs of seconds and a running total; `None` if
+/// they span no time.
 ///
-/// A plain average over three bursts would change by a third if an edge of the interval moved past one. So the weights
-/// fall to zero at both edges (a Hann window), which keeps that error within 3 % from two bursts on.
+/// A plain average over three bursts would change by a third if an edge of the interval moved past
+/// one. So the weights fall to zero at both edges (a Hann window), which keeps that error within
+/// 3 % from two bursts on.
 pub(super) fn steady(samples: &[(f64, u64)]) -> Option<f64> {
     let (first, last) = (samples.first()?.0, samples.last()?.0);
     let begin = first + WARM_UP * (last - first);

@@ -57,7 +57,8 @@ pub(super) enum Backlog {
     OneOfTwelve,
     Twelve,
     TwoHundred,
-    /// Twelve, and the application works on a default fetch for about as long as that takes at 100 ms.
+    /// Twelve, and the application works on a default fetch for about as long as that takes at
+    /// 100 ms.
     WithWork,
 }
 
@@ -134,7 +135,8 @@ impl Workload {
         }
     }
 
-    /// The duration of a run. A pipeline's is longer, because one turn of its loop can take over a second.
+    /// The duration of a run. A pipeline's is longer, because one turn of its loop can take over a
+    /// second.
     pub(super) const fn seconds(self) -> u64 {
         match self {
             Self::Read(_) | Self::Produce => 4,
@@ -177,7 +179,8 @@ pub(crate) struct Row {
     pub(super) link: Link,
 }
 
-/// Many partitions are read only at 100 ms: the CPU limits them at 2 ms, and storage ranks the clients by the same bytes per Fetch.
+/// Many partitions are read only at 100 ms: the CPU limits them at 2 ms, and storage ranks the
+/// clients by the same bytes per Fetch.
 pub(super) const ROWS: [Row; 14] = [
     Row::new(Workload::Read(Backlog::OneOfTwelve), Link::Zone),
     Row::new(Workload::Read(Backlog::OneOfTwelve), Link::Region),

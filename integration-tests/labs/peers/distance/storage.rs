@@ -1,4 +1,5 @@
-//! A stage between the proxy and the broker that holds back each Fetch and Produce request, as object storage would.
+//! A stage between the proxy and the broker that holds back each Fetch and Produce request, as
+//! object storage would.
 //!
 //! The delays of a connection's requests overlap, and the requests keep their order.
 

@@ -46,7 +46,8 @@ impl Report {
         Some(median(runs.iter().copied()))
     }
 
-    /// This client's bound, and whether it holds; `None` if the row has none, or a figure that it needs was not measured.
+    /// This client's bound, and whether it holds; `None` if the row has none, or a figure that it
+    /// needs was not measured.
     fn target(&self, row @ (workload, measure): Row) -> Option<(f64, bool)> {
         let (ours, franz) = (
             self.figure(row, Program::Ours)?,

@@ -10,8 +10,9 @@ use integration_tests::lab::Target;
 use super::clients::Order;
 use crate::soak::clock::Clock;
 
-/// Each mode of `pg_ctl stop`, with the seconds until the start. `immediate` is a crash, which needs recovery. Both
-/// outages outlast a record's five attempts, and the longer one also the 30 s after which a record counts as stuck.
+/// Each mode of `pg_ctl stop`, with the seconds until the start. `immediate` is a crash, which
+/// needs recovery. Both outages outlast a record's five attempts, and the longer one also the 30 s
+/// after which a record counts as stuck.
 const OUTAGES: [(&str, u64); 2] = [("fast", 10), ("immediate", 40)];
 
 pub(super) struct Database {
@@ -28,7 +29,8 @@ impl Database {
         })
     }
 
-    /// Causes an outage after each `interval`, until the run is over. The server is running afterwards.
+    /// Causes an outage after each `interval`, until the run is over. The server is running
+    /// afterwards.
     pub(super) fn disturb(&self, interval: Duration, clock: Clock) -> Result<Target> {
         let mut counts = [0; OUTAGES.len()];
         let kinds = OUTAGES.into_iter().enumerate().cycle();

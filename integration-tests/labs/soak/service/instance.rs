@@ -102,8 +102,8 @@ impl Instance {
         self.program.await_exit(START_STOP, &[0])
     }
 
-    /// Like [`stop`](Self::stop), but returns false if the final commit has failed, as it must while the coordinator
-    /// is down.
+    /// Like [`stop`](Self::stop), but returns false if the final commit has failed, as it must
+    /// while the coordinator is down.
     pub(super) fn stop_during_faults(&mut self) -> Result<bool> {
         self.program.check()?;
         let Err(error) = self.stop() else {
@@ -144,7 +144,8 @@ impl Instance {
 
 /// One sample of an instance's resource use and progress.
 pub(super) struct Usage {
-    /// Anonymous memory in KiB. It omits the executable's pages, which the kernel loads and evicts at any time.
+    /// Anonymous memory in KiB. It omits the executable's pages, which the kernel loads and evicts
+    /// at any time.
     pub(super) memory: u64,
     pub(super) descriptors: u64,
     pub(super) succeeded: u64,

@@ -1,4 +1,5 @@
-//! Compares the service's effects with the clients' requests, and checks that its resource use stays flat.
+//! Compares the service's effects with the clients' requests, and checks that its resource use
+//! stays flat.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +9,11 @@ use super::clients::{Order, Requests, Sent};
 use super::instance::Usage;
 use crate::soak::brokers::ROUND_TRIP;
 
-/// The allowed growth of the memory, in KiB. The allocator keeps the pages of the largest backlog so far.
+/// The allowed growth of the memory, in KiB. The allocator keeps the pages of the largest backlog
+/// so far.
 const MEMORY: u64 = 2 * 1024;
-/// The allowed growth of the descriptors. The number of connections depends on where the leaders are.
+/// The allowed growth of the descriptors. The number of connections depends on where the leaders
+/// are.
 const DESCRIPTORS: u64 = 4;
 
 /// What `psql` and the Java consumer read at the end.

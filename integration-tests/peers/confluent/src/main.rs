@@ -1,5 +1,5 @@
-//! The crate `confluent-kafka`, a translation of the Java client. It reads on one thread, which needs the least CPU time, and writes
-//! with a thread for each core.
+//! The crate `confluent-kafka`, a translation of the Java client. It reads on one thread, which
+//! needs the least CPU time, and writes with a thread for each core.
 
 mod write;
 

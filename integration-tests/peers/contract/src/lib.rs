@@ -1,9 +1,11 @@
-//! The command line and output that all peer programs share, with an implementation for those written in Rust.
+//! The command line and output that all peer programs share, with an implementation for those
+//! written in Rust.
 //!
-//! A peer is a program that reads a whole topic several times through one Kafka client's public API, and prints a JSON
-//! line for each pass ([`Pass`]). It fails with a message on stderr if a pass does not receive all records within the
-//! time limit. With `--write`, it [writes](mod@write) the records instead. With `--timed`, it works for a [fixed time](timed).
-//! With `--share-group`, it reads as a [member of a share group](share).
+//! A peer is a program that reads a whole topic several times through one Kafka client's public
+//! API, and prints a JSON line for each pass ([`Pass`]). It fails with a message on stderr if a
+//! pass does not receive all records within the time limit. With `--write`, it [writes](mod@write)
+//! the records instead. With `--timed`, it works for a [fixed time](timed). With `--share-group`,
+//! it reads as a [member of a share group](share).
 
 pub mod share;
 pub mod timed;
@@ -47,7 +49,8 @@ pub struct Arguments {
     /// Connects with TLS, and trusts the CA certificate in this PEM file.
     #[arg(long)]
     pub ca: Option<String>,
-    /// Each pass joins a new group with this prefix, and commits synchronously after every poll of up to [`POLL_RECORDS`] records.
+    /// Each pass joins a new group with this prefix, and commits synchronously after every poll of
+    /// up to [`POLL_RECORDS`] records.
     #[arg(long)]
     pub group: Option<String>,
     /// The options for writing.
@@ -73,7 +76,8 @@ impl Arguments {
     /// Rejects `--set`, for clients that have no named properties.
     ///
     /// # Errors
-    /// Fails if a property was set, because the results would otherwise be attributed to a setting that had no effect.
+    /// Fails if a property was set, because the results would otherwise be attributed to a setting
+    /// that had no effect.
     pub fn without_properties(&self) -> Result<()> {
         match self.set.first() {
             Some((key, _)) => anyhow::bail!("this client has no property {key}"),
@@ -103,7 +107,8 @@ pub struct Pass {
     pub cpu_s: f64,
     /// The peak resident memory since the program started, in bytes.
     pub max_rss: u64,
-    /// See [`Tally::checksum`]. It is a decimal string, because JSON parsers may round large numbers.
+    /// See [`Tally::checksum`]. It is a decimal string, because JSON parsers may round large
+    /// numbers.
     pub checksum: String,
     /// The number of poll calls.
     pub polls: u64,
@@ -186,7 +191,8 @@ impl Meter {
         })
     }
 
-    /// Enforces the time limit of the pass. It reads the clock, so call it periodically instead of for each record.
+    /// Enforces the time limit of the pass. It reads the clock, so call it periodically instead of
+    /// for each record.
     ///
     /// # Errors
     /// Fails if the pass has exceeded its time limit.
@@ -232,7 +238,8 @@ fn cpu() -> Result<Duration> {
     Ok(of(usage.user_time()) + of(usage.system_time()))
 }
 
-/// The peak resident memory. `getrusage` is unsuitable, because its peak includes the process's memory before `exec`.
+/// The peak resident memory. `getrusage` is unsuitable, because its peak includes the process's
+/// memory before `exec`.
 fn max_rss() -> Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

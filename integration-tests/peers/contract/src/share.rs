@@ -1,5 +1,5 @@
-//! The contract of a share group's member. It makes one pass, in which it accepts `--records` records with its client's defaults.
-//! Only this client and franz-go support it.
+//! The contract of a share group's member. It makes one pass, in which it accepts `--records`
+//! records with its client's defaults. Only this client and franz-go support it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,8 +13,8 @@ pub struct Sharing {
     /// Reads as a member of this share group.
     #[arg(long)]
     pub share_group: Option<String>,
-    /// Each value begins with the time of its send: eight big-endian bytes, in microseconds since the Unix epoch. The pass reports
-    /// each record's latency.
+    /// Each value begins with the time of its send: eight big-endian bytes, in microseconds since
+    /// the Unix epoch. The pass reports each record's latency.
     #[arg(long)]
     pub stamped: bool,
 }

@@ -1,7 +1,9 @@
-//! The contract of a timed pass, for clients whose rates differ too much to give them the same number of records.
+//! The contract of a timed pass, for clients whose rates differ too much to give them the same
+//! number of records.
 //!
-//! The peer makes one pass, and takes no more records once `--seconds` have passed since its first one, or once it has `--records`.
-//! It then flushes and commits what it has taken. Its clients have their defaults, except that they do not compress.
+//! The peer makes one pass, and takes no more records once `--seconds` have passed since its first
+//! one, or once it has `--records`. It then flushes and commits what it has taken. Its clients have
+//! their defaults, except that they do not compress.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +12,8 @@ use serde::Serialize;
 
 use crate::{Arguments, Meter, POLL_RECORDS, Tally, property};
 
-/// A peer reads the clock and takes a sample at its first record, and then once per this many records.
+/// A peer reads the clock and takes a sample at its first record, and then once per this many
+/// records.
 const SAMPLE_RECORDS: u64 = 100;
 
 /// The options of a timed pass.
@@ -28,10 +31,12 @@ pub struct Timing {
     /// A property of the producer, as KEY=VALUE. `--set` applies only to the consumer.
     #[arg(long, value_parser = property)]
     pub set_producer: Vec<(String, String)>,
-    /// The most records that a copy takes before it flushes and commits. franz-go has no limit by default.
+    /// The most records that a copy takes before it flushes and commits. franz-go has no limit by
+    /// default.
     #[arg(long, default_value_t = POLL_RECORDS)]
     pub poll_records: u64,
-    /// The application's work on each record, in nanoseconds. It sleeps, so that it takes no CPU time from the broker.
+    /// The application's work on each record, in nanoseconds. It sleeps, so that it takes no CPU
+    /// time from the broker.
     #[arg(long, default_value_t = 0)]
     pub work_ns: u64,
     /// A copy uses transactions. Only this client and franz-go support it.
@@ -66,7 +71,8 @@ pub enum Task {
 /// What a timed pass adds to its [output](crate::Pass).
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Progress {
-    /// The records read from each partition, from which the runner calculates the checksum that it expects.
+    /// The records read from each partition, from which the runner calculates the checksum that it
+    /// expects.
     pub counts: Vec<u64>,
     /// Pairs of the seconds since the first record, and the number of records until then.
     pub samples: Vec<(f64, u64)>,
@@ -90,7 +96,8 @@ impl TimedPass {
     /// Starts the pass.
     ///
     /// # Errors
-    /// Fails if the number of partitions is negative, or the process's resource usage cannot be read.
+    /// Fails if the number of partitions is negative, or the process's resource usage cannot be
+    /// read.
     pub fn begin(arguments: &Arguments) -> Result<Self> {
         let mut tally = Tally::default();
         tally.progress.counts = vec![0; arguments.partitions.try_into()?];

@@ -1,5 +1,6 @@
-//! The contract of a peer that writes. Its producer is idempotent, with `acks=all` and batches of up to [`BATCH_BYTES`]. A pass ends
-//! when all its records are acknowledged. The runner checks the log, so a pass's checksum is unused.
+//! The contract of a peer that writes. Its producer is idempotent, with `acks=all` and batches of
+//! up to [`BATCH_BYTES`]. A pass ends when all its records are acknowledged. The runner checks the
+//! log, so a pass's checksum is unused.
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! Reads record batches of magic 2: parses the header, checks the CRC, decompresses, and iterates over the records.
+//! Reads record batches of magic 2: parses the header, checks the CRC, decompresses, and iterates
+//! over the records.
 
 use anyhow::{Context, Result, bail, ensure};
 use contract::Tally;
@@ -15,9 +16,11 @@ const COUNT: usize = 57;
 const HEADER: usize = 61;
 /// The size of the decompression buffer, which exceeds every batch in the benchmark's topics.
 const ROOM: usize = 8 << 20;
-/// The size of the header that Java's Snappy writes before its chunks: a magic string and two versions.
+/// The size of the header that Java's Snappy writes before its chunks: a magic string and two
+/// versions.
 const SNAPPY_HEADER: usize = 16;
-/// The header size of Java's LZ4 frames, which have no content size and no block or content checksums.
+/// The header size of Java's LZ4 frames, which have no content size and no block or content
+/// checksums.
 const LZ4_HEADER: usize = 7;
 
 /// The offset after the last complete batch; `None` if there is none.
@@ -30,7 +33,8 @@ pub(crate) fn next_offset(records: &[u8]) -> Result<Option<i64>> {
     Ok(next)
 }
 
-/// Iterates over the complete batches. The broker may truncate the last one at the fetch's size limit.
+/// Iterates over the complete batches. The broker may truncate the last one at the fetch's size
+/// limit.
 fn batches(mut records: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let length = i32::from_be_bytes(*records.get(8..)?.first_chunk()?);
@@ -89,8 +93,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Decompresses an LZ4 frame block by block, because a frame decoder would allocate per batch. Each block follows
-    /// its length, whose top bit marks it as uncompressed.
+    /// Decompresses an LZ4 frame block by block, because a frame decoder would allocate per batch.
+    /// Each block follows its length, whose top bit marks it as uncompressed.
     fn lz4(&mut self, body: &[u8]) -> Result<&[u8]> {
         let (mut at, mut filled) = (LZ4_HEADER, 0);
         loop {

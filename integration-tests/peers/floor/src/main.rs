@@ -1,9 +1,10 @@
-//! The baseline, named "floor" in the results: the minimum work that any client must do to read a topic.
+//! The baseline, named "floor" in the results: the minimum work that any client must do to read a
+//! topic.
 //!
-//! It uses one thread, one connection and sessionless Fetch requests. It sends the next request as soon as it has read
-//! the response's batch headers. Then it checks each batch's CRC, decompresses it into a reused buffer, and iterates
-//! over its records. It has no group membership, error recovery or API. It is a lower bound only for this approach and
-//! these decoders.
+//! It uses one thread, one connection and sessionless Fetch requests. It sends the next request as
+//! soon as it has read the response's batch headers. Then it checks each batch's CRC, decompresses
+//! it into a reused buffer, and iterates over its records. It has no group membership, error
+//! recovery or API. It is a lower bound only for this approach and these decoders.
 
 mod batch;
 mod commit;

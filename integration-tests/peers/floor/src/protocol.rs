@@ -6,7 +6,8 @@ use contract::Arguments;
 const FETCH: i16 = 1;
 const OFFSET_COMMIT: i16 = 8;
 const VERSION: i16 = 11;
-/// Java's defaults of `fetch.max.wait.ms`, `fetch.min.bytes`, `fetch.max.bytes` and `max.partition.fetch.bytes`.
+/// Java's defaults of `fetch.max.wait.ms`, `fetch.min.bytes`, `fetch.max.bytes` and
+/// `max.partition.fetch.bytes`.
 const MAX_WAIT_MS: i32 = 500;
 const MIN_BYTES: i32 = 1;
 const MAX_BYTES: i32 = 52_428_800;

@@ -1,5 +1,5 @@
-//! The krafka peer. Its limits on buffered records are lifted, because with them it fetches a topic about twenty times
-//! over.
+//! The krafka peer. Its limits on buffered records are lifted, because with them it fetches a topic
+//! about twenty times over.
 
 mod write;
 
@@ -33,7 +33,8 @@ async fn main() -> Result<()> {
                 .auto_offset_reset(AutoOffsetReset::Earliest)
                 .enable_auto_commit(false)
                 .max_poll_records(POLL_RECORDS.try_into()?)
-                // With a poll limit, 0 keeps only two polls of a response and fetches the rest again.
+                // With a poll limit, 0 keeps only two polls of a response and fetches the rest
+                // again.
                 .max_buffered_records(arguments.records.try_into()?)
                 .build()
                 .await?;

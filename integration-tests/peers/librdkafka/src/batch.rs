@@ -46,11 +46,13 @@ impl Consumer {
                 .to_string_lossy()
                 .into_owned()
         };
-        // SAFETY: The call takes no arguments. We own the configuration until `rd_kafka_new` takes it.
+        // SAFETY: The call takes no arguments. We own the configuration until `rd_kafka_new` takes
+        // it.
         let config = unsafe { c::rd_kafka_conf_new() };
         for (key, value) in crate::properties(arguments) {
             let (name, value) = (CString::new(key)?, CString::new(value)?);
-            // SAFETY: The configuration is live, the strings are NUL-terminated, and the length passed is the buffer's.
+            // SAFETY: The configuration is live, the strings are NUL-terminated, and the length
+            // passed is the buffer's.
             let set = unsafe {
                 c::rd_kafka_conf_set(
                     config,
@@ -87,8 +89,8 @@ impl Consumer {
     /// Assigns the first `partitions` partitions, each from its beginning.
     fn assign(&self, topic: &str, partitions: i32) -> Result<()> {
         let topic = CString::new(topic)?;
-        // SAFETY: The client and the list are live, and the name is NUL-terminated. librdkafka copies the name and the
-        // list.
+        // SAFETY: The client and the list are live, and the name is NUL-terminated. librdkafka
+        // copies the name and the list.
         let refused = unsafe {
             let list = c::rd_kafka_topic_partition_list_new(partitions);
             for partition in 0..partitions {
@@ -119,7 +121,8 @@ impl Consumer {
         let count = usize::try_from(count)?;
         let mut checked = Ok(());
         for &message in &messages[..count] {
-            // SAFETY: The first `count` pointers are messages that we own, and each is destroyed once.
+            // SAFETY: The first `count` pointers are messages that we own, and each is destroyed
+            // once.
             unsafe {
                 let record = &*message;
                 match check(record.err) {

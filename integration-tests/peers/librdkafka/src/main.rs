@@ -1,5 +1,6 @@
-//! librdkafka, built from the sources in the crate `rdkafka`. Modes: `poll`, the crate's `BaseConsumer`; `recv`, its
-//! `StreamConsumer`; `batch`, the C function `rd_kafka_consume_batch_queue`, which the crate does not wrap.
+//! librdkafka, built from the sources in the crate `rdkafka`. Modes: `poll`, the crate's
+//! `BaseConsumer`; `recv`, its `StreamConsumer`; `batch`, the C function
+//! `rd_kafka_consume_batch_queue`, which the crate does not wrap.
 
 mod batch;
 mod poll;

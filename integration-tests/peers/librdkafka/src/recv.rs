@@ -1,4 +1,5 @@
-//! Reads one record per call through the crate's `StreamConsumer`, on the same kind of runtime as our program.
+//! Reads one record per call through the crate's `StreamConsumer`, on the same kind of runtime as
+//! our program.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! librdkafka's timed passes. By default, its producer is not idempotent and its consumer checks no CRCs.
+//! librdkafka's timed passes. By default, its producer is not idempotent and its consumer checks no
+//! CRCs.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! librdkafka's producer, through the crate's `ThreadedProducer`, on which its `FutureProducer` is built.
+//! librdkafka's producer, through the crate's `ThreadedProducer`, on which its `FutureProducer` is
+//! built.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};

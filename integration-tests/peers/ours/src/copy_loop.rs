@@ -1,4 +1,5 @@
-//! Copies a topic with `poll` and `enqueue`, which is the work that the other clients' pipelines do.
+//! Copies a topic with `poll` and `enqueue`, which is the work that the other clients' pipelines
+//! do.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -89,7 +90,8 @@ impl Copier<'_> {
         committer.await?
     }
 
-    /// A transaction takes all the records that have arrived, because its commit takes several round trips.
+    /// A transaction takes all the records that have arrived, because its commit takes several
+    /// round trips.
     async fn in_transactions(&mut self) -> Result<()> {
         while !self.pass.is_over() {
             let mut transaction = self.producer.begin().await?;

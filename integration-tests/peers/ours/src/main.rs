@@ -1,9 +1,11 @@
-//! Our consumer, with its defaults: CRC on, `max.poll.records` 500, the actors on a thread of their own.
+//! Our consumer, with its defaults: CRC on, `max.poll.records` 500, the actors on a thread of their
+//! own.
 //!
-//! The modes are `poll` (borrowed records), `local` (the same, with the actors on the application's thread), `batches`
-//! (`poll_batches`, decoded on the polling thread), `backlog` (polls without waiting, and sleeps when nothing is
-//! buffered), `recv` (one owned record per call) and `processor` (one pass through a handler, in a group). A share group's
-//! member also uses the processor.
+//! The modes are `poll` (borrowed records), `local` (the same, with the actors on the application's
+//! thread), `batches` (`poll_batches`, decoded on the polling thread), `backlog` (polls without
+//! waiting, and sleeps when nothing is buffered), `recv` (one owned record per call) and
+//! `processor` (one pass through a handler, in a group). A share group's member also uses the
+//! processor.
 
 mod copy_loop;
 mod timed;
@@ -36,7 +38,8 @@ async fn main() -> Result<()> {
     if arguments.mode != "local" {
         return run(arguments).await;
     }
-    // The loop is a task beside the actors. Tokio checks for I/O once more before it resumes the future of `run_until`.
+    // The loop is a task beside the actors. Tokio checks for I/O once more before it resumes the
+    // future of `run_until`.
     let local = LocalSet::new();
     local.run_until(local.spawn_local(run(arguments))).await?
 }
@@ -93,7 +96,8 @@ async fn open(arguments: &Arguments, group: Option<String>) -> Result<Consumer> 
     })
 }
 
-/// Runs the processor with its default settings, in the share group or else in a group that is named after the topic.
+/// Runs the processor with its default settings, in the share group or else in a group that is
+/// named after the topic.
 async fn process(arguments: &Arguments) -> Result<()> {
     ensure!(arguments.passes == 1, "the mode processor makes one pass");
     let meter = Meter::begin(arguments)?;

@@ -50,7 +50,8 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     }
     deny(pair, SECRET).await?;
     deny(pair, ABSENT).await?;
-    // The listing of all topics comes first, because groups and transactions add internal topics in Kafka.
+    // The listing of all topics comes first, because groups and transactions add internal topics in
+    // Kafka.
     topic_metadata(pair).await?;
     administration(pair).await?;
     logs(pair).await?;
@@ -131,7 +132,8 @@ async fn topic_metadata(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// The ACL prevents neither a creation nor a deletion, because the principal has those rights on the cluster.
+/// The ACL prevents neither a creation nor a deletion, because the principal has those rights on
+/// the cluster.
 async fn administration(pair: &mut Pair) -> Result<()> {
     for topic in [SECRET, ABSENT] {
         pair.compare(topic, 4, |_| configs::describe(topic)).await?;
@@ -279,7 +281,8 @@ async fn transaction(pair: &mut Pair, protocol: Protocol) -> Result<()> {
     producer.run(pair, &[Step::Commit(Current)]).await
 }
 
-/// A KIP-848 member subscribes to a pattern. Kafka resolves it in the background, so only the outcomes are compared.
+/// A KIP-848 member subscribes to a pattern. Kafka resolves it in the background, so only the
+/// outcomes are compared.
 async fn pattern(pair: &mut Pair) -> Result<()> {
     let group = pair.group("acls-pattern").await?;
     let mut epochs = [0, 0];
@@ -316,8 +319,9 @@ async fn pattern(pair: &mut Pair) -> Result<()> {
     settle(pair, "a topic is created after the ACL was added").await
 }
 
-/// Kafka checks no topic ACL for a principal that may act as a broker, which a client normally may not. These cases come last,
-/// because the broker shares the principal and can no longer reach its controller.
+/// Kafka checks no topic ACL for a principal that may act as a broker, which a client normally may
+/// not. These cases come last, because the broker shares the principal and can no longer reach its
+/// controller.
 async fn leader_epochs(pair: &mut Pair) -> Result<()> {
     create_acl(pair, (CLUSTER, "kafka-cluster"), CLUSTER_ACTION).await?;
     let request = offset_for_leader_epoch(SECRET, 0, (0, 0), 4);

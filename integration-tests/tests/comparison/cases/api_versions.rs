@@ -69,8 +69,8 @@ async fn outside<R: Compared + Message + Default>(pair: &mut Pair) -> Result<()>
     Ok(())
 }
 
-/// Sends a valid request whose header names an unsupported version. Any response is decoded with the API's lowest
-/// version.
+/// Sends a valid request whose header names an unsupported version. Any response is decoded with
+/// the API's lowest version.
 async fn unknown_version<R: Compared + Message + Default>(
     pair: &mut Pair,
     version: i16,

@@ -1,4 +1,5 @@
-//! Topics that are deleted and recreated under the same name, with a new id (KIP-516) and a new log.
+//! Topics that are deleted and recreated under the same name, with a new id (KIP-516) and a new
+//! log.
 
 use anyhow::Result;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;

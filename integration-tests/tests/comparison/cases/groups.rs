@@ -34,8 +34,8 @@ use crate::requests::{
     full_beat, heartbeat, join, leave, owned, sync,
 };
 
-/// The steps of a scenario that uses several APIs. In step `n`, each API uses version `n`, or its nearest supported
-/// version.
+/// The steps of a scenario that uses several APIs. In step `n`, each API uses version `n`, or its
+/// nearest supported version.
 const STEPS: RangeInclusive<i16> = 0..=9;
 /// The first JoinGroup version in which a new member must obtain its id before it joins (KIP-394).
 const MEMBER_ID_REQUIRED: i16 = 4;
@@ -63,8 +63,8 @@ impl Classic {
         })
     }
 
-    /// Creates a group that has a committed offset. Kafka shows a group without one only after another write to its
-    /// partition of `__consumer_offsets`.
+    /// Creates a group that has a committed offset. Kafka shows a group without one only after
+    /// another write to its partition of `__consumer_offsets`.
     async fn with_offsets(pair: &mut Pair, name: &str, topic: &str, step: i16) -> Result<Self> {
         let group = Self::new(pair, name, topic, step).await?;
         group.commit(pair, "at first", "", -1, 0).await?;
@@ -79,7 +79,8 @@ impl Classic {
         join(self.step, &self.id, &self.topic, member)
     }
 
-    /// Joins a new member, with a second request in the versions that require a member id. Returns the generation.
+    /// Joins a new member, with a second request in the versions that require a member id. Returns
+    /// the generation.
     async fn enter(&self, pair: &mut Pair, member: &str) -> Result<i32> {
         let new = |names: &Names| self.join_request(names, "");
         let generation = pair.join("a new member", self.step, member, new).await?;
@@ -196,7 +197,8 @@ impl Consumers {
         })
     }
 
-    /// Sends a heartbeat with all fields set, as on a join with epoch 0. Returns the member's next epoch.
+    /// Sends a heartbeat with all fields set, as on a join with epoch 0. Returns the member's next
+    /// epoch.
     async fn full(
         &self,
         pair: &mut Pair,
@@ -221,7 +223,8 @@ impl Consumers {
             .await
     }
 
-    /// Sends a heartbeat that reports no change, or only the owned partitions. Returns the member's next epoch.
+    /// Sends a heartbeat that reports no change, or only the owned partitions. Returns the member's
+    /// next epoch.
     async fn beat(
         &self,
         pair: &mut Pair,

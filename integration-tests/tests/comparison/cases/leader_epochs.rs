@@ -9,8 +9,8 @@ use crate::engine::Pair;
 use crate::requests::{Fetch, ListOffsets, offset_for_leader_epoch};
 
 const T: &str = "epochs";
-/// The log end offset. The log has batches of two records under epochs 0, 1, 3 and 4, and none under 2 or the current
-/// epoch 5.
+/// The log end offset. The log has batches of two records under epochs 0, 1, 3 and 4, and none
+/// under 2 or the current epoch 5.
 const END: i64 = 10;
 const LEADER: i32 = 2;
 const EPOCHS: [i32; 10] = [i32::MIN, -2, -1, 0, 1, 2, 3, 4, 5, 6];
@@ -76,7 +76,8 @@ async fn current_epochs(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// Fetches with the epoch of the last fetched record, to which the broker may respond with a divergence offset.
+/// Fetches with the epoch of the last fetched record, to which the broker may respond with a
+/// divergence offset.
 async fn last_fetched_epochs(pair: &mut Pair) -> Result<()> {
     for version in versions::<FetchRequest>().filter(|version| *version >= 12) {
         for epoch in EPOCHS {

@@ -13,8 +13,8 @@ use crate::clusters::KAFKA;
 use crate::engine::Pair;
 use crate::requests::ListOffsets;
 
-/// Partition 0 has ascending timestamps, partition 1 has unordered ones, partition 2 is empty, and partition 3 starts
-/// at [`START`].
+/// Partition 0 has ascending timestamps, partition 1 has unordered ones, partition 2 is empty, and
+/// partition 3 starts at [`START`].
 const T: &str = "list";
 const APPEND_TIME: &str = "list-append-time";
 const START: i64 = 3;
@@ -67,7 +67,8 @@ async fn list(pair: &mut Pair, case: String, version: i16, list: &ListOffsets) -
         .map(drop)
 }
 
-/// Lists the negative timestamps, each of which names a special offset or is invalid in this version.
+/// Lists the negative timestamps, each of which names a special offset or is invalid in this
+/// version.
 async fn special_offsets(pair: &mut Pair, version: i16) -> Result<()> {
     for (topic, partition) in [(T, 0), (T, 1), (T, 2), (T, 3), (APPEND_TIME, 0)] {
         for place in [-1, -2, -3, -4, -5, -6, -7, i64::MIN] {

@@ -1,4 +1,5 @@
-//! Requests to nodes that are not the leader: followers (KIP-392), nodes without a replica, and leader hints (KIP-951).
+//! Requests to nodes that are not the leader: followers (KIP-392), nodes without a replica, and
+//! leader hints (KIP-951).
 
 use anyhow::Result;
 use kafka_protocol::messages::{

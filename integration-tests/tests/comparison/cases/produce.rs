@@ -248,7 +248,8 @@ async fn acks(pair: &mut Pair, version: i16) -> Result<()> {
         pair.produce(format!("acks {acks}"), version, &produce)
             .await?;
     }
-    // With acks=0 there is no response, so the next request shows whether the broker closed the connection.
+    // With acks=0 there is no response, so the next request shows whether the broker closed the
+    // connection.
     let rows = [
         ("after acks 0", Produce::to(GOOD, 0, &good)),
         (
@@ -272,7 +273,8 @@ async fn acks(pair: &mut Pair, version: i16) -> Result<()> {
     Ok(())
 }
 
-/// Produces with acks=0, and returns whether the next request on the connection receives a response.
+/// Produces with acks=0, and returns whether the next request on the connection receives a
+/// response.
 async fn responds_after(side: &Side, produce: &Produce, version: i16) -> Result<bool> {
     let mut connection = side.connect(1).await?;
     connection
@@ -282,8 +284,8 @@ async fn responds_after(side: &Side, produce: &Produce, version: i16) -> Result<
     Ok(received.response.is_ok())
 }
 
-/// Runs one transaction, because Kafka creates its transaction state topic on first use and responds differently until
-/// then.
+/// Runs one transaction, because Kafka creates its transaction state topic on first use and
+/// responds differently until then.
 async fn await_coordinator() -> Result<()> {
     const TOPIC: &str = "produce-coordinator";
     let transactions = Transactions {
@@ -382,8 +384,8 @@ async fn sequences(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// Produces batches with unusual offsets and timestamps. They use separate partitions, since Kafka corrects a batch that
-/// the test broker rejects.
+/// Produces batches with unusual offsets and timestamps. They use separate partitions, since Kafka
+/// corrects a batch that the test broker rejects.
 async fn numbering_and_times(pair: &mut Pair) -> Result<()> {
     const HOUR_MS: i64 = 60 * 60 * 1000;
     const DAY_MS: i64 = 24 * HOUR_MS;

@@ -1,4 +1,5 @@
-//! Fetching from followers (KIP-392): the preferred read replica that the leader returns, and the follower's responses.
+//! Fetching from followers (KIP-392): the preferred read replica that the leader returns, and the
+//! follower's responses.
 
 use std::time::Duration;
 
@@ -45,7 +46,8 @@ async fn hints(pair: &mut Pair) -> Result<()> {
                 let both = Fetch::of([(T, 0, 0), (T, 1, 0)]).rack(rack);
                 let case = format!("both of node {node}, rack {rack:?}");
                 pair.fetch_at(node, case, version, &both).await?;
-                // Without a preferred read replica, a fetch at the log end waits until its deadline.
+                // Without a preferred read replica, a fetch at the log end waits until its
+                // deadline.
                 let is_redirected = (node, rack) == (1, "b");
                 let at_end = Fetch::of([(T, 0, END)]).rack(rack);
                 let at_end = if is_redirected {

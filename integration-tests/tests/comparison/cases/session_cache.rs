@@ -1,7 +1,8 @@
-//! Slot allocation and eviction in a fetch session cache with two slots in each of its eight shards (KIP-227,
-//! KAFKA-9401).
+//! Slot allocation and eviction in a fetch session cache with two slots in each of its eight shards
+//! (KIP-227, KAFKA-9401).
 //!
-//! Eviction of a session after two minutes takes too long for this suite. The test broker's own tests cover it.
+//! Eviction of a session after two minutes takes too long for this suite. The test broker's own
+//! tests cover it.
 
 use std::time::Duration;
 
@@ -35,8 +36,8 @@ fn wide(partitions: usize) -> Fetch {
     Fetch::of(all.into_iter().take(partitions))
 }
 
-/// Fills the cache. Sessions 0 to 7 have one partition and sessions 8 to 15 have two; each shard holds one of each
-/// kind.
+/// Fills the cache. Sessions 0 to 7 have one partition and sessions 8 to 15 have two; each shard
+/// holds one of each kind.
 async fn slots(pair: &mut Pair) -> Result<()> {
     pair.fetch("without a session, no slot is taken", VERSION, &wide(1))
         .await?;
@@ -63,7 +64,8 @@ async fn slots(pair: &mut Pair) -> Result<()> {
             pair.fetch(case, VERSION, &full).await?;
         }
     }
-    // The broker assigns new sessions to the shards round-robin, and a rejected session also takes a turn.
+    // The broker assigns new sessions to the shards round-robin, and a rejected session also takes
+    // a turn.
     pair.fetch("session 3 ends", VERSION, &wide(1).in_session("s3", -1))
         .await?;
     for number in 0..9 {

@@ -1,5 +1,5 @@
-//! Partition errors within a fetch session: when they are reported, how they clear, and how they affect other
-//! partitions.
+//! Partition errors within a fetch session: when they are reported, how they clear, and how they
+//! affect other partitions.
 
 use anyhow::Result;
 

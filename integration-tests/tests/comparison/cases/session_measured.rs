@@ -1,5 +1,5 @@
-//! Fetch session behaviour that was measured on Kafka from a client's point of view, compared here with the test
-//! broker.
+//! Fetch session behaviour that was measured on Kafka from a client's point of view, compared here
+//! with the test broker.
 
 use std::time::Duration;
 
@@ -32,7 +32,8 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     a_session_is_closed_during_a_wait(pair).await
 }
 
-/// Creates a topic with three partitions on node 1. Each has `batches` batches of one 1,000-byte record.
+/// Creates a topic with three partitions on node 1. Each has `batches` batches of one 1,000-byte
+/// record.
 async fn filled(pair: &mut Pair, topic: &str, batches: usize) -> Result<()> {
     pair.create(topic, &[&[1], &[1], &[1]]).await?;
     let one = pair.batch(&[&"x".repeat(1_000)]).build();
@@ -173,7 +174,8 @@ async fn parked_uses_up_the_first_batch_rule(pair: &mut Pair) -> Result<()> {
         &small,
     )
     .await?;
-    // The partition with limit 0 returned data, so the broker has moved it to the end of the session's order.
+    // The partition with limit 0 returned data, so the broker has moved it to the end of the
+    // session's order.
     pair.fetch("and in the other order", VERSION, &Fetch::next(T, 3))
         .await?;
     let park = Fetch::of([(T, 0, 3)])

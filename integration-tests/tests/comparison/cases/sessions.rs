@@ -1,4 +1,5 @@
-//! Incremental fetch sessions from the first request to the last (KIP-227), in every version that has them.
+//! Incremental fetch sessions from the first request to the last (KIP-227), in every version that
+//! has them.
 
 use anyhow::Result;
 use kafka_protocol::messages::FetchRequest;

@@ -1,4 +1,5 @@
-//! The transaction coordinator in both protocol versions: scripts for the known cases, and seeded walks for the rest.
+//! The transaction coordinator in both protocol versions: scripts for the known cases, and seeded
+//! walks for the rest.
 
 use anyhow::Result;
 use fastrand::Rng;
@@ -21,8 +22,8 @@ const SHORT_TIMEOUT_MS: i32 = 1_000;
 /// The highest epoch that a producer gets.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
-/// The cases run one at a time. Kafka verifies concurrent writes in one batch, and chooses between INVALID_TXN_STATE and
-/// TRANSACTION_ABORTABLE for all of them by the version of the first.
+/// The cases run one at a time. Kafka verifies concurrent writes in one batch, and chooses between
+/// INVALID_TXN_STATE and TRANSACTION_ABORTABLE for all of them by the version of the first.
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     invalid_requests(pair).await?;
     for protocol in [V1, V2] {
@@ -34,11 +35,13 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     transactional::run(pair).await
 }
 
-/// Kafka 3.9 has no `transaction.version`, and lets no producer resume after its coordinator has aborted.
+/// Kafka 3.9 has no `transaction.version`, and lets no producer resume after its coordinator has
+/// aborted.
 pub(crate) async fn before_version_2(pair: &mut Pair) -> Result<()> {
     scripts(pair, V1).await?;
     for seed in 0..WALKS {
-        // Offsets of another epoch would repeat the known difference of `stale_offsets` in all later steps.
+        // Offsets of another epoch would repeat the known difference of `stale_offsets` in all
+        // later steps.
         walk(pair, V1, seed, |_| Offsets(Current)).await?;
     }
     Ok(())
@@ -146,7 +149,8 @@ async fn fencing(pair: &mut Pair, protocol: Protocol) -> Result<()> {
         .await
 }
 
-/// A delayed TxnOffsetCommit of the previous epoch arrives while the next transaction has an offset pending.
+/// A delayed TxnOffsetCommit of the previous epoch arrives while the next transaction has an offset
+/// pending.
 async fn stale_offsets(pair: &mut Pair, protocol: Protocol) -> Result<()> {
     let mut producer = TransactionalProducer::start(pair, "stale-offsets", protocol).await?;
     producer.run(pair, &[Resume(Current)]).await?;

@@ -1,5 +1,5 @@
-//! Writes transactions to a Kafka log step by step, and copies the log to the test broker byte for byte. The behaviour
-//! of the transaction coordinator is not compared.
+//! Writes transactions to a Kafka log step by step, and copies the log to the test broker byte for
+//! byte. The behaviour of the transaction coordinator is not compared.
 
 use std::collections::HashMap;
 

@@ -1,5 +1,5 @@
-//! A transactional producer on both brokers. After each step it compares the coordinator's state, the log and the
-//! committed offsets.
+//! A transactional producer on both brokers. After each step it compares the coordinator's state,
+//! the log and the committed offsets.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -112,8 +112,8 @@ async fn offsets(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// Fetches with `read_committed` at the last stable offset, where the broker waits although records follow, and beyond
-/// it.
+/// Fetches with `read_committed` at the last stable offset, where the broker waits although records
+/// follow, and beyond it.
 async fn around_the_last_stable_offset(pair: &mut Pair, end: i64) -> Result<()> {
     let stable = pair.broker.offsets(T, 0)?.last_stable_offset;
     let at = |offset| Fetch::of([(T, 0, offset)]).isolation(1);

@@ -15,7 +15,8 @@ use crate::requests::{Fetch, topic_name};
 
 /// A wait so long that only an event ends it.
 const UNTIL_WOKEN_MS: i32 = 30_000;
-/// A wait that is expected to expire. `TO_BE_WAITING` is the time that a request gets to reach the broker.
+/// A wait that is expected to expire. `TO_BE_WAITING` is the time that a request gets to reach the
+/// broker.
 const TO_THE_END_MS: i32 = 700;
 const TO_BE_WAITING: Duration = Duration::from_millis(200);
 const VERSIONS: [i16; 4] = [4, 7, 12, 17];
@@ -36,7 +37,8 @@ async fn produce(pair: &mut Pair, version: i16) -> Result<()> {
     let one = pair.batch(&["a"]).build();
     let size = i32::try_from(one.len())?;
     let both = |offset| Fetch::of([(topic, 0, offset), (topic, 1, 0)]);
-    // Each row lists the partitions that receive a batch, and the waiting fetch, which expects partition 1 to be empty.
+    // Each row lists the partitions that receive a batch, and the waiting fetch, which expects
+    // partition 1 to be empty.
     let rows = [
         ("one batch", vec![0], both(0).wait(UNTIL_WOKEN_MS)),
         (

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-/// The path and value of every field of a response, in order, such as `responses[0].partitions[1].high_watermark` and
-/// `33`.
+/// The path and value of every field of a response, in order, such as
+/// `responses[0].partitions[1].high_watermark` and `33`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fields(Vec<(String, String)>);
 
@@ -35,7 +35,8 @@ impl Fields {
         self.0.push((path.into(), value.into()));
     }
 
-    /// Parses the fields out of the `Debug` output, because `kafka-protocol` offers no other way to traverse a message.
+    /// Parses the fields out of the `Debug` output, because `kafka-protocol` offers no other way to
+    /// traverse a message.
     pub(crate) fn of(value: &impl Debug) -> Self {
         let mut fields = Self::default();
         let mut open: Vec<Open> = Vec::new();

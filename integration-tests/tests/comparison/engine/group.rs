@@ -1,4 +1,5 @@
-//! Finds groups that node 1 coordinates on both brokers, joins their members, and waits for their states.
+//! Finds groups that node 1 coordinates on both brokers, joins their members, and waits for their
+//! states.
 
 use anyhow::{Context, Result};
 use kafka_protocol::ResponseError;
@@ -20,11 +21,13 @@ const HEARTBEAT: i16 = 0;
 const DESCRIBE_GROUPS: i16 = 5;
 const DESCRIBE_CONSUMER_GROUPS: i16 = 1;
 const CONSUMER_HEARTBEAT: i16 = 1;
-/// The number of consecutive group ids among which at least one is coordinated by node 1 on both brokers.
+/// The number of consecutive group ids among which at least one is coordinated by node 1 on both
+/// brokers.
 const GROUPS_TRIED: usize = 200;
 
 impl Pair {
-    /// Returns an unused group id that starts with `name` and that node 1 coordinates on both brokers.
+    /// Returns an unused group id that starts with `name` and that node 1 coordinates on both
+    /// brokers.
     pub(crate) async fn group(&mut self, name: &str) -> Result<String> {
         for _ in 0..GROUPS_TRIED {
             self.ids_named += 1;
@@ -41,8 +44,8 @@ impl Pair {
         anyhow::bail!("node 1 coordinates no group {name}")
     }
 
-    /// Waits until Kafka has a coordinator for the key, and returns its node. Kafka creates the coordinator's topic on
-    /// the first request.
+    /// Waits until Kafka has a coordinator for the key, and returns its node. Kafka creates the
+    /// coordinator's topic on the first request.
     pub(crate) async fn real_coordinator(&mut self, key_type: i8, key: &str) -> Result<i32> {
         let request = find_coordinator(FIND_COORDINATOR, key_type, key);
         let error = |response: &FindCoordinatorResponse| {
@@ -69,8 +72,8 @@ impl Pair {
         .await
     }
 
-    /// Sends JoinGroup to both brokers and compares the responses. Any member id that they return is stored under the
-    /// name `member`.
+    /// Sends JoinGroup to both brokers and compares the responses. Any member id that they return
+    /// is stored under the name `member`.
     pub(crate) async fn join(
         &mut self,
         case: &str,
@@ -162,7 +165,8 @@ impl Pair {
         Ok(())
     }
 
-    /// Sends heartbeats until Kafka's background work has advanced the member's epoch from `from` to `to`.
+    /// Sends heartbeats until Kafka's background work has advanced the member's epoch from `from`
+    /// to `to`.
     pub(crate) async fn wait_for_epoch(
         &mut self,
         group: &str,

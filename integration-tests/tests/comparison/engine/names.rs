@@ -1,4 +1,5 @@
-//! Replaces the values that always differ between two brokers, such as ids and ports, with comparable names.
+//! Replaces the values that always differ between two brokers, such as ids and ports, with
+//! comparable names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,7 +16,8 @@ const NO_SESSION: i32 = 77;
 const HYPHENATED: usize = 36;
 const BASE64: usize = 22;
 
-/// A timestamp within this many milliseconds of now is attributed to the broker's clock. No subject runs that long.
+/// A timestamp within this many milliseconds of now is attributed to the broker's clock. No subject
+/// runs that long.
 const NOW_MS: i64 = 500_000;
 /// The age of the cases' records, which keeps their timestamps distinct from the broker's clock.
 pub(super) const RECORD_AGE_MS: i64 = 2 * NOW_MS;
@@ -112,7 +114,8 @@ impl Names {
             "error_message" | "batch_index_error_message" | "cluster_id" if value != "None" => {
                 "a text".to_owned()
             }
-            // Only InitProducerId and EndTxn have a top-level producer id, which the broker generates.
+            // Only InitProducerId and EndTxn have a top-level producer id, which the broker
+            // generates.
             "producer_id" if path == field && value != "-1" => "an id".to_owned(),
             "log_append_time_ms" | "timestamp" | "max_timestamp" if is_now(&value) => {
                 "now".to_owned()

@@ -105,7 +105,8 @@ impl Pair {
         self.judge::<R>(&case.to_string(), version, max_wait, real, ours)
     }
 
-    /// Compares two responses to the same request, including whether each broker waited until the deadline.
+    /// Compares two responses to the same request, including whether each broker waited until the
+    /// deadline.
     pub(crate) fn judge<R: Compared>(
         &mut self,
         case: &str,

@@ -1,4 +1,5 @@
-//! Converts a partition's record bytes into fields: some for each batch, and one for a truncated batch at the end.
+//! Converts a partition's record bytes into fields: some for each batch, and one for a truncated
+//! batch at the end.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 

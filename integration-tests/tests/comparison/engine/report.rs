@@ -9,8 +9,8 @@ use kafka_protocol::messages::ApiKey;
 use super::fields::{Difference, Fields};
 use super::known::{ABSENT, Known};
 
-/// The most cases reported per subject; `SHOWN_FIELDS` limits the fields per case. The first few usually reveal the
-/// cause.
+/// The most cases reported per subject; `SHOWN_FIELDS` limits the fields per case. The first few
+/// usually reveal the cause.
 const SHOWN_CASES: usize = 30;
 const SHOWN_FIELDS: usize = 6;
 
@@ -93,8 +93,8 @@ impl Report {
         }
     }
 
-    /// Reports a case that requests a short wait although Kafka responds at once. On a slow machine, that response
-    /// would look like an expired wait.
+    /// Reports a case that requests a short wait although Kafka responds at once. On a slow
+    /// machine, that response would look like an expired wait.
     pub(crate) fn wait_too_short(&mut self, case: &str, version: i16) {
         let text = format!("{case}: Kafka responds at once, so the case must request a long wait");
         self.unexpected.push((text, vec![version]));

@@ -28,8 +28,8 @@ impl Pair {
         values.iter().copied().fold(empty, BatchBuilder::record)
     }
 
-    /// Creates a topic on both brokers, and waits until all of Kafka's nodes know it. Each partition's first replica is
-    /// its leader. The responses are not compared.
+    /// Creates a topic on both brokers, and waits until all of Kafka's nodes know it. Each
+    /// partition's first replica is its leader. The responses are not compared.
     pub(crate) async fn create(&mut self, topic: &str, replicas: &[&[i32]]) -> Result<()> {
         self.create_with(topic, replicas, &[]).await
     }
@@ -81,8 +81,8 @@ impl Pair {
         .await
     }
 
-    /// Waits until a Kafka node has a block of producer ids. The first InitProducerId request makes it fetch one from
-    /// the controller.
+    /// Waits until a Kafka node has a block of producer ids. The first InitProducerId request makes
+    /// it fetch one from the controller.
     pub(crate) async fn wait_for_producer_ids(&mut self, node: i32) -> Result<()> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         self.wait_until(node, &request, INIT_PRODUCER_ID, |response| {
@@ -105,7 +105,8 @@ impl Pair {
         Ok(())
     }
 
-    /// Waits until a partition's high watermark is `end` on a Kafka node, whether leader or follower.
+    /// Waits until a partition's high watermark is `end` on a Kafka node, whether leader or
+    /// follower.
     pub(crate) async fn wait_for_high_watermark(
         &mut self,
         node: i32,
@@ -134,7 +135,8 @@ impl Pair {
         self.real.wait_until(node, request, version, done).await
     }
 
-    /// Appends a batch on both brokers with a Produce request to node 1, whose responses are compared as usual.
+    /// Appends a batch on both brokers with a Produce request to node 1, whose responses are
+    /// compared as usual.
     pub(crate) async fn append(
         &mut self,
         topic: &str,
@@ -156,7 +158,8 @@ impl Pair {
         self.produce_at(node, case, PRODUCE, &produce).await
     }
 
-    /// Copies the batches that the test broker lacks from Kafka's leader, unchanged. Returns the end offset.
+    /// Copies the batches that the test broker lacks from Kafka's leader, unchanged. Returns the
+    /// end offset.
     pub(crate) async fn copy_log(&mut self, node: i32, topic: &str, partition: i32) -> Result<i64> {
         let mut end = self.broker.offsets(topic, partition)?.log_end_offset;
         loop {

@@ -11,7 +11,8 @@ use tokio::time::{Instant, sleep};
 use super::connection::{Connection, Received};
 use super::names::Names;
 
-/// A connection that has been idle for longer is not reused, because the broker may be about to close it.
+/// A connection that has been idle for longer is not reused, because the broker may be about to
+/// close it.
 const REUSED_WITHIN: Duration = Duration::from_secs(1);
 
 /// The time that a broker gets to reach an expected state.

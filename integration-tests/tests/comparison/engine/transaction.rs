@@ -1,4 +1,5 @@
-//! Finds transactional ids that node 1 coordinates on both brokers, and compares the state of their transactions.
+//! Finds transactional ids that node 1 coordinates on both brokers, and compares the state of their
+//! transactions.
 
 use std::time::Duration;
 
@@ -31,7 +32,8 @@ struct Described {
 }
 
 impl Pair {
-    /// Returns an unused transactional id that starts with `name` and that node 1 coordinates on both brokers.
+    /// Returns an unused transactional id that starts with `name` and that node 1 coordinates on
+    /// both brokers.
     pub(crate) async fn transactional_id(&mut self, name: &str) -> Result<String> {
         self.wait_for_producer_ids(1).await?;
         for _ in 0..IDS_TRIED {
@@ -53,8 +55,9 @@ impl Pair {
         bail!("node 1 coordinates no transactional id {name}")
     }
 
-    /// Waits until both brokers have written any markers and `done` accepts the state's name, and compares the states.
-    /// Stores the producer id under the transactional id, and returns the epoch.
+    /// Waits until both brokers have written any markers and `done` accepts the state's name, and
+    /// compares the states. Stores the producer id under the transactional id, and returns the
+    /// epoch.
     pub(crate) async fn settle_transaction(
         &mut self,
         case: &str,
@@ -125,8 +128,8 @@ impl Pair {
         })
     }
 
-    /// Compares what `read_committed` returns from `offset` on, except for producer ids and the times of markers.
-    /// Returns Kafka's last stable offset.
+    /// Compares what `read_committed` returns from `offset` on, except for producer ids and the
+    /// times of markers. Returns Kafka's last stable offset.
     pub(crate) async fn compare_committed_log(
         &mut self,
         case: &str,

@@ -1,4 +1,5 @@
-//! Sends TxnOffsetCommit in any version, including version 6 (KIP-1319), which the protocol crate lacks.
+//! Sends TxnOffsetCommit in any version, including version 6 (KIP-1319), which the protocol crate
+//! lacks.
 
 use std::fmt::Display;
 
@@ -25,7 +26,8 @@ const BY_TOPIC_ID: i16 = 6;
 const SAME_RESPONSE: i16 = 10;
 
 impl Pair {
-    /// Like [`compare_at`](Self::compare_at). In version 6, each topic is sent with the id that [`Names`] has for its name.
+    /// Like [`compare_at`](Self::compare_at). In version 6, each topic is sent with the id that
+    /// [`Names`] has for its name.
     pub(crate) async fn compare_txn_offsets(
         &mut self,
         node: i32,

@@ -12,8 +12,8 @@ use kafka_protocol::protocol::StrBytes;
 use super::groups::group_id;
 use super::{text, topic_name};
 
-/// The first OffsetFetch version with several groups (KIP-709). `MEMBER_EPOCHS` is the first with a member id and epoch
-/// (KIP-848).
+/// The first OffsetFetch version with several groups (KIP-709). `MEMBER_EPOCHS` is the first with a
+/// member id and epoch (KIP-848).
 const SEVERAL_GROUPS: i16 = 8;
 const MEMBER_EPOCHS: i16 = 9;
 
@@ -39,7 +39,8 @@ pub(crate) fn commit(
         .with_topics(vec![topic])
 }
 
-/// Builds a request for a group's committed offsets: of the given partitions, or of all if `topics` is `None`.
+/// Builds a request for a group's committed offsets: of the given partitions, or of all if `topics`
+/// is `None`.
 pub(crate) fn fetch_committed(
     version: i16,
     group: &str,

@@ -17,7 +17,8 @@ const LAST_FETCHED_EPOCH: i16 = 12;
 const TOPIC_IDS: i16 = 13;
 const REPLICA_STATE: i16 = 15;
 
-/// The max wait of a fetch that should return at once. It is longer than such a response takes on any machine.
+/// The max wait of a fetch that should return at once. It is longer than such a response takes on
+/// any machine.
 pub(crate) const AT_ONCE_MS: i32 = 5_000;
 
 /// A builder for Fetch requests. It omits the fields that a version lacks.
@@ -42,8 +43,9 @@ struct Wanted {
 }
 
 impl Fetch {
-    /// Fetches these topics, partitions and offsets, in this order. By default the fetch is sessionless, allows 1 MiB
-    /// per partition and 10 MiB in total, and is expected to return at once, with a max wait of 5 s.
+    /// Fetches these topics, partitions and offsets, in this order. By default the fetch is
+    /// sessionless, allows 1 MiB per partition and 10 MiB in total, and is expected to return at
+    /// once, with a max wait of 5 s.
     pub(crate) fn of<'a>(partitions: impl IntoIterator<Item = (&'a str, i32, i64)>) -> Self {
         let partitions = partitions
             .into_iter()

@@ -118,7 +118,8 @@ pub(crate) fn heartbeat(group: &str, member: StrBytes, generation: i32) -> Heart
         .with_generation_id(generation)
 }
 
-/// Builds a LeaveGroup request. Before version 3 it names only the first member, and no instance id.
+/// Builds a LeaveGroup request. Before version 3 it names only the first member, and no instance
+/// id.
 pub(crate) fn leave(
     version: i16,
     group: &str,

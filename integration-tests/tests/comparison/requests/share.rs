@@ -1,4 +1,5 @@
-//! Share group requests. ShareFetch and ShareAcknowledge are encoded here, because `kafka-protocol` lacks version 2.
+//! Share group requests. ShareFetch and ShareAcknowledge are encoded here, because `kafka-protocol`
+//! lacks version 2.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -36,7 +37,8 @@ pub(crate) fn heartbeat(
         )
 }
 
-/// A ShareFetch or ShareAcknowledge for one topic; by default from member `a` to node 1, with the session's next epoch.
+/// A ShareFetch or ShareAcknowledge for one topic; by default from member `a` to node 1, with the
+/// session's next epoch.
 #[derive(Clone, Debug)]
 pub(crate) struct Share {
     pub(crate) api: ApiKey,

@@ -7,7 +7,8 @@ use kafka_protocol::messages::{ProducerId, WriteTxnMarkersRequest};
 
 use super::topic_name;
 
-/// Builds the request with which a coordinator ends a transaction on partition 0. The producer epoch is always 0.
+/// Builds the request with which a coordinator ends a transaction on partition 0. The producer
+/// epoch is always 0.
 pub(crate) fn end_transaction(topic: &str, producer: i64, commit: bool) -> WriteTxnMarkersRequest {
     let topic = WritableTxnMarkerTopic::default()
         .with_name(topic_name(topic))

@@ -1,7 +1,8 @@
 //! The axes of a scenario, and the pairs of values that do not combine.
 //!
-//! To add a value, name it here, give it its effect where the compiler asks for one, and add a rule if some API cannot express it. The
-//! generator then combines it with all other values. The first value of each axis is its default.
+//! To add a value, name it here, give it its effect where the compiler asks for one, and add a rule
+//! if some API cannot express it. The generator then combines it with all other values. The first
+//! value of each axis is its default.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ axes! {
         ExactlyOnceInOrder,
         /// A poll loop that commits after each poll, and seeks back after a failure.
         Poll,
-        /// A `recv` loop that stops in the middle of a fetch to process a few messages, commits its position, and cancels calls.
+        /// A `recv` loop that stops in the middle of a fetch to process a few messages, commits its
+        /// position, and cancels calls.
         Recv,
         /// Partition streams, whose tasks drop their stream after a failure.
         Streams,
@@ -36,7 +38,8 @@ axes! {
         Pattern,
         RouteNames,
         RoutePatterns,
-        /// Named routes beside a pattern route. They opt out of the processor's breaker and last resort if the scenario has none.
+        /// Named routes beside a pattern route. They opt out of the processor's breaker and last
+        /// resort if the scenario has none.
         RouteBoth,
     }
     life: Life {
@@ -53,9 +56,11 @@ axes! {
     identity: Identity { Dynamic, Static, }
     start: Start {
         NewGroup,
-        /// The group has committed offsets, and `auto.offset.reset` is `latest`, which turns a lost offset into lost records.
+        /// The group has committed offsets, and `auto.offset.reset` is `latest`, which turns a lost
+        /// offset into lost records.
         Resumed,
-        /// The same with `auto.offset.reset.safe`. A processor sets neither key, because this is its default.
+        /// The same with `auto.offset.reset.safe`. A processor sets neither key, because this is
+        /// its default.
         ResumedSafely,
         /// A new group with `latest`, whose members start together on topics that have a history.
         AtEnd,
@@ -104,7 +109,8 @@ axes! {
     }
     slots: Slots {
         Fixed,
-        /// `adaptive_concurrency`, and a handler that reports an outage of all keys as `Overloaded`.
+        /// `adaptive_concurrency`, and a handler that reports an outage of all keys as
+        /// `Overloaded`.
         Adaptive,
     }
     timing: Timing { AtOnce, Delayed, }
@@ -113,7 +119,8 @@ axes! {
         LetterSink,
         Skip,
         Stop,
-        /// A dead-letter topic that another route of the same processor reads. That route takes single records, whatever the others' kind.
+        /// A dead-letter topic that another route of the same processor reads. That route takes
+        /// single records, whatever the others' kind.
         RetryRoute,
     }
     keys: Keys {
@@ -133,7 +140,8 @@ axes! {
         /// Committed and aborted transactions, and one that is open at the start.
         Transactional,
         Large,
-        /// Outputs that exceed the budget several times, and one input whose outputs nearly fill it.
+        /// Outputs that exceed the budget several times, and one input whose outputs nearly fill
+        /// it.
         FanOut,
         /// The least `buffer.memory`, and bursts of large records.
         SmallBudget,
@@ -144,7 +152,8 @@ axes! {
     }
     cluster: Cluster {
         Current,
-        /// `transaction.version` 1, and leaders that do not verify a transaction's partitions, as before Kafka 3.6.
+        /// `transaction.version` 1, and leaders that do not verify a transaction's partitions, as
+        /// before Kafka 3.6.
         OldTransactions,
         /// The producer epoch is exhausted after a few transactions.
         LastEpochs,
@@ -164,18 +173,21 @@ axes! {
         RetryAfter,
         SomeKeysDown,
         AllDown,
-        /// The same with plain errors and no breaker, so that the last resort applies to good records.
+        /// The same with plain errors and no breaker, so that the last resort applies to good
+        /// records.
         Unmarked,
         /// An outage in which every second record succeeds without the dependency.
         Filtered,
-        /// The same, but those records return at once, and the handler does not exclude them from the breaker.
+        /// The same, but those records return at once, and the handler does not exclude them from
+        /// the breaker.
         FilteredAtOnce,
         Hang,
         /// All calls of one partition hang.
         PartitionHangs,
         /// A few calls take longer than a drain.
         Slow,
-        /// Most keys of a partition need one dependency, and a few need another, which recovers first.
+        /// Most keys of a partition need one dependency, and a few need another, which recovers
+        /// first.
         TwoDependencies,
         /// Every second call of a partition returns at once, and the others are slow.
         CacheHits,
@@ -201,10 +213,12 @@ axes! {
         RejectedOutputs,
         DeletedRecords,
         Recreated,
-        /// The members fail over to a mirror, which has the commits but lacks the latest records of a partition.
+        /// The members fail over to a mirror, which has the commits but lacks the latest records of
+        /// a partition.
         Mirrored,
     }
-    /// `on_unwritable_topic`, where an output or dead-letter topic is missing or denied. No other scenario sets it.
+    /// `on_unwritable_topic`, where an output or dead-letter topic is missing or denied. No other
+    /// scenario sets it.
     unwritable: Unwritable { Wait, FailRecord, Stop, }
     broker: Broker {
         None,
@@ -214,13 +228,15 @@ axes! {
         /// SyncGroup and KIP-848 heartbeats are late.
         SlowAssignment,
         DamagedConnections,
-        /// Requests fail before or after they are applied, lose their responses, or arrive after their timeouts.
+        /// Requests fail before or after they are applied, lose their responses, or arrive after
+        /// their timeouts.
         FailingRequests,
         /// Brokers die, leaders and coordinators move, and transactional ids expire.
         Failovers,
         /// Offsets expire after a minute, and the group is idle for longer.
         ShortRetention,
-        /// Each type of request gets the codes with which hosted services report trouble that passes.
+        /// Each type of request gets the codes with which hosted services report trouble that
+        /// passes.
         AmbiguousCodes,
         /// Connections close, and authentications are then refused for a second.
         RefusedLogins,
@@ -282,15 +298,18 @@ axes! {
         Default,
         /// Random limits for the bytes and the wait of a fetch, and for the records of a poll.
         Limited,
-        /// Three brokers in three racks replicate each partition, and the members read from their own racks.
+        /// Three brokers in three racks replicate each partition, and the members read from their
+        /// own racks.
         FromFollowers,
     }
     /// What `DamagedConnections` does to the connections.
     damage: Damage {
         Responses,
-        /// A member's traffic to one broker or to all is lost, or arrives seconds later, for up to about a session timeout.
+        /// A member's traffic to one broker or to all is lost, or arrives seconds later, for up to
+        /// about a session timeout.
         Cuts,
-        /// Fetches and lookups return errors or corrupt batches, and partitions lose their leaders or change their epochs.
+        /// Fetches and lookups return errors or corrupt batches, and partitions lose their leaders
+        /// or change their epochs.
         Reads,
     }
     /// What acknowledges the records under `Api::Stream`.
@@ -363,7 +382,8 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(plain, of([Handler::RetryAfter])),
         Rule::meaningless(plain, of([Remedy::Skip, Remedy::DeadLetter])),
         Rule::meaningless(not([Group::Kip848]), of([Client::StatedSession])),
-        // An actor has the settings of a stream, because the processor cannot cancel the work of either.
+        // An actor has the settings of a stream, because the processor cannot cancel the work of
+        // either.
         Rule::meaningless(not([Stream]), of([Receiver::RestartingActor])),
         // Only a poll loop makes its own commits.
         Rule::meaningless(not([Poll, Recv]), of([Caller::CommitsEachRecord])),
@@ -377,7 +397,8 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(of([Identity::Static]), of([Assignment::Manual])),
         Rule::meaningless(of([Broker::SlowAssignment]), of([Assignment::Manual])),
         Rule::meaningless(not([Broker::DamagedConnections]), not([Damage::Responses])),
-        // The others cannot fetch a corrupt batch again. A share group has its own kind of fetch, which only leaders serve.
+        // The others cannot fetch a corrupt batch again. A share group has its own kind of fetch,
+        // which only leaders serve.
         Rule::meaningless(not([Poll]), of([Damage::Reads])),
         Rule::meaningless(share, not([Fetches::Default])),
         Rule::meaningless(of([Broker::SlowNode, Broker::FrozenNode]), of([Fetches::FromFollowers])),
@@ -412,11 +433,13 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(not([Controls::HandlerTimeout]), of([Handler::RareTimeouts])),
         Rule::meaningless(not([Controls::RateLimit]), of([Handler::FifthDown])),
         Rule::meaningless(not([Handler::PoisonRun]), of([Records::Undecodable])),
-        // A mirror copies neither a share group's state nor open transactions, and a job would lose the end that it waits for.
+        // A mirror copies neither a share group's state nor open transactions, and a job would lose
+        // the end that it waits for.
         Rule::meaningless(share, of([Topic::Mirrored])),
         Rule::meaningless(jobs, of([Topic::Mirrored])),
         Rule::meaningless(of([Load::Transactional]), of([Topic::Mirrored])),
-        // Without the safe reset, a consumer starts as Java's does. A job that starts at the end has no work.
+        // Without the safe reset, a consumer starts as Java's does. A job that starts at the end
+        // has no work.
         Rule::meaningless(of([Poll, Recv, Streams, StoringStreams]), of([Start::AtEnd])),
         Rule::meaningless(jobs, of([Start::AtEnd, Start::AtEndSafely])),
         // A job would have ended by then.
@@ -489,7 +512,8 @@ impl Subscription {
         !matches!(self, Self::Names | Self::RouteNames)
     }
 
-    /// Whether the application names the topic that input trouble concerns. A pattern simply does not match a missing topic.
+    /// Whether the application names the topic that input trouble concerns. A pattern simply does
+    /// not match a missing topic.
     pub(super) const fn has_names(self) -> bool {
         !matches!(self, Self::Pattern | Self::RoutePatterns)
     }
@@ -533,7 +557,8 @@ impl Link {
 }
 
 impl Cluster {
-    /// The brokers' `offset.metadata.max.bytes`. A client with the defaults uses half of the usual value.
+    /// The brokers' `offset.metadata.max.bytes`. A client with the defaults uses half of the usual
+    /// value.
     pub(super) const fn metadata_bytes(self) -> usize {
         match self {
             Self::ShortMetadata => 20,

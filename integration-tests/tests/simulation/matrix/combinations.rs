@@ -1,4 +1,5 @@
-//! Keeps the table of the features that combine, in `docs/README.md`, equal to what the matrix runs and what the builder refuses.
+//! Keeps the table of the features that combine, in `docs/README.md`, equal to what the matrix runs
+//! and what the builder refuses.
 
 use std::future::ready;
 use std::time::Duration;
@@ -69,7 +70,8 @@ fn each(values: &[Values]) -> impl Iterator<Item = (usize, usize)> {
     })
 }
 
-/// Whether the rule refuses the value with this API. Another test of the matrix checks the builder against each such rule.
+/// Whether the rule refuses the value with this API. Another test of the matrix checks the builder
+/// against each such rule.
 fn refuses(rule: &Rule, api: Api, (axis, value): (usize, usize)) -> bool {
     let has =
         |axis, value| (rule.sides.iter()).any(|side| side.axis == axis && side.contains(value));
@@ -84,7 +86,8 @@ fn exactly_once(api: Api) -> &'static str {
     if !api.is_processor() {
         return ABSENT;
     }
-    // The builder checks its settings before the address, so no connection is attempted in either case.
+    // The builder checks its settings before the address, so no connection is attempted in either
+    // case.
     let mut processor = Consumer::builder()
         .group_id("g")
         .processor(["in"])
@@ -115,7 +118,8 @@ fn exactly_once(api: Api) -> &'static str {
     }
 }
 
-/// A row of the table. A cell stands for several APIs and values, which must all have the same result.
+/// A row of the table. A cell stands for several APIs and values, which must all have the same
+/// result.
 fn row(heading: &str, results: impl Fn(Api) -> Vec<&'static str>) -> String {
     let cells = COLUMNS.map(|(column, apis)| {
         let mut results: Vec<_> = apis.iter().flat_map(|api| results(*api)).collect();

@@ -1,10 +1,13 @@
 //! Takes a scenario through its phases.
 //!
-//! 1. The members start on a backlog, and every partition but the quiet one receives steady traffic.
-//! 2. The troubles begin together, and last for [`TROUBLE`]. One that another has hidden so far lasts until the product has met it.
-//!    Halfway through, a bystander receives a backlog.
-//! 3. After one maximum backoff, a burst of records measures the recovery. A job is given time to end instead.
-//! 4. The traffic stops, and the members finish and commit. With a short retention they then idle for longer than it, and restart.
+//! 1. The members start on a backlog, and every partition but the quiet one receives steady
+//!    traffic.
+//! 2. The troubles begin together, and last for [`TROUBLE`]. One that another has hidden so far
+//!    lasts until the product has met it. Halfway through, a bystander receives a backlog.
+//! 3. After one maximum backoff, a burst of records measures the recovery. A job is given time to
+//!    end instead.
+//! 4. The traffic stops, and the members finish and commit. With a short retention they then idle
+//!    for longer than it, and restart.
 //! 5. The members shut down.
 
 use std::cell::Cell;
@@ -34,7 +37,8 @@ pub(super) const TROUBLE: Duration = Duration::from_secs(46);
 const LATER: Duration = Duration::from_secs(8);
 const OPEN_TRANSACTION: Duration = Duration::from_secs(20);
 
-/// Once there is no trouble, a job must end and a service must finish its records with no longer gap between two of them.
+/// Once there is no trouble, a job must end and a service must finish its records with no longer
+/// gap between two of them.
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A job that keeps finishing later records hangs too.
@@ -50,7 +54,8 @@ pub(super) struct Stage {
     observer: Mutex<Observer>,
     trigger: SetOnce<()>,
     has_traffic: Cell<bool>,
-    /// The trouble outlasts an operator's call, which could otherwise succeed only because the trouble has ended.
+    /// The trouble outlasts an operator's call, which could otherwise succeed only because the
+    /// trouble has ended.
     pub(super) is_operator_waiting: Cell<bool>,
 }
 
@@ -83,7 +88,8 @@ impl Stage {
             .await;
     }
 
-    /// Waits for the moment of the troubles that are single events: the members have begun on the backlog, or could have.
+    /// Waits for the moment of the troubles that are single events: the members have begun on the
+    /// backlog, or could have.
     pub(super) async fn triggered(&self) {
         self.trigger.wait().await;
     }
@@ -182,7 +188,8 @@ impl Stage {
         self.count();
     }
 
-    /// The members start only when this first waits, so a trouble at the start precedes their first request.
+    /// The members start only when this first waits, so a trouble at the start precedes their first
+    /// request.
     async fn troubles(&self) {
         let world = &self.world;
         let mut open = None;
@@ -212,7 +219,8 @@ impl Stage {
                     .any(|id| history.records[*id].input == Input::Troubled)
             };
             world.until(3 * SECOND, SECOND / 100, has_begun).await;
-            // A job can end at once, whereas a service should have commits to lose. A new group has its start to lose.
+            // A job can end at once, whereas a service should have commits to lose. A new group has
+            // its start to lose.
             if !world.scenario.life.is_job() && !world.scenario.start.is_at_end() {
                 sleep(Duration::from_millis(fastrand::u64(100..2_000))).await;
             }
@@ -259,7 +267,8 @@ impl Stage {
             }) && (history.processes.iter())
                 .all(|process| process.signalled.is_none() || process.end.is_some())
         };
-        // So is an input that no transaction can commit, however late the backlog lets the product reach it.
+        // So is an input that no transaction can commit, however late the backlog lets the product
+        // reach it.
         let is_past_uncommittable = || {
             let history = world.history();
             let is_open = |record: &Record| record.finish.is_none() && record.deleted.is_none();
@@ -272,7 +281,8 @@ impl Stage {
             .until(4 * TROUBLE, SECOND, is_past_uncommittable)
             .await;
         sleep(SECOND).await;
-        // And so is the chosen stop for a bad output that was staged during the trouble, and is rejected only now.
+        // And so is the chosen stop for a bad output that was staged during the trouble, and is
+        // rejected only now.
         let stops = || {
             let history = world.history();
             let ends = history.processes.iter().flat_map(|process| &process.end);
@@ -306,7 +316,8 @@ impl Stage {
         world.until(BURST_TIME, SECOND, is_finished).await;
     }
 
-    /// A member learns of a deletion only when it fetches again. Its reset to `latest` would then skip the burst, as Kafka defines.
+    /// A member learns of a deletion only when it fetches again. Its reset to `latest` would then
+    /// skip the burst, as Kafka defines.
     fn awaits_reset_to_end(&self) -> bool {
         let World {
             scenario, broker, ..
@@ -348,7 +359,8 @@ impl Stage {
         world.until(MAX_BACKOFF, SECOND, is_committed).await;
     }
 
-    /// The group stays in use without any traffic, and then starts again from what the broker has kept.
+    /// The group stays in use without any traffic, and then starts again from what the broker has
+    /// kept.
     async fn outlast_retention(&self) {
         let which: Which = |history| &mut history.broker_trouble;
         self.begin(which);

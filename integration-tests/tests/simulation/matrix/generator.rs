@@ -1,4 +1,5 @@
-//! Chooses few scenarios that together contain every pair of values, or every triple that includes the API.
+//! Chooses few scenarios that together contain every pair of values, or every triple that includes
+//! the API.
 
 use std::ops::Range;
 use std::sync::LazyLock;
@@ -18,7 +19,8 @@ fn has_expensive(one: Choice, other: Choice) -> bool {
     })
 }
 
-/// Routes whose handlers are not those of `run`. They get scenarios of their own, so that the others cover the plain entry points.
+/// Routes whose handlers are not those of `run`. They get scenarios of their own, so that the
+/// others cover the plain entry points.
 fn has_route_kind(one: Choice, other: Choice) -> bool {
     static PAIR: LazyLock<[Values; 3]> = LazyLock::new(|| {
         [
@@ -35,7 +37,8 @@ fn has_route_kind(one: Choice, other: Choice) -> bool {
     api && (routes || retries)
 }
 
-/// The number of axes before each later group of them. A group gets scenarios of its own, so that adding one changes no other scenario.
+/// The number of axes before each later group of them. A group gets scenarios of its own, so that
+/// adding one changes no other scenario.
 const MAIN_AXES: usize = 23;
 const EARLIER_AXES: usize = 26;
 const AXES_BEFORE_ACTORS: usize = 30;
@@ -84,7 +87,8 @@ pub(super) fn pairs() -> Vec<Scenario> {
     rows.extend(space_of(MAIN_AXES, has_expensive).pairs(has_route_kind));
     rows.extend(space_of(EARLIER_AXES, has_expensive).pairs(has_axis_from(MAIN_AXES)));
     let mut rows = padded(rows);
-    // Some pairs need a kind of route as their third value, such as a pattern route with an output topic that is missing.
+    // Some pairs need a kind of route as their third value, such as a pattern route with an output
+    // topic that is missing.
     for axes in [
         EARLIER_AXES,
         AXES_BEFORE_ACTORS,

@@ -1,4 +1,5 @@
-//! The application's work on its records, which is the same under every API, and the store that receives its effects.
+//! The application's work on its records, which is the same under every API, and the store that
+//! receives its effects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,7 +87,8 @@ impl Verdict {
     }
 }
 
-/// The records that have been singled out. The first records that meet a trouble are chosen, so that no other trouble can hide it.
+/// The records that have been singled out. The first records that meet a trouble are chosen, so
+/// that no other trouble can hide it.
 #[derive(Default)]
 pub(super) struct Victims {
     of_handler: Vec<RecordId>,
@@ -230,7 +232,8 @@ impl Running {
         self.error().map_or(Ok(()), Err)
     }
 
-    /// A sink's write. The store names the records that it cannot take for now, and rejects a batch with poison as a whole.
+    /// A sink's write. The store names the records that it cannot take for now, and rejects a batch
+    /// with poison as a whole.
     pub(super) async fn store_in_bulk(self) -> Result<(), BoxError> {
         let handler = self.process.world.scenario.handler;
         if handler.is_poison() || handler == Handler::AllDown {
@@ -247,7 +250,8 @@ impl Running {
         Ok(named.into_result()?)
     }
 
-    /// The outputs name their record, their index and this call. The record is finished when a reader can see them.
+    /// The outputs name their record, their index and this call. The record is finished when a
+    /// reader can see them.
     pub(super) async fn transform(self) -> Result<Vec<Output>, BoxError> {
         self.write(|_| false).await;
         if let Some(error) = self.error() {
@@ -305,7 +309,8 @@ impl Running {
             .find_map(|(_, verdict)| verdict.error(self.process.world.now()))
     }
 
-    /// The store applies a write when it receives it, and responds later. A cancelled call can therefore have had its effect.
+    /// The store applies a write when it receives it, and responds later. A cancelled call can
+    /// therefore have had its effect.
     async fn write(&self, is_stored: impl Fn(Verdict) -> bool) {
         let world = &self.process.world;
         let has = |wanted| self.records.iter().any(|(_, verdict)| *verdict == wanted);

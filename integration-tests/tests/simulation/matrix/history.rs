@@ -186,7 +186,8 @@ pub(super) struct Process {
     /// When its actor first received each record. If a restart drops that attempt, it has no call.
     pub(super) received: BTreeMap<RecordId, Duration>,
     pub(super) end: Option<(Duration, End)>,
-    /// The partitions that a loop's listener has reported, each with its next offset once that is known.
+    /// The partitions that a loop's listener has reported, each with its next offset once that is
+    /// known.
     pub(super) owned: BTreeMap<TopicPartition, Option<i64>>,
 }
 
@@ -319,7 +320,8 @@ pub(super) struct Dismissal {
     pub(super) result: Option<Result<(), ControlError>>,
 }
 
-/// Records that were written at once, to measure a rate. A range is empty if the run has no such backlog.
+/// Records that were written at once, to measure a rate. A range is empty if the run has no such
+/// backlog.
 #[derive(Debug, Default)]
 pub(super) struct Backlogs {
     /// The scenario's load, in a twin.
@@ -346,7 +348,8 @@ pub(super) struct Totals {
 pub(super) struct History {
     pub(super) scenario: Scenario,
     pub(super) records: Vec<Record>,
-    /// How many of the first records precede a start at the end. Like aborted ones, they must not be delivered.
+    /// How many of the first records precede a start at the end. Like aborted ones, they must not
+    /// be delivered.
     pub(super) earlier_records: usize,
     pub(super) calls: Vec<Call>,
     pub(super) processes: Vec<Process>,
@@ -418,7 +421,8 @@ impl History {
             .filter(move |record| record.input == input)
     }
 
-    /// The time from the writing of a backlog until the handler has returned for all of it, or until the run's end.
+    /// The time from the writing of a backlog until the handler has returned for all of it, or
+    /// until the run's end.
     pub(super) fn time_for(&self, backlog: &Range<RecordId>) -> Option<Range<Duration>> {
         let records = self.records[backlog.clone()]
             .iter()
@@ -460,14 +464,16 @@ impl History {
         self.lost_in(during).count()
     }
 
-    /// Whether a lost request can have carried a commit, a write or the membership, or can have been ahead of one.
+    /// Whether a lost request can have carried a commit, a write or the membership, or can have
+    /// been ahead of one.
     pub(super) fn has_lost_progress_in(&self, during: Range<Duration>) -> bool {
         use ApiKey::{Fetch, ListOffsets, OffsetForLeaderEpoch};
         self.lost_in(during)
             .any(|api| !matches!(api, Some(Fetch | ListOffsets | OffsetForLeaderEpoch)))
     }
 
-    /// Whether an OffsetCommit that the broker has delayed beyond its timeout can arrive at this time. Several delays can add up.
+    /// Whether an OffsetCommit that the broker has delayed beyond its timeout can arrive at this
+    /// time. Several delays can add up.
     pub(super) fn has_late_commit_at(&self, at: Duration) -> bool {
         let sent = at.saturating_sub(4 * REQUEST_TIMEOUT)..at.saturating_sub(REQUEST_TIMEOUT);
         self.lost_in(sent)

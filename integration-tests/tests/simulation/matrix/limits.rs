@@ -1,4 +1,5 @@
-//! The exceptions to the promises. No checker excuses anything else. The index in `integration-tests/README.md` explains each.
+//! The exceptions to the promises. No checker excuses anything else. The index in
+//! `integration-tests/README.md` explains each.
 
 macro_rules! limits {
     ($($limit:ident = $id:literal [$($promise:literal),+],)+) => {

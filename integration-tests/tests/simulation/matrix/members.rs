@@ -46,7 +46,8 @@ impl Process {
         self.signal.wait().await;
     }
 
-    /// Handlers are tasks of the shared runtime, so they must stop by themselves while their process is frozen or after it has ended.
+    /// Handlers are tasks of the shared runtime, so they must stop by themselves while their
+    /// process is frozen or after it has ended.
     pub(super) async fn thawed(&self) {
         let until = *self.frozen_until.lock().unwrap();
         if until > Instant::now() {
@@ -91,8 +92,9 @@ impl Process {
             .note(format_args!("process {} is frozen for {time:?}", self.id));
     }
 
-    /// The actors run in a `LocalSet` of their own, which is dropped at the end and is not polled during a freeze. As after SIGCONT,
-    /// they then find their timers expired and old responses in their connections.
+    /// The actors run in a `LocalSet` of their own, which is dropped at the end and is not polled
+    /// during a freeze. As after SIGCONT, they then find their timers expired and old responses in
+    /// their connections.
     async fn run(self: &Arc<Self>) -> End {
         let tasks = LocalSet::new();
         let mut application = pin!(tasks.run_until(application::run(self)));

@@ -1,4 +1,5 @@
-//! A fault for each promise and guarantee, put into a copy of the product on purpose. A checker that misses its fault proves nothing.
+//! A fault for each promise and guarantee, put into a copy of the product on purpose. A checker
+//! that misses its fault proves nothing.
 //!
 //! All faults share one build, in which the variable `MUTATION` turns one of them on.
 
@@ -168,7 +169,8 @@ fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
 }
 
-/// Copies the sources with all mutations. A file that would not change keeps its time, so that Cargo reuses the previous build.
+/// Copies the sources with all mutations. A file that would not change keeps its time, so that
+/// Cargo reuses the previous build.
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {

@@ -12,7 +12,8 @@ use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
 use super::members::Process;
 
-/// After this time, TCP's keepalive ends a silent connection. Only a JoinGroup request waits for longer.
+/// After this time, TCP's keepalive ends a silent connection. Only a JoinGroup request waits for
+/// longer.
 pub(super) const KEEPALIVE: Duration = Duration::from_secs(35);
 
 /// What happens to the bytes during an interruption.

@@ -16,7 +16,8 @@ use super::traffic::id_of;
 use super::world::{GROUP, LETTERS, OUTPUTS, TROUBLED_OUTPUTS, World};
 
 impl World {
-    /// Marks a record as finished. A commit that has come too early would be right from now on, so this looks for one first.
+    /// Marks a record as finished. A commit that has come too early would be right from now on, so
+    /// this looks for one first.
     pub(super) fn finish(&self, id: RecordId, how: Finish) {
         let (mut history, now) = (self.history(), self.now());
         let record = &mut history.records[id];
@@ -58,7 +59,8 @@ impl Observer {
                 });
             }
         }
-        // Describing the group writes the markers that are due, so it precedes the read of the logs.
+        // Describing the group writes the markers that are due, so it precedes the read of the
+        // logs.
         let (group, at) = (world.broker.group(GROUP), world.now());
         self.read_logs(world);
         let history = &mut *world.history();

@@ -1,4 +1,5 @@
-//! The producer keeps nine guarantees, which `docs/guide/producing.md` states. This test checks them in combinations.
+//! The producer keeps nine guarantees, which `docs/guide/producing.md` states. This test checks
+//! them in combinations.
 
 mod axes;
 mod faults;

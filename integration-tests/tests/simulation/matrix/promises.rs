@@ -1,4 +1,5 @@
-//! The checkers, one for each promise, and two for the run itself. Each is a function of the [`History`].
+//! The checkers, one for each promise, and two for the run itself. Each is a function of the
+//! [`History`].
 
 mod bounded_cost;
 mod causes;
@@ -158,7 +159,8 @@ pub(super) fn check(history: &History) -> Vec<Finding> {
     findings.0
 }
 
-/// Whether the group has yet to finish this record. The oracle is a plain consumer, which would deliver it however slow it is.
+/// Whether the group has yet to finish this record. The oracle is a plain consumer, which would
+/// deliver it however slow it is.
 pub(super) fn is_owed(history: &History, record: &Record) -> bool {
     history.is_subscribed(record.input) && record.is_open_at(std::time::Duration::MAX)
 }
@@ -173,8 +175,8 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
     let is_early = history
         .burst
         .is_none_or(|burst| record.committed < Some(burst));
-    // A member that has received a record of the new log has its position, and commits it unless it fails.
-    // One whose application stores offsets commits nothing before the first of those.
+    // A member that has received a record of the new log has its position, and commits it unless it
+    // fails. One whose application stores offsets commits nothing before the first of those.
     let has_stored_nothing = || {
         let mut own = history.records_of(record.input);
         scenario.api == Api::StoringStreams
@@ -188,9 +190,11 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
         || scenario.client == Client::Librdkafka
         || has_stored_nothing();
     let is_unseen = record.calls == 0 || may_lose_start && !is_start_durable;
-    // Under `latest` a member keeps its position in a recreated topic, and may commit it before a Fetch shows it to be out of range.
+    // Under `latest` a member keeps its position in a recreated topic, and may commit it before a
+    // Fetch shows it to be out of range.
     let is_handled = record.finish.is_some();
-    // The broker has refused the commit of the start, or the member has crashed during it. The group is then still new.
+    // The broker has refused the commit of the start, or the member has crashed during it. The
+    // group is then still new.
     let is_start_lost = scenario.start == Start::AtEnd
         && ((scenario.topic, record.input) == (Topic::InputDenied, Input::Extra)
             || history.in_open_transaction.contains(&record.input))
@@ -203,7 +207,8 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
             .samples_in(std::time::Duration::ZERO..record.written.max(SECOND))
             .last())
         .is_some_and(|sample| sample.of(record.input).committed.is_none());
-    // The safe reset takes a topic's records for history only if they are there when a member subscribes, and its requests get through.
+    // The safe reset takes a topic's records for history only if they are there when a member
+    // subscribes, and its requests get through.
     let lookup = SECOND + 10 * scenario.request_time();
     let is_history = !scenario.start.is_safe()
         || history.processes.iter().any(|process| {

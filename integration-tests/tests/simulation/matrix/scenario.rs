@@ -1,4 +1,5 @@
-//! A scenario as one value of each [axis](super::axes), its one-line form, and the rules that restrict it.
+//! A scenario as one value of each [axis](super::axes), its one-line form, and the rules that
+//! restrict it.
 
 use std::fmt;
 
@@ -161,7 +162,8 @@ pub(super) fn not<V: Value, const N: usize>(values: [V; N]) -> Values {
 /// No scenario that runs has a value from both sides.
 pub(super) struct Rule {
     pub(super) sides: [Values; 2],
-    /// A part of the error with which the start must fail, unless the combination cannot even be written.
+    /// A part of the error with which the start must fail, unless the combination cannot even be
+    /// written.
     pub(super) refusal: Option<&'static str>,
 }
 

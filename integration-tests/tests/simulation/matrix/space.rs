@@ -1,7 +1,8 @@
 //! Covers the pairs of values of any set of axes with few rows.
 //!
-//! The choice is greedy: a scenario begins with a pair that is still missing, and each further axis takes the value that adds the most
-//! missing pairs. An axis that can add none keeps its default. A scenario has at most two troubles, because more would hide each other.
+//! The choice is greedy: a scenario begins with a pair that is still missing, and each further axis
+//! takes the value that adds the most missing pairs. An axis that can add none keeps its default. A
+//! scenario has at most two troubles, because more would hide each other.
 
 use std::ops::Range;
 
@@ -149,8 +150,8 @@ impl Space {
             .then_some(draft)
     }
 
-    /// Fills in the axes that have one value left, and fails if one has none. The search would notice that only after trying all
-    /// combinations of the earlier axes.
+    /// Fills in the axes that have one value left, and fails if one has none. The search would
+    /// notice that only after trying all combinations of the earlier axes.
     fn with_forced(&self, draft: &Draft) -> Option<Draft> {
         let mut draft = draft.clone();
         for axis in (0..draft.len()).rev() {
@@ -183,7 +184,8 @@ impl Space {
         false
     }
 
-    /// Gives each open axis the possible value with the highest score, and the first of those that tie.
+    /// Gives each open axis the possible value with the highest score, and the first of those that
+    /// tie.
     fn complete(
         &self,
         mut draft: Draft,
@@ -208,7 +210,8 @@ impl Space {
     fn cover(&self, base: &Draft, is_wanted: impl Fn(Choice, Choice) -> bool) -> Vec<Seeded> {
         let (mut scenarios, mut missing) = (Vec::new(), Pairs::of(self.axes, is_wanted));
         let mut pairs: Vec<_> = all_pairs(self.axes).collect();
-        // The pairs of the longest axes set the number of scenarios, and the others fit in beside them.
+        // The pairs of the longest axes set the number of scenarios, and the others fit in beside
+        // them.
         fastrand::Rng::with_seed(base[API].unwrap_or(WIDTH) as u64).shuffle(&mut pairs);
         pairs.sort_by_key(|(one, other)| {
             std::cmp::Reverse(self.axes[one.0].values.len() * self.axes[other.0].values.len())

@@ -74,7 +74,8 @@ impl World {
         }
     }
 
-    /// The records that wait in the troubled partition when the trouble begins. A transaction among them may be left open.
+    /// The records that wait in the troubled partition when the trouble begins. A transaction among
+    /// them may be left open.
     pub(super) fn write_backlog(&self) -> Option<OpenTransaction> {
         let batches =
             |count, shape| (0..count).for_each(|_| self.write(Input::Troubled, shape, None));

@@ -1,6 +1,8 @@
-//! The troubles of topics, brokers and members, and what an operator does meanwhile. Those of handlers are in [`handler`](super::handler).
+//! The troubles of topics, brokers and members, and what an operator does meanwhile. Those of
+//! handlers are in [`handler`](super::handler).
 //!
-//! Each function makes its trouble begin, notes when the product has met it, and returns when it has ended.
+//! Each function makes its trouble begin, notes when the product has met it, and returns when it
+//! has ended.
 
 pub(super) mod broker;
 mod damage;

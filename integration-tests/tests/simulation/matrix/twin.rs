@@ -1,5 +1,5 @@
-//! A scenario's twin has the same settings and seed, but no trouble. It receives the same backlogs, one after another, and so shows
-//! the rates that the trouble must not take away.
+//! A scenario's twin has the same settings and seed, but no trouble. It receives the same backlogs,
+//! one after another, and so shows the rates that the trouble must not take away.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -84,7 +84,8 @@ async fn handled(world: &World, records: Range<RecordId>) {
         .await;
 }
 
-/// How much two equal runs can differ in the time for a backlog, because it arrives at another point of their timers and requests.
+/// How much two equal runs can differ in the time for a backlog, because it arrives at another
+/// point of their timers and requests.
 pub(super) fn jitter(scenario: Scenario) -> Duration {
     let window =
         SECOND * u32::from(scenario.controls == Controls::RateLimit || scenario.api.is_sink());
@@ -100,7 +101,8 @@ pub(super) fn jitter(scenario: Scenario) -> Duration {
         + 2 * (scenario.call_time(true) + scenario.request_time())
 }
 
-/// The least time that the slots, the keys, the rate limit, the memory and the link allow for the twin's load.
+/// The least time that the slots, the keys, the rate limit, the memory and the link allow for the
+/// twin's load.
 pub(super) fn least_time(twin: &History) -> Duration {
     let scenario = twin.scenario;
     let records = &twin.records[twin.backlogs.load.clone()];
@@ -127,7 +129,8 @@ pub(super) fn least_time(twin: &History) -> Duration {
         SECOND * calls as u32 / RATE * u32::from(scenario.controls == Controls::RateLimit);
     let work = limited.max(scenario.call_time(false) * rounds as u32);
 
-    // A partition that waits for its metadata holds a record per four characters after the header, and at least one.
+    // A partition that waits for its metadata holds a record per four characters after the header,
+    // and at least one.
     let held = (scenario.cluster.metadata_bytes().saturating_sub(32) / 4).max(1);
     let windows =
         records.len().div_ceil(held) as u32 * u32::from(scenario.metadata == Metadata::Wait);
@@ -143,7 +146,8 @@ pub(super) fn least_time(twin: &History) -> Duration {
     };
     let fills = twin.totals.produced_bytes.div_ceil(scenario.budget() / 4) as usize;
     let outputs: usize = records.iter().map(|record| record.outputs - 1).sum();
-    // A broker serves a connection's requests one at a time, so a pipeline hides the round trips but not the time of the storage.
+    // A broker serves a connection's requests one at a time, so a pipeline hides the round trips
+    // but not the time of the storage.
     let pipeline = if scenario.request_time() > scenario.link.round_trip() {
         1
     } else {

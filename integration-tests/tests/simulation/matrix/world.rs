@@ -19,7 +19,8 @@ pub(super) const USER: &str = "user";
 pub(super) const PASSWORD: &str = "secret";
 /// The outputs of the troubled partition.
 pub(super) const TROUBLED_OUTPUTS: &str = "out-troubled";
-/// The outputs of the other inputs, with a partition for each, so that no open transaction hides those of another member.
+/// The outputs of the other inputs, with a partition for each, so that no open transaction hides
+/// those of another member.
 pub(super) const OUTPUTS: &str = "out-others";
 pub(super) const LETTERS: &str = "letters";
 
@@ -32,14 +33,16 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) const POLLS_PER_SELDOM_COMMIT: u32 = 5;
-/// The maximum of the processors' `retry_backoff`. No other backoff or refresh interval of the members is longer.
+/// The maximum of the processors' `retry_backoff`. No other backoff or refresh interval of the
+/// members is longer.
 pub(super) const MAX_BACKOFF: Duration = Duration::from_secs(10);
 pub(super) const LOCK_DURATION: Duration = Duration::from_secs(15);
 pub(super) const RETENTION: Duration = Duration::from_secs(60);
 /// How long an application without a processor sleeps after a failure.
 pub(super) const RETRY_DELAY: Duration = Duration::from_millis(500);
 pub(super) const RETRY_FOR: Duration = Duration::from_secs(20);
-/// It exceeds the time between two records, so a partition with traffic always has one that is not due.
+/// It exceeds the time between two records, so a partition with traffic always has one that is not
+/// due.
 pub(super) const DELAY: Duration = Duration::from_secs(3);
 pub(super) const CONCURRENCY: usize = 16;
 pub(super) const BATCH_RECORDS: usize = 20;
@@ -238,7 +241,8 @@ impl Scenario {
         }
     }
 
-    /// Whether the requests for this many outputs of one input alone take longer than a transaction may.
+    /// Whether the requests for this many outputs of one input alone take longer than a transaction
+    /// may.
     pub(super) fn cannot_commit(&self, outputs: usize) -> bool {
         let requests = (outputs * FAN_OUT_BYTES).div_ceil(MAX_REQUEST_BYTES) as u32;
         self.api.is_exactly_once() && self.request_time() * requests > self.transaction_timeout()
@@ -251,7 +255,8 @@ impl Scenario {
             + SLOW_WRITE * u32::from(self.broker == Broker::Slow)
     }
 
-    /// The settings of [`Fetches::Limited`]. They depend only on the seed, so that the twin has the same.
+    /// The settings of [`Fetches::Limited`]. They depend only on the seed, so that the twin has the
+    /// same.
     pub(super) fn fetch_limits(&self) -> [(&'static str, u32); 5] {
         let mut random = fastrand::Rng::with_seed(self.seed);
         [
@@ -270,7 +275,8 @@ impl Scenario {
             * u32::from(self.fetches == Fetches::Limited && min_bytes > 1)
     }
 
-    /// How many messages a `recv` loop processes at once. For the readiness, a message is processed when the next `recv` begins.
+    /// How many messages a `recv` loop processes at once. For the readiness, a message is processed
+    /// when the next `recv` begins.
     pub(super) const fn messages_per_call(&self) -> usize {
         match (self.api, self.life) {
             (Api::Recv, Life::Ready) => 1,

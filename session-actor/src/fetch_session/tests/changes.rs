@@ -1,5 +1,6 @@
-//! A property test of a shortcut for building incremental Fetch requests. Comparing only the partitions that changed
-//! since the previous grant must produce the same request as comparing all partitions with the session.
+//! A property test of a shortcut for building incremental Fetch requests. Comparing only the
+//! partitions that changed since the previous grant must produce the same request as comparing all
+//! partitions with the session.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +24,8 @@ enum Step {
     Recreate(i32),
     /// A request is built, and its response reports this high watermark for the partition.
     Fetch(i32, i64),
-    /// The buffer issues a grant from which no request is built. The next grant then lists its differences from a grant
-    /// that the session never saw.
+    /// The buffer issues a grant from which no request is built. The next grant then lists its
+    /// differences from a grant that the session never saw.
     Abandon,
     /// A touch keeps the session alive between two grants.
     Touch,
@@ -47,8 +48,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A model of the buffer. It holds the partitions of the next grant, and tracks which of them may have changed since
-/// the previous grant.
+/// A model of the buffer. It holds the partitions of the next grant, and tracks which of them may
+/// have changed since the previous grant.
 struct Buffer {
     asks: BTreeMap<i32, Ask>,
     visited: BTreeSet<i32>,
@@ -80,7 +81,8 @@ impl Buffer {
     }
 }
 
-/// Returns the contents of a request in a form that compares equal regardless of the order of its partitions.
+/// Returns the contents of a request in a form that compares equal regardless of the order of its
+/// partitions.
 fn contents(plan: &Plan) -> impl PartialEq + std::fmt::Debug + use<> {
     let named = plan.named.iter();
     let named: BTreeMap<_, _> = named

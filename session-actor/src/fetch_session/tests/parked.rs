@@ -1,4 +1,5 @@
-//! Partitions that stay in the fetch session without being read: parked ones, and all partitions during a touch.
+//! Partitions that stay in the fetch session without being read: parked ones, and all partitions
+//! during a touch.
 
 use super::*;
 
@@ -28,8 +29,8 @@ fn fetch_offset_of_a_parked_partition_is_raised_when_its_high_watermark_rises() 
         ..ask(1, 0)
     };
     world.build(&[ask(0, 0), parked]);
-    // The response raises the parked partition's high watermark to 60. If its fetch offset stayed at 50, the broker
-    // would return the same batch at once for every request.
+    // The response raises the parked partition's high watermark to 60. If its fetch offset stayed
+    // at 50, the broker would return the same batch at once for every request.
     world.session.observe(id(1), watermarks(60));
     world.respond(head(123), &[1]);
     let plan = world.build(&[ask(0, 0), parked]);
@@ -41,8 +42,8 @@ fn fetch_offset_of_a_parked_partition_is_raised_when_its_high_watermark_rises() 
     assert_eq!(named(&world.build(&[ask(0, 0), later])), [(1, 70)]);
 }
 
-/// With `read_committed` and an open transaction, a parked partition is fetched at the last stable offset. A higher
-/// offset would make the broker respond at once, which defeats the long poll.
+/// With `read_committed` and an open transaction, a parked partition is fetched at the last stable
+/// offset. A higher offset would make the broker respond at once, which defeats the long poll.
 #[test]
 fn fetch_offset_of_a_parked_partition_is_the_last_stable_offset_with_read_committed() {
     for (isolation, expected) in [
@@ -99,9 +100,9 @@ fn touch_sets_the_byte_limit_of_every_partition_to_zero_until_the_next_regular_f
     assert_eq!(FetchSession::incremental().touch(), None);
 }
 
-/// A touch parks every partition at its high watermark. When a response shows a higher watermark, the partition is
-/// added to the list `misparked`, so that the next request updates its offset. That list must not grow while an idle
-/// lane sends one touch after another.
+/// A touch parks every partition at its high watermark. When a response shows a higher watermark,
+/// the partition is added to the list `misparked`, so that the next request updates its offset.
+/// That list must not grow while an idle lane sends one touch after another.
 #[test]
 fn keeping_an_idle_fetch_session_alive_does_not_grow_memory_while_the_high_watermark_rises() {
     let mut world = World::live(1);

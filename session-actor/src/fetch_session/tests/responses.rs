@@ -1,4 +1,5 @@
-//! Which Fetch responses the session accepts, and which request follows a rejected, lost or skipped response.
+//! Which Fetch responses the session accepts, and which request follows a rejected, lost or skipped
+//! response.
 
 use buffer_actor::Ask;
 use kafka_types::ErrorCode;
@@ -69,7 +70,8 @@ fn after_a_lost_response_the_next_request_is_a_full_one_that_replaces_the_fetch_
         session(&world.build(&[ask(0, 1)])),
         (SESSION_ID, INITIAL_EPOCH)
     );
-    // If the response to the full request is lost too, the next full request again closes the old session.
+    // If the response to the full request is lost too, the next full request again closes the old
+    // session.
     world.session.lost();
     assert_eq!(
         session(&world.build(&[ask(0, 1)])),
@@ -98,8 +100,8 @@ fn responses_that_do_not_match_the_requested_partitions_are_rejected() {
         session(&world.build(&[ask(0, 0), ask(1, 0)])),
         (SESSION_ID, INITIAL_EPOCH)
     );
-    // A response that lists a partition twice is accepted, because the duplicate is harmless. The partition counts
-    // once.
+    // A response that lists a partition twice is accepted, because the duplicate is harmless. The
+    // partition counts once.
     assert_eq!(
         world.respond(head(OTHER_SESSION_ID), &[0, 1, 1]),
         Verdict::Accepted
@@ -135,8 +137,8 @@ fn session_id_in_the_response_to_a_sessionless_request_is_ignored() {
         (NO_SESSION, FINAL_EPOCH)
     );
 
-    // The session lane sends sessionless requests too, for a while after the broker has refused to create a session. It
-    // also ignores a session id in the responses to those.
+    // The session lane sends sessionless requests too, for a while after the broker has refused to
+    // create a session. It also ignores a session id in the responses to those.
     let mut world = World::new(FetchSession::incremental());
     world.build(&[ask(0, 0)]);
     world.respond_in_full(NO_SESSION, 1);

@@ -35,8 +35,8 @@ impl DelayedFetch {
             .collect()
     }
 
-    /// Whether the wait is over. Each partition counts only up to its own size limit, so data in a partition with limit
-    /// 0 never ends the wait.
+    /// Whether the wait is over. Each partition counts only up to its own size limit, so data in a
+    /// partition with limit 0 never ends the wait.
     pub(crate) fn is_complete(&self, cluster: &Cluster) -> bool {
         let mut available = 0_u64;
         for (requested, start) in self.fetch.partitions.iter().zip(&self.positions) {
@@ -51,7 +51,8 @@ impl DelayedFetch {
         available >= self.fetch.min_bytes as u64
     }
 
-    /// The bytes that a partition could return; `None` if it has an error or a diverging epoch to report at once.
+    /// The bytes that a partition could return; `None` if it has an error or a diverging epoch to
+    /// report at once.
     fn available(
         &self,
         cluster: &Cluster,

@@ -1,5 +1,5 @@
-//! Encodes Fetch responses. A custom encoder lets batches go from the log to the socket without a copy; tests compare
-//! its output with `kafka-protocol`.
+//! Encodes Fetch responses. A custom encoder lets batches go from the log to the socket without a
+//! copy; tests compare its output with `kafka-protocol`.
 
 use std::sync::Arc;
 

@@ -37,8 +37,8 @@ impl PartitionRead {
         }
     }
 
-    /// An error found before the log is read. Kafka then returns an empty list of aborted transactions rather than
-    /// null.
+    /// An error found before the log is read. Kafka then returns an empty list of aborted
+    /// transactions rather than null.
     pub(super) fn unread(error: i16) -> Self {
         let mut read = Self::failed(error);
         read.urgent = false;
@@ -66,7 +66,8 @@ impl PartitionRead {
 struct RemainingLimits {
     /// The remaining bytes; negative only if the request's limit is.
     bytes: i64,
-    /// Whether no partition has returned records yet, so that the next batch may exceed the limits (KIP-74).
+    /// Whether no partition has returned records yet, so that the next batch may exceed the limits
+    /// (KIP-74).
     at_least_one: bool,
 }
 
@@ -175,7 +176,8 @@ impl Fetch {
         Ok(read)
     }
 
-    /// An in-sync follower in the client's rack that has the offset (KIP-392). Only the leader suggests one.
+    /// An in-sync follower in the client's rack that has the offset (KIP-392). Only the leader
+    /// suggests one.
     fn preferred_read_replica(
         &self,
         cluster: &Cluster,
@@ -209,7 +211,8 @@ impl RequestedPartition {
     }
 }
 
-/// The epoch and offset at which the log diverges from the client's last fetched epoch, if it does (KIP-595).
+/// The epoch and offset at which the log diverges from the client's last fetched epoch, if it does
+/// (KIP-595).
 pub(super) fn diverging_epoch(
     partition: &Partition,
     requested: &RequestedPartition,

@@ -9,7 +9,8 @@ use crate::session_cache::Outcome;
 use crate::wire::Payload;
 
 impl Fetch {
-    /// Builds the response from the reads and updates the session, which decides which partitions are listed.
+    /// Builds the response from the reads and updates the session, which decides which partitions
+    /// are listed.
     pub(super) fn respond(mut self, cluster: &mut Cluster, reads: Vec<PartitionRead>) -> Payload {
         let bytes = reads.iter().map(|read| read.data.size as u64).sum();
         if let Err(throttle) = cluster
@@ -18,7 +19,8 @@ impl Fetch {
         {
             self.context.throttle_ms = throttle.as_millis().try_into().unwrap_or(i32::MAX);
         }
-        // As in Kafka, unreadable partitions come last: first unknown topic ids, then unknown topics and partitions.
+        // As in Kafka, unreadable partitions come last: first unknown topic ids, then unknown
+        // topics and partitions.
         let mut all: Vec<(&RequestedPartition, PartitionRead)> =
             self.partitions.iter().zip(reads).collect();
         all.sort_by_key(|(requested, _)| match requested.status {

@@ -35,7 +35,8 @@ pub(in crate::api) fn handle(
     ))
 }
 
-/// Applies the acknowledgements of a ShareFetch or ShareAcknowledge. Each partition succeeds or fails on its own.
+/// Applies the acknowledgements of a ShareFetch or ShareAcknowledge. Each partition succeeds or
+/// fails on its own.
 pub(super) fn apply_all(
     api: ApiKey,
     cluster: &mut Cluster,

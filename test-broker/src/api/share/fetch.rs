@@ -225,8 +225,8 @@ impl DelayedShareFetch {
         )
     }
 
-    /// Kafka checks quotas after it has acquired the records. A throttled response keeps only the results of the acknowledgements,
-    /// and the records stay locked.
+    /// Kafka checks quotas after it has acquired the records. A throttled response keeps only the
+    /// results of the acknowledgements, and the records stay locked.
     fn apply_quota(&mut self, cluster: &mut Cluster, results: &mut Results, now: Duration) {
         let batches = results.values().flat_map(|result| &result.records);
         let bytes = batches.map(|batch| batch.len() as u64).sum();
@@ -259,7 +259,8 @@ impl DelayedShareFetch {
             .get_mut(&self.session.share_partition(id))
             .filter(|state| state.is_loaded());
         let (Ok((topic, partition)), Some(state)) = (cluster.topics.led_by(id, node), state) else {
-            // The partition was lost during the wait. As in Kafka, only the next request reports that.
+            // The partition was lost during the wait. As in Kafka, only the next request reports
+            // that.
             return Ok(PartitionResult::default());
         };
         let forced = self.context.forced_at(topic, index);

@@ -1,4 +1,5 @@
-//! Encodes ShareFetch and ShareAcknowledge responses. The second is the first without the fields for fetching.
+//! Encodes ShareFetch and ShareAcknowledge responses. The second is the first without the fields
+//! for fetching.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 
 use super::{ClassicGroup, Member, State, Timer, join_error};
 
-/// The first version in which a new member must obtain its id before joining, so that an abandoned join leaves no
-/// member behind (KIP-394).
+/// The first version in which a new member must obtain its id before joining, so that an abandoned
+/// join leaves no member behind (KIP-394).
 const MEMBER_ID_REQUIRED: i16 = 4;
 /// The first version in which the response can make the leader skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT: i16 = 9;
@@ -41,8 +41,8 @@ impl Joining<'_> {
 }
 
 impl ClassicGroup {
-    /// Adds or rejoins a member. The response is sent at once, or when the resulting rebalance completes its join
-    /// phase.
+    /// Adds or rejoins a member. The response is sent at once, or when the resulting rebalance
+    /// completes its join phase.
     pub(crate) fn join(&mut self, joining: Joining<'_>, now: Duration, initial_delay: Duration) {
         if !self.supports(&joining) {
             let id = joining.member.to_owned();
@@ -89,7 +89,8 @@ impl ClassicGroup {
         let id = joining.member;
         if self.pending.contains(id) {
             if joining.instance.is_some() {
-                // Kafka throws an exception here, because a pending member id never belongs to a static member.
+                // Kafka throws an exception here, because a pending member id never belongs to a
+                // static member.
                 return joining.respond(join_error("", ResponseError::UnknownServerError));
             }
             return self.add(Arc::from(id), joining, now, initial_delay);
@@ -153,7 +154,8 @@ impl ClassicGroup {
             joining: Some(joining.responder),
             syncing: None,
         });
-        // A new member sends no heartbeats yet. If its client is still alive when this timer expires, it will rejoin.
+        // A new member sends no heartbeats yet. If its client is still alive when this timer
+        // expires, it will rejoin.
         self.timers.set(Timer::Session(id), now, NEW_MEMBER_TIMEOUT);
         self.rebalance_or_complete(now, initial_delay);
     }
@@ -188,7 +190,8 @@ impl ClassicGroup {
         if version >= SKIP_ASSIGNMENT {
             response.skip_assignment = self.is_leader(&id);
         } else {
-            // A member that saw itself as leader would reassign, so the response carries the previous leader id.
+            // A member that saw itself as leader would reassign, so the response carries the
+            // previous leader id.
             response.members.clear();
             let leader = old_leader.as_deref().unwrap_or_default();
             response.leader = StrBytes::from_string(leader.to_owned());

@@ -6,8 +6,8 @@ use kafka_protocol::ResponseError;
 use super::ClassicGroup;
 
 impl ClassicGroup {
-    /// Removes members, each identified by member id or by instance id alone (KIP-345). Returns one result per member,
-    /// in order.
+    /// Removes members, each identified by member id or by instance id alone (KIP-345). Returns one
+    /// result per member, in order.
     pub(crate) fn leave(
         &mut self,
         members: &[(&str, Option<&str>)],

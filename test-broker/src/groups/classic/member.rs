@@ -19,7 +19,8 @@ pub(crate) struct Member {
     /// The supported protocols and their metadata, in order of preference.
     pub(crate) protocols: Vec<(StrBytes, Bytes)>,
     pub(crate) assignment: Bytes,
-    /// Whether this is the member's first join, during which a pending request does not keep its session alive.
+    /// Whether this is the member's first join, during which a pending request does not keep its
+    /// session alive.
     pub(super) is_new: bool,
     pub(super) joining: Option<oneshot::Sender<JoinGroupResponse>>,
     pub(super) syncing: Option<oneshot::Sender<SyncGroupResponse>>,

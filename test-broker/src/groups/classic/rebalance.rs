@@ -20,8 +20,8 @@ impl ClassicGroup {
         self.pending.is_empty() && self.members.iter().all(|member| member.joining.is_some())
     }
 
-    /// Handles a new or changed member: starts a rebalance, or completes the current join phase if all members have
-    /// joined.
+    /// Handles a new or changed member: starts a rebalance, or completes the current join phase if
+    /// all members have joined.
     pub(super) fn rebalance_or_complete(&mut self, now: Duration, initial_delay: Duration) {
         match self.state {
             State::PreparingRebalance => self.complete_join_if_all_joined(now),
@@ -29,7 +29,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Starts a rebalance after a member's removal, or completes the join phase if only that member was missing.
+    /// Starts a rebalance after a member's removal, or completes the join phase if only that member
+    /// was missing.
     pub(super) fn after_removal(&mut self, now: Duration, initial_delay: Duration) {
         match self.state {
             State::Stable | State::CompletingRebalance => {

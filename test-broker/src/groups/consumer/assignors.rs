@@ -43,7 +43,8 @@ impl Assignor {
         }
     }
 
-    /// Assigns every partition to a member that subscribes to its topic. `topics` holds the partition counts.
+    /// Assigns every partition to a member that subscribes to its topic. `topics` holds the
+    /// partition counts.
     pub(super) fn assign(self, members: &[Candidate], topics: &BTreeMap<Uuid, i32>) -> Target {
         match self {
             Self::Uniform => uniform(members, topics),
@@ -114,8 +115,8 @@ fn level(members: &[Candidate], shares: &mut [Vec<PartitionId>]) {
     }
 }
 
-/// Assigns each member a contiguous range of each topic, which keeps equally numbered partitions together. Static
-/// members come first, sorted by instance id; the others are sorted by member id.
+/// Assigns each member a contiguous range of each topic, which keeps equally numbered partitions
+/// together. Static members come first, sorted by instance id; the others are sorted by member id.
 fn range(members: &[Candidate], topics: &BTreeMap<Uuid, i32>) -> Target {
     let mut ordered: Vec<&Candidate> = members.iter().collect();
     ordered.sort_by_key(|member| {

@@ -50,7 +50,8 @@ impl HeartbeatFields<'_> {
         regex.map_or(Ok(()), |regex| compile(regex).map(drop))
     }
 
-    /// Whether the heartbeat carries all fields, as it does when the member is unsure whether its last one arrived.
+    /// Whether the heartbeat carries all fields, as it does when the member is unsure whether its
+    /// last one arrived.
     fn is_full(&self) -> bool {
         self.rebalance_timeout.is_some()
             && (self.topics.is_some() || self.regex.is_some())
@@ -79,7 +80,8 @@ impl ConsumerGroup {
         self.admit(heartbeat, admission);
         let changed = self.update(heartbeat, topics);
         let metadata = self.metadata(topics);
-        // If a member has left, that epoch increment already covers the topics that only it subscribed to.
+        // If a member has left, that epoch increment already covers the topics that only it
+        // subscribed to.
         let was_raised = self.epoch > self.target_epoch;
         if changed || (metadata != self.known && !was_raised) {
             self.epoch = self.epoch.saturating_add(1);
@@ -151,8 +153,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Applies the heartbeat's fields to the member. Returns whether the target assignment must be recomputed, which a
-    /// join with an empty subscription does not require.
+    /// Applies the heartbeat's fields to the member. Returns whether the target assignment must be
+    /// recomputed, which a join with an empty subscription does not require.
     fn update(&mut self, heartbeat: &HeartbeatFields<'_>, topics: &Topics) -> bool {
         let matching = |regex: &str| self.resolution.matching(regex, topics);
         let mut members = self.members.iter_mut();

@@ -9,7 +9,8 @@ pub(crate) const LEAVE: i32 = -1;
 pub(crate) const LEAVE_STATIC: i32 = -2;
 
 impl ConsumerGroup {
-    /// Removes a leaving member. With epoch -2, a static member keeps its assignment until its session expires.
+    /// Removes a leaving member. With epoch -2, a static member keeps its assignment until its
+    /// session expires.
     pub(super) fn leave(
         &mut self,
         member: &str,
@@ -32,8 +33,8 @@ impl ConsumerGroup {
         })
     }
 
-    /// Removes the members in an administrator's LeaveGroup, each identified by member id or by instance id alone.
-    /// Returns one result per member, in order.
+    /// Removes the members in an administrator's LeaveGroup, each identified by member id or by
+    /// instance id alone. Returns one result per member, in order.
     pub(crate) fn remove(
         &mut self,
         members: &[(&str, Option<&str>)],
@@ -54,7 +55,8 @@ impl ConsumerGroup {
         found.into_iter().map(|found| found.map(drop)).collect()
     }
 
-    /// Returns a member's id after checking that it exists and owns the instance id, if one is sent.
+    /// Returns a member's id after checking that it exists and owns the instance id, if one is
+    /// sent.
     fn find(&self, id: &str, instance: Option<&str>) -> Result<Arc<str>, ResponseError> {
         let found = match instance {
             None => self.member(id),

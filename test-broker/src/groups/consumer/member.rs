@@ -71,8 +71,8 @@ impl Member {
         held.or_else(|| self.to_revoke.get(partition)).copied()
     }
 
-    /// Takes the next step towards the target. `is_free` returns whether no other member holds a partition. `owned` is
-    /// the heartbeat's list of owned partitions, if it had one.
+    /// Takes the next step towards the target. `is_free` returns whether no other member holds a
+    /// partition. `owned` is the heartbeat's list of owned partitions, if it had one.
     pub(super) fn reconcile(
         &mut self,
         target_epoch: i32,

@@ -15,8 +15,9 @@ const REGEX_SIZE: usize = 1 << 20;
 /// `group.consumer.regex.refresh.interval.ms`.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 
-/// The ACLs as of a group's last resolution of its patterns. A change of ACLs does not trigger a resolution, so a topic
-/// stays assigned for a while after it is denied, and stays unassigned after it is allowed.
+/// The ACLs as of a group's last resolution of its patterns. A change of ACLs does not trigger a
+/// resolution, so a topic stays assigned for a while after it is denied, and stays unassigned after
+/// it is allowed.
 #[derive(Debug, Default)]
 pub(super) struct Resolution {
     time: Duration,
@@ -53,10 +54,11 @@ impl Resolution {
     }
 }
 
-/// Compiles a pattern that must match a whole topic name. Callers must filter out the empty pattern, which means no
-/// pattern.
+/// Compiles a pattern that must match a whole topic name. Callers must filter out the empty
+/// pattern, which means no pattern.
 pub(super) fn compile(pattern: &str) -> Result<Regex, ResponseError> {
-    // The pattern is first compiled alone, so that an unbalanced `)` cannot close the enclosing group.
+    // The pattern is first compiled alone, so that an unbalanced `)` cannot close the enclosing
+    // group.
     Regex::new(pattern).map_err(|_| ResponseError::InvalidRegularExpression)?;
     let whole = RegexBuilder::new(&format!("^(?:{pattern})$"))
         .size_limit(REGEX_SIZE)

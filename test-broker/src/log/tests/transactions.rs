@@ -67,7 +67,8 @@ fn the_range_of_aborted_transactions_ends_at_an_index_entry() {
         max_bytes: 1,
         ..COMMITTED
     };
-    // The index has entries at offsets 3 and 7, more than 4096 bytes apart. The entry at 3 bounds the first read.
+    // The index has entries at offsets 3 and 7, more than 4096 bytes apart. The entry at 3 bounds
+    // the first read.
     assert_eq!(aborted(&log, 0, first_only), [(1, 0), (2, 2)]);
     assert_eq!(aborted(&log, 0, COMMITTED).len(), 4);
 }

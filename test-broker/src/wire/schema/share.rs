@@ -24,8 +24,8 @@ const BATCHES: Shape = list(&[field(INT64), field(INT64), field(Shape::ArrayOf(&
 // The fields are: id, partitions {index, acknowledgement batches}.
 const TOPICS: Shape = list(&[field(UUID), field(list(&[field(INT32), field(BATCHES)]))]);
 
-// The fields are: group, member, epoch, max wait, min and max bytes, max records, batch size, acquire mode, renewal,
-// topics, forgotten topics.
+// The fields are: group, member, epoch, max wait, min and max bytes, max records, batch size,
+// acquire mode, renewal, topics, forgotten topics.
 pub(super) static FETCH: Layout = layout(
     0,
     &[
@@ -56,8 +56,9 @@ pub(super) static ACKNOWLEDGE: Layout = layout(
     ],
 );
 
-/// Splits a ShareFetch or ShareAcknowledge into a body of version 1, which `kafka-protocol` can decode, and the `N` bytes that
-/// version 2 inserts after the two ids and `integers` 32-bit fields. These bytes default to zero.
+/// Splits a ShareFetch or ShareAcknowledge into a body of version 1, which `kafka-protocol` can
+/// decode, and the `N` bytes that version 2 inserts after the two ids and `integers` 32-bit fields.
+/// These bytes default to zero.
 pub(crate) fn split_share_v2<const N: usize>(
     body: Bytes,
     version: i16,

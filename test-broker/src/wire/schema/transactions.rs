@@ -2,8 +2,8 @@
 
 use super::{BOOLEAN, INT16, INT32, INT64, Layout, Shape, UUID, field, layout, list, since, span};
 
-// The fields are: transactional id, producer id and epoch, topics {name, partitions}. Later versions, which only brokers
-// send, are not served.
+// The fields are: transactional id, producer id and epoch, topics {name, partitions}. Later
+// versions, which only brokers send, are not served.
 pub(super) static ADD_PARTITIONS: Layout = layout(
     3,
     &[
@@ -36,8 +36,8 @@ pub(super) static END: Layout = layout(
     ],
 );
 
-// The fields are: transactional id, group, producer id and epoch, generation, member, instance, topics {name or id,
-// partitions {index, offset, leader epoch, metadata}}.
+// The fields are: transactional id, group, producer id and epoch, generation, member, instance,
+// topics {name or id, partitions {index, offset, leader epoch, metadata}}.
 pub(super) static OFFSET_COMMIT: Layout = layout(
     3,
     &[

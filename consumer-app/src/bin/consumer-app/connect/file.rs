@@ -8,7 +8,8 @@ use consumer_app::config::read_text;
 
 use crate::usage::WrongUsage;
 
-/// Reads a file or pipe: TOML or JSON by its extension, JSON also by its opening brace, and anything else as properties.
+/// Reads a file or pipe: TOML or JSON by its extension, JSON also by its opening brace, and
+/// anything else as properties.
 pub(super) fn read(base: ConsumerConfig, path: &Path) -> Result<ConsumerConfig, WrongUsage> {
     let text = read_text(path).map_err(|error| wrong(path, error))?;
     let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
@@ -30,7 +31,8 @@ fn properties(base: ConsumerConfig, text: &str) -> Result<ConsumerConfig, String
         .map_err(|errors| errors.to_string())
 }
 
-/// Parses TOML. The library's error display is avoided, because it quotes the line, which may contain a password.
+/// Parses TOML. The library's error display is avoided, because it quotes the line, which may
+/// contain a password.
 fn toml(base: ConsumerConfig, text: &str) -> Result<ConsumerConfig, String> {
     toml::Deserializer::parse(text)
         .and_then(|table| base.with_table(table))

@@ -16,7 +16,8 @@ fn connection(words: &[&str]) -> Connection {
     Line::try_parse_from(words).unwrap().connection
 }
 
-/// Writes a settings file into a temporary folder, which is deleted when the first value is dropped.
+/// Writes a settings file into a temporary folder, which is deleted when the first value is
+/// dropped.
 fn file(name: &str, text: impl AsRef<[u8]>) -> (tempfile::TempDir, String) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(name);

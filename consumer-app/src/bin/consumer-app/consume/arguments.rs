@@ -18,7 +18,8 @@ use crate::usage::WrongUsage;
 pub(crate) struct Arguments {
     #[command(flatten)]
     pub(super) connection: Connection,
-    /// Use kcat's defaults and exact output: start at the beginning, read_committed, and print nothing for a null.
+    /// Use kcat's defaults and exact output: start at the beginning, read_committed, and print
+    /// nothing for a null.
     #[arg(short = 'C', long)]
     kcat: bool,
     /// A topic to read; may be repeated.
@@ -33,15 +34,16 @@ pub(crate) struct Arguments {
     /// Read only this partition of each topic; may be repeated.
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     pub(super) partition: Vec<i32>,
-    /// Join this consumer group, resume from its committed offsets and commit the printed records. --from applies to partitions
-    /// without a committed offset.
+    /// Join this consumer group, resume from its committed offsets and commit the printed records.
+    /// --from applies to partitions without a committed offset.
     #[arg(short, long, conflicts_with = "partition", value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
     /// Join this group as kcat does: with kcat's output, and -o overrides the committed offsets.
     #[arg(short = 'G', value_name = "GROUP", conflicts_with_all = ["partition", "group"], value_parser = NonEmptyStringValueParser::new())]
     pub(super) kcat_group: Option<String>,
-    /// Join this share group and accept the printed records. Limit them with --max-records, not with head: what is written to a
-    /// pipe counts as printed. The group's own settings determine the start and the isolation level.
+    /// Join this share group and accept the printed records. Limit them with --max-records, not
+    /// with head: what is written to a pipe counts as printed. The group's own settings determine
+    /// the start and the isolation level.
     #[arg(
         long,
         value_name = "GROUP",
@@ -49,8 +51,9 @@ pub(crate) struct Arguments {
         value_parser = NonEmptyStringValueParser::new()
     )]
     pub(super) share_group: Option<String>,
-    /// Where to start: beginning (earliest), latest (end), stored, an offset, -N from the end, an RFC 3339 time or s@MS. Another
-    /// -o e@MS stops at that time. Defaults to auto.offset.reset if set, otherwise to latest, or to beginning with --exit-at-end.
+    /// Where to start: beginning (earliest), latest (end), stored, an offset, -N from the end, an
+    /// RFC 3339 time or s@MS. Another -o e@MS stops at that time. Defaults to auto.offset.reset if
+    /// set, otherwise to latest, or to beginning with --exit-at-end.
     #[arg(
         short = 'o',
         long,
@@ -65,7 +68,8 @@ pub(crate) struct Arguments {
     /// Exit after this many records.
     #[arg(short = 'c', long, visible_alias = "max-messages", value_name = "N")]
     max_records: Option<u64>,
-    /// Exit once every partition (with --group: every assigned one) reaches the end offset it had at startup.
+    /// Exit once every partition (with --group: every assigned one) reaches the end offset it had
+    /// at startup.
     #[arg(short = 'e', long)]
     pub(super) exit_at_end: bool,
     /// Exit when no record has arrived for this long.
@@ -175,7 +179,8 @@ impl Arguments {
             command.set_share_group(group);
         }
         if self.dialect() == Dialect::Kcat {
-            // Any key of librdkafka selects its defaults: read_committed, and port 9092 for a bare host.
+            // Any key of librdkafka selects its defaults: read_committed, and port 9092 for a bare
+            // host.
             command.defaults.push(("fetch.wait.max.ms", "500"));
         }
         if let Some(url) = &self.format.registry {
@@ -212,8 +217,8 @@ impl Arguments {
             None if command.keeps_group => {}
             None => return,
         }
-        // Auto-commit covers whole polls, so a bounded run must not use it. Otherwise the offset store is on, even if the
-        // settings belong to a service that stores offsets itself.
+        // Auto-commit covers whole polls, so a bounded run must not use it. Otherwise the offset
+        // store is on, even if the settings belong to a service that stores offsets itself.
         let store = match self.dialect() {
             Dialect::Kcat if self.is_bounded() => false,
             Dialect::Native if self.is_bounded() || self.group.is_none() => {

@@ -19,7 +19,8 @@ use crate::usage::WrongUsage;
 
 const NO_STARTS: &str = "cannot look up the start offsets";
 
-/// Subscribes, or assigns the partitions at their start offsets. Returns the end offsets if the run is to stop at them.
+/// Subscribes, or assigns the partitions at their start offsets. Returns the end offsets if the run
+/// is to stop at them.
 pub(super) async fn begin(
     consumer: &Consumer,
     arguments: &Arguments,
@@ -164,7 +165,8 @@ async fn partitions(
     Ok(partitions)
 }
 
-/// Looks up the end offsets of the assigned partitions, and seeks each partition to its start offset.
+/// Looks up the end offsets of the assigned partitions, and seeks each partition to its start
+/// offset.
 async fn bounded(
     consumer: &Consumer,
     arguments: &Arguments,

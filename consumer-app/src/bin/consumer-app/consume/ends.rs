@@ -1,7 +1,9 @@
-//! `--exit-at-end`: each partition is read up to the end offset that it had at the start, however much is produced meanwhile.
+//! `--exit-at-end`: each partition is read up to the end offset that it had at the start, however
+//! much is produced meanwhile.
 //!
-//! An idle timer would mistake a stalled broker for the end. A partition finishes early if its last batches are gone,
-//! or if its log has become shorter. The leader must confirm the latter, because a lagging replica looks the same.
+//! An idle timer would mistake a stalled broker for the end. A partition finishes early if its last
+//! batches are gone, or if its log has become shorter. The leader must confirm the latter, because
+//! a lagging replica looks the same.
 
 use std::collections::BTreeMap;
 
@@ -29,8 +31,8 @@ impl Ends {
         self.open.get(partition).copied().unwrap_or(i64::MIN)
     }
 
-    /// Updates the ends after a poll has been printed. `moved` has the new positions, and `eofs` the end-of-partition
-    /// signals.
+    /// Updates the ends after a poll has been printed. `moved` has the new positions, and `eofs`
+    /// the end-of-partition signals.
     pub(super) async fn polled(
         &mut self,
         consumer: &Consumer,
@@ -62,8 +64,8 @@ impl Ends {
         Ok(())
     }
 
-    /// Whether the log has become shorter. An early end signal may also come from a lagging replica, so this queries
-    /// the leader.
+    /// Whether the log has become shorter. An early end signal may also come from a lagging
+    /// replica, so this queries the leader.
     async fn has_shrunk(&self, consumer: &Consumer, eof: &PartitionEof) -> Result<bool> {
         let PartitionEof {
             partition, offset, ..
@@ -111,7 +113,8 @@ impl Ends {
             .any(|partition| self.open.contains_key(partition)))
     }
 
-    /// A member without partitions may still receive some, so it waits until the group has nothing left to read.
+    /// A member without partitions may still receive some, so it waits until the group has nothing
+    /// left to read.
     async fn are_committed(&self, consumer: &Consumer) -> Result<bool> {
         // Before the first join there is no assignment to judge by.
         if consumer.group_metadata().await?.generation_id <= 0 {

@@ -15,7 +15,8 @@ pub(super) struct Format {
     /// What to print of each record.
     #[arg(long, value_enum, default_value_t = Output::Text, conflicts_with_all = ["format", "envelope"])]
     output: Output,
-    /// With --output text: print the key and this separator before the value (accepts escapes such as \t, \n, \x00).
+    /// With --output text: print the key and this separator before the value (accepts escapes such
+    /// as \t, \n, \x00).
     #[arg(short = 'K', long, value_name = "TEXT", allow_hyphen_values = true)]
     key_separator: Option<String>,
     /// With --output text or -J: the separator after each record.
@@ -27,8 +28,9 @@ pub(super) struct Format {
         allow_hyphen_values = true
     )]
     separator: String,
-    /// Print this for each record: %s value, %k key, %S and %K their lengths, %R the value's length as 4 bytes, %t topic,
-    /// %p partition, %o offset, %T timestamp, %h headers. Overrides -K and -D.
+    /// Print this for each record: %s value, %k key, %S and %K their lengths, %R the value's length
+    /// as 4 bytes, %t topic, %p partition, %o offset, %T timestamp, %h headers. Overrides -K and
+    /// -D.
     #[arg(short, long, allow_hyphen_values = true)]
     format: Option<String>,
     /// Print each record in kcat's JSON envelope.
@@ -37,8 +39,9 @@ pub(super) struct Format {
     /// Print a null key or value as NULL.
     #[arg(short = 'Z', long)]
     mark_nulls: bool,
-    /// Decode keys, values or both. avro, protobuf and json print JSON through the schema registry. Otherwise a pack string: b h i q
-    /// (signed integers of 1, 2, 4 and 8 bytes), B H I Q (unsigned), < > (byte order), c (character), s (the rest), $ (the end).
+    /// Decode keys, values or both. avro, protobuf and json print JSON through the schema registry.
+    /// Otherwise a pack string: b h i q (signed integers of 1, 2, 4 and 8 bytes), B H I Q
+    /// (unsigned), < > (byte order), c (character), s (the rest), $ (the end).
     #[arg(short = 's', long, value_name = "[key=|value=]FORMAT")]
     deserializer: Vec<Selection>,
     /// Sets schema.registry.url, and decodes values through it unless -s selects otherwise.
@@ -74,7 +77,8 @@ enum Deserializer {
     Registry,
 }
 
-/// Accepts `host:port`, as kcat does. It cannot fail, because clap would print the URL with its password.
+/// Accepts `host:port`, as kcat does. It cannot fail, because clap would print the URL with its
+/// password.
 fn with_scheme(urls: &str) -> Result<String, Infallible> {
     let complete = |url: &str| {
         let scheme = if url.contains("://") { "" } else { "http://" };

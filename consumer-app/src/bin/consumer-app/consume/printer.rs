@@ -1,4 +1,5 @@
-//! Prints the records of a poll within the limits of the command line, and tracks the offsets that may be committed.
+//! Prints the records of a poll within the limits of the command line, and tracks the offsets that
+//! may be committed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +22,8 @@ pub(super) struct Printer {
     pub(super) writer: RecordWriter<io::Stdout>,
     /// For each partition, the offset after its last printed record, until that is committed.
     pub(super) printed: BTreeMap<TopicPartition, Option<i64>>,
-    /// Whether [`print`](Self::print) was cancelled or failed, so that the last poll must not count as processed.
+    /// Whether [`print`](Self::print) was cancelled or failed, so that the last poll must not count
+    /// as processed.
     pub(super) is_incomplete: bool,
     #[cfg(feature = "schema-registry")]
     pub(super) decoder: Option<Decoder>,
@@ -128,7 +130,8 @@ impl Printer {
         Ok(broker)
     }
 
-    /// Commits what was printed since the last commit, except for revoked partitions. The writer must be flushed.
+    /// Commits what was printed since the last commit, except for revoked partitions. The writer
+    /// must be flushed.
     pub(super) async fn commit(&mut self, consumer: &Consumer) -> Result<(), Error> {
         self.printed
             .retain(|partition, next| next.is_some() && consumer.position(partition).is_some());

@@ -17,7 +17,8 @@ use crate::{connect, log, stdout};
 /// How long the command may be silent before it suggests a reason.
 const FIRST_RECORD_WAIT: Duration = Duration::from_secs(5);
 
-/// How long the current poll may continue after a signal. Cancelling it would waste the delivery attempts of its records.
+/// How long the current poll may continue after a signal. Cancelling it would waste the delivery
+/// attempts of its records.
 const INTERRUPT_WAIT: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(

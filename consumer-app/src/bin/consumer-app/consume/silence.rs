@@ -1,4 +1,5 @@
-//! Explains why no records are being printed. This module does no I/O: it returns the text of the note.
+//! Explains why no records are being printed. This module does no I/O: it returns the text of the
+//! note.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,8 @@ const NAMED: usize = 3;
 pub(super) struct Silence {
     next_check: Instant,
     reported: Option<Cause>,
-    /// This note appears only once, or a topic with occasional records would repeat it after each of them.
+    /// This note appears only once, or a topic with occasional records would repeat it after each
+    /// of them.
     has_reported_end: bool,
     is_throttled: bool,
     /// This note appears only once, because a quota causes one delay after another.

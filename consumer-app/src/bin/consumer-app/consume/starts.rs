@@ -15,7 +15,8 @@ const LOG: &str = "consumer_app::cli::consume::starts";
 
 pub(super) type Starts = BTreeMap<TopicPartition, i64>;
 
-/// Looks up each partition's start offset. For [`StartFrom::Stored`], the partitions must be assigned.
+/// Looks up each partition's start offset. For [`StartFrom::Stored`], the partitions must be
+/// assigned.
 pub(super) async fn look_up(
     consumer: &Consumer,
     from: StartFrom,
@@ -47,7 +48,8 @@ pub(super) async fn look_up(
             Ok(starts)
         }
         StartFrom::Time(time) => {
-            // The ends come first, so that a record produced between the two requests is not skipped.
+            // The ends come first, so that a record produced between the two requests is not
+            // skipped.
             let mut starts = consumer.end_offsets(partitions).await?;
             let found = consumer.offsets_for_times(each(time)).await?.into_iter();
             starts.extend(found.filter_map(|(partition, found)| Some((partition, found?.offset))));

@@ -1,4 +1,5 @@
-//! kcat's JSON envelope (`-J`). Its strings hold raw bytes, including invalid UTF-8, so `serde_json` cannot write them.
+//! kcat's JSON envelope (`-J`). Its strings hold raw bytes, including invalid UTF-8, so
+//! `serde_json` cannot write them.
 
 use consumer_app::TimestampType;
 

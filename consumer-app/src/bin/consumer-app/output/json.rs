@@ -1,5 +1,5 @@
-//! Writes a record as one line of JSON, in UTF-8 and without loss: text becomes a string, other bytes become
-//! `{"base64": "…"}`, and a null stays null.
+//! Writes a record as one line of JSON, in UTF-8 and without loss: text becomes a string, other
+//! bytes become `{"base64": "…"}`, and a null stays null.
 
 use std::io::{self, Write};
 

@@ -35,7 +35,8 @@ pub(crate) fn unescape(text: &[u8], dialect: Dialect) -> Result<Vec<u8>, Separat
     Ok(bytes)
 }
 
-/// Converts a separator to a format string. kcat expands some escapes first, and then interprets the result again.
+/// Converts a separator to a format string. kcat expands some escapes first, and then interprets
+/// the result again.
 pub(super) fn to_format(separator: &str, dialect: Dialect) -> Result<Vec<u8>, SeparatorError> {
     if dialect == Dialect::Native {
         return Ok(separator.replace('%', "%%").into());
@@ -70,7 +71,8 @@ fn native_escape(text: &[u8]) -> Option<(u8, &[u8])> {
     }
 }
 
-/// A number starts with a decimal digit and is read as by C's `strtoul`. Any other character stands for itself.
+/// A number starts with a decimal digit and is read as by C's `strtoul`. Any other character stands
+/// for itself.
 fn kcat_escape(text: &[u8]) -> (u8, &[u8]) {
     let (radix, digits) = match text {
         [] => return (b'\\', text),

@@ -1,4 +1,5 @@
-//! An output buffer that is written in large blocks, and flushed when its oldest bytes have waited long enough.
+//! An output buffer that is written in large blocks, and flushed when its oldest bytes have waited
+//! long enough.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};

@@ -99,8 +99,8 @@ impl Template {
         Self::parse(&format, dialect)
     }
 
-    /// The bytes after each envelope of `-J`: as in kcat, the text before the first token of the format string or
-    /// separator.
+    /// The bytes after each envelope of `-J`: as in kcat, the text before the first token of the
+    /// format string or separator.
     pub(crate) fn envelope_end(
         format: Option<&str>,
         separator: &str,

@@ -27,7 +27,8 @@ impl Target {
         }
     }
 
-    /// On a terminal, escapes DEL and the C1 controls, which JSON permits in strings, and replaces invalid UTF-8.
+    /// On a terminal, escapes DEL and the C1 controls, which JSON permits in strings, and replaces
+    /// invalid UTF-8.
     pub(super) fn escape_json(self, output: &mut Vec<u8>, start: usize) {
         if self == Self::Terminal {
             for character in String::from_utf8_lossy(&output.split_off(start)).chars() {

@@ -245,7 +245,8 @@ fn separators_are_read_with_their_escapes() {
     }
 }
 
-/// An output that records its writes and flushes, and can simulate a closed pipe or another failure.
+/// An output that records its writes and flushes, and can simulate a closed pipe or another
+/// failure.
 #[derive(Default)]
 struct Probe {
     written: Vec<u8>,
@@ -332,7 +333,8 @@ fn a_steady_trickle_is_flushed_after_the_longest_wait() {
             let _ = writer.polled(start + ms(10) * step).unwrap();
         }
     });
-    // The flush covers the 11 records of the first 100 ms. The next period starts with the twelfth and has not ended.
+    // The flush covers the 11 records of the first 100 ms. The next period starts with the twelfth
+    // and has not ended.
     assert_eq!((probe.writes, probe.flushed), (1, 22));
 }
 

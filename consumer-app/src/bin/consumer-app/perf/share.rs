@@ -14,7 +14,8 @@ use crate::tally::Tally;
 
 const JOIN_POLL: Duration = Duration::from_millis(50);
 
-/// More records than a broker acquires at once, so that `share.acquire.mode` may apply without overshooting `--records`.
+/// More records than a broker acquires at once, so that `share.acquire.mode` may apply without
+/// overshooting `--records`.
 const FAR_FROM_END: usize = 100_000;
 
 pub(super) async fn run_pass(

@@ -12,13 +12,15 @@ use futures_util::stream::FuturesUnordered;
 
 use crate::log;
 
-/// The receipts are outside `buffer.memory`, so an outage with short lines needs a limit on their number.
+/// The receipts are outside `buffer.memory`, so an outage with short lines needs a limit on their
+/// number.
 const MAX_PENDING: usize = 100_000;
 
 /// The place of a record in the input, displayed as `stdin:7`, `FILE:7` or `FILE`.
 pub(super) struct Origin {
     pub(super) file: Arc<Path>,
-    /// Counts the delimiters, including those of empty records. `None` if the whole file is the record.
+    /// Counts the delimiters, including those of empty records. `None` if the whole file is the
+    /// record.
     pub(super) line: Option<u64>,
 }
 
@@ -94,7 +96,8 @@ impl Results {
         self.first.get_or_insert(error);
     }
 
-    /// Reports the remaining results. The error has both counts, and the reason why the input ended or else the first failure.
+    /// Reports the remaining results. The error has both counts, and the reason why the input ended
+    /// or else the first failure.
     pub(super) async fn finish(mut self, read: anyhow::Result<()>) -> anyhow::Result<()> {
         while self.report_next().await.is_some() {}
         match read.err().or(self.first.map(Into::into)) {

@@ -1,5 +1,5 @@
-//! Verifies that the consumed records are the produced ones: every offset of every partition arrives once and in order,
-//! and a checksum covers the lengths. This module does no I/O.
+//! Verifies that the consumed records are the produced ones: every offset of every partition
+//! arrives once and in order, and a checksum covers the lengths. This module does no I/O.
 
 #[cfg(test)]
 mod tests;

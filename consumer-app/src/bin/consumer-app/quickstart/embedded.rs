@@ -14,7 +14,8 @@ pub(super) const PARTITIONS: i32 = 6;
 /// The number of records per produced batch.
 const BATCH: u64 = 500;
 
-/// A broker that runs until this value is dropped. It has its own thread, so that it does not slow the polling one.
+/// A broker that runs until this value is dropped. It has its own thread, so that it does not slow
+/// the polling one.
 #[derive(Debug)]
 pub(super) struct Embedded {
     bootstrap_servers: String,

@@ -1,4 +1,5 @@
-//! `quickstart --inspect`: endless traffic on an embedded cluster, with staged incidents for the inspector to show.
+//! `quickstart --inspect`: endless traffic on an embedded cluster, with staged incidents for the
+//! inspector to show.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! `quickstart --inspect --processor`: a processor on an embedded cluster, with staged incidents for the inspector to show.
+//! `quickstart --inspect --processor`: a processor on an embedded cluster, with staged incidents
+//! for the inspector to show.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -18,7 +18,8 @@ use crate::processor::shared::{Shared, State, membership};
 use crate::reports::TransactionWait;
 use crate::{ErrorCode, GroupError, TopicPartition};
 
-/// Reads the commits once the producer has started, and has settled any transaction that may hold offsets of an earlier assignment.
+/// Reads the commits once the producer has started, and has settled any transaction that may hold
+/// offsets of an earlier assignment.
 pub(crate) async fn restore(shared: &Shared, partitions: &[TopicPartition]) -> Restored {
     // The loop holds this lock during the producer's start and during each round.
     drop(shared.transactions.round_lock.lock().await);
@@ -56,8 +57,9 @@ pub(crate) fn restored(shared: &Shared, state: &mut State, stored: Stored) {
     }
 }
 
-/// Keeps a transaction that has outlasted a revocation from committing. The broker would not always reject it: under KIP-848, a member
-/// that must revoke further partitions keeps its epoch, and the current epoch may commit any partition.
+/// Keeps a transaction that has outlasted a revocation from committing. The broker would not always
+/// reject it: under KIP-848, a member that must revoke further partitions keeps its epoch, and the
+/// current epoch may commit any partition.
 pub(crate) async fn revoke(shared: &Shared) {
     if let Some(TransactionWait::Outcome(_)) = shared.transactions.wait()
         && let Ok(producer) = shared.producer().await

@@ -1,6 +1,7 @@
 //! Carries out the [renewals](renewal) of offsets, in transactions that have no outputs.
 //!
-//! A plain OffsetCommit would be cheaper. But no epoch fences one that is delayed, so it could undo a later transaction's offsets.
+//! A plain OffsetCommit would be cheaper. But no epoch fences one that is delayed, so it could undo
+//! a later transaction's offsets.
 //!
 //! A *renewal* commits an unchanged offset again, so that it does not expire. The *loop* is the
 //! task that runs all transactions, and holds the *round lock* during each of its passes.
@@ -62,7 +63,8 @@ pub(super) async fn renew_if_due(
             offsets.iter(),
         )
         .await;
-        // The success of a renewal must not hide from the health that the records' transactions keep aborting.
+        // The success of a renewal must not hide from the health that the records' transactions
+        // keep aborting.
         shared.with(|state| match &mut state.totals.transactions {
             Some(totals) if are_records_failing && result.is_ok() => totals.commits += 1,
             _ => count(state, result.as_ref().err()),
@@ -79,7 +81,8 @@ pub(super) async fn renew_if_due(
             _ => warn!(group = shared.group(), %error, "the offsets were not renewed; retrying"),
         }
         let sent = offsets.len();
-        // An offset that the broker rejects waits for the next renewal, so that it does not make the others expire.
+        // An offset that the broker rejects waits for the next renewal, so that it does not make
+        // the others expire.
         if let TransactionError::Aborted(AbortCause::Offsets(rejected)) = &error {
             offsets.retain(|partition, _| !rejected.contains_key(partition));
         }
@@ -152,8 +155,8 @@ pub(super) async fn renew_before_failing(shared: &Shared, producer: &Producer) {
     drop(timeout(TIMEOUT, renew_if_due(shared, producer, true)).await);
 }
 
-/// Waits for the loop to renew the offsets that the final transaction has not changed. Their records are committed, so a failure is
-/// only logged.
+/// Waits for the loop to renew the offsets that the final transaction has not changed. Their
+/// records are committed, so a failure is only logged.
 pub(super) async fn renew_finally(
     shared: &Shared,
     partitions: &[TopicPartition],

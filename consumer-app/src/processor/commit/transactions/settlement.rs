@@ -137,7 +137,8 @@ pub(super) async fn resolve(
     Resolution::of(has_proof, verdict)
 }
 
-/// The processor's result, if the brokers have committed the offsets of these parts and aborted their transaction.
+/// The processor's result, if the brokers have committed the offsets of these parts and aborted
+/// their transaction.
 pub(super) fn partly_committed(parts: &[TransactionPart]) -> ProcessorError {
     let inputs = parts.iter().filter_map(|part| {
         let taken = &part.selection.taken;

@@ -1,7 +1,8 @@
 //! Gives every acquired last delivery a call, because the broker drops one that is released.
 //!
-//! A ShareFetch cannot be cancelled, so it can bring a last delivery after the room for it has gone: to a pause, a `retry_after`, a
-//! lower limit, or another leader's whole batch. A batch handler's poll can also bring more of them than there are slots.
+//! A ShareFetch cannot be cancelled, so it can bring a last delivery after the room for it has
+//! gone: to a pause, a `retry_after`, a lower limit, or another leader's whole batch. A batch
+//! handler's poll can also bring more of them than there are slots.
 //!
 //! A *last delivery* is one that has reached the group's limit of delivery attempts. A *slot* is
 //! the right to run one of the handler's concurrent calls, and the *demand* is the number of
@@ -16,7 +17,8 @@ use tracing::warn;
 use super::{Feed, RESPONSE_CHECK_INTERVAL};
 
 impl Feed<'_> {
-    /// Admits the acquired last deliveries before all other records, and whatever the demand is. A stop also starts them.
+    /// Admits the acquired last deliveries before all other records, and whatever the demand is. A
+    /// stop also starts them.
     pub(super) fn advance_last_deliveries(&mut self) {
         while let Some(records) = self.consumer.take_acquired_if(LastDeliveries::is_last) {
             self.admit(&records);
@@ -26,7 +28,8 @@ impl Feed<'_> {
         }
     }
 
-    /// Starts the last deliveries that a stop still has, and those of the responses that arrive by `deadline`.
+    /// Starts the last deliveries that a stop still has, and those of the responses that arrive by
+    /// `deadline`.
     pub(super) async fn await_last_deliveries(&mut self, deadline: Instant) {
         loop {
             // This is read first, so that the next line admits the records of a response that has

@@ -129,7 +129,8 @@ fn a_partition_error_reaches_the_outer_stream_while_the_others_continue() {
     });
 }
 
-/// A poll loop receives the records before a corrupt batch first, so that it can seek past the batch on the error.
+/// A poll loop receives the records before a corrupt batch first, so that it can seek past the
+/// batch on the error.
 #[test]
 fn an_error_waits_until_the_stream_has_processed_the_earlier_records() {
     run(async {
@@ -228,7 +229,8 @@ fn a_replacement_repeats_the_unstored_records_that_survive_a_truncation() {
     }
 }
 
-/// A seek to the deleted records would reset the position again, and `latest` would skip the records after the first reset.
+/// A seek to the deleted records would reset the position again, and `latest` would skip the
+/// records after the first reset.
 #[test]
 fn a_replacement_after_a_reset_repeats_only_the_records_after_it() {
     run(async {

@@ -9,7 +9,8 @@ use super::{COMMITS, DRAIN, Split, item, next};
 use crate::group::support::{Listener, Protocol, automatic, committed, each_of, manual, member_id};
 use crate::support::{broker_with, produce, tp};
 
-/// Starts a second member while both streams hold an item. Returns it, the stream that stays, and the revoked one.
+/// Starts a second member while both streams hold an item. Returns it, the stream that stays, and
+/// the revoked one.
 async fn revoke_one(
     broker: &TestBroker,
     protocol: Protocol,

@@ -222,7 +222,8 @@ fn a_replacement_repeats_unstored_records_after_a_truncation_among_markers() {
     }
 }
 
-/// The buffer receives the application's seek after the driver has chosen the replacement's first offset.
+/// The buffer receives the application's seek after the driver has chosen the replacement's first
+/// offset.
 #[test]
 fn a_replacement_does_not_undo_a_seek_that_is_still_queued() {
     run(async {

@@ -1,7 +1,9 @@
-//! One cell of the fault matrix for the producer's APIs: a pipeline that copies each input to two partitions with different leaders.
+//! One cell of the fault matrix for the producer's APIs: a pipeline that copies each input to two
+//! partitions with different leaders.
 //!
 //! - The fault fires, and the processor shows the cell's [`Reaction`].
-//! - When the fault is over, it commits all inputs without a second handler call. If it has stopped, a successor does.
+//! - When the fault is over, it commits all inputs without a second handler call. If it has
+//!   stopped, a successor does.
 //! - Each output is visible once and in order, and no transaction stays open.
 //! - The rate of requests is bounded.
 
@@ -31,7 +33,8 @@ const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The leaders of the output partitions.
 const LEADERS: [i32; 2] = [LEADER, COORDINATOR];
 
-/// Java retries CONCURRENT_TRANSACTIONS every 20 ms, because markers are usually written within that time.
+/// Java retries CONCURRENT_TRANSACTIONS every 20 ms, because markers are usually written within
+/// that time.
 const CONCURRENT_REQUESTS: Rate = Rate {
     burst: REQUESTS.burst,
     per_second: REQUESTS.per_second + 50,
@@ -98,7 +101,8 @@ impl Pipeline {
         }
         let fault = inject(&self.broker, self.cell);
         self.provoke();
-        // A fault that makes the producer wait or retry outlasts the timeout of its transaction or write.
+        // A fault that makes the producer wait or retry outlasts the timeout of its transaction or
+        // write.
         let observed = match (self.cell.frequency, self.cell.failure) {
             (Frequency::Permanent, _) if self.writes == Writes::Idempotent => DEADLINE,
             (Frequency::Permanent, Failure::Code(_))
@@ -275,7 +279,8 @@ impl Pipeline {
                 .iter()
                 .map(|record| String::from_utf8_lossy(record.value().unwrap()))
                 .collect();
-            // Without transactions, a successor writes the interrupted input again, and the next one if that has run ahead.
+            // Without transactions, a successor writes the interrupted input again, and the next
+            // one if that has run ahead.
             if has_restarted && self.writes == Writes::Idempotent {
                 if let Some(at) = values.windows(4).position(|run| run[..2] == run[2..]) {
                     values.drain(at..at + 2);

@@ -1,9 +1,11 @@
-//! One cell of the fault matrix: a service that logs errors and keeps polling, while records keep arriving.
+//! One cell of the fault matrix: a service that logs errors and keeps polling, while records keep
+//! arriving.
 //!
 //! - The fault fires.
 //! - No record waits longer than `default.api.timeout.ms` unless a call has returned the cause.
 //! - Records resume when the fault is over, unless it is fatal.
-//! - No record is skipped, no commit passes the delivered records, and a successful commit is stored.
+//! - No record is skipped, no commit passes the delivered records, and a successful commit is
+//!   stored.
 //! - The rates of requests, errors and polls are bounded.
 
 use std::cell::OnceCell;
@@ -21,7 +23,8 @@ use crate::support::{builder, offsets, produce, tp};
 pub(super) const LEADER: i32 = 1;
 pub(super) const COORDINATOR: i32 = 2;
 
-/// `default.api.timeout.ms`. The timeouts are shorter than their defaults because each simulated second costs requests.
+/// `default.api.timeout.ms`. The timeouts are shorter than their defaults because each simulated
+/// second costs requests.
 const API_TIMEOUT: Duration = Duration::from_secs(20);
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
@@ -45,7 +48,8 @@ impl Rate {
     }
 }
 
-/// Each of four connections may retry once per second, with three setup requests and the request itself.
+/// Each of four connections may retry once per second, with three setup requests and the request
+/// itself.
 pub(super) const REQUESTS: Rate = Rate {
     burst: 100,
     per_second: 16,
@@ -156,7 +160,8 @@ pub(super) fn configure(broker: &TestBroker, cell: Cell) -> ConsumerBuilder {
     }
 }
 
-/// Injects the cell's fault. An authentication failure is injected only when the request has arrived, so its id is set later.
+/// Injects the cell's fault. An authentication failure is injected only when the request has
+/// arrived, so its id is set later.
 pub(super) fn inject(broker: &TestBroker, cell: Cell) -> Rc<OnceCell<FaultId>> {
     let limited = move |fault: Fault| match cell.frequency {
         Frequency::Once => fault.times(1),
@@ -193,7 +198,8 @@ pub(super) fn inject(broker: &TestBroker, cell: Cell) -> Rc<OnceCell<FaultId>> {
         _ => false,
     };
     if any_node_serves {
-        // Otherwise the retry could use the other node's open connection, and would not authenticate.
+        // Otherwise the retry could use the other node's open connection, and would not
+        // authenticate.
         for node in [LEADER, COORDINATOR] {
             broker.inject(fault.clone().node(node).times(1));
         }

@@ -10,7 +10,8 @@ macro_rules! codes {
     ($($name:ident)*) => { &[$(ErrorCode::$name),*] };
 }
 
-// The codes that Kafka documents for each response, and those that the Java consumer handles for it.
+// The codes that Kafka documents for each response, and those that the Java consumer handles for
+// it.
 const API_VERSIONS: &[ErrorCode] = codes![UNSUPPORTED_VERSION INVALID_REQUEST];
 const SASL_HANDSHAKE: &[ErrorCode] = codes![UNSUPPORTED_SASL_MECHANISM ILLEGAL_SASL_STATE];
 const SASL_AUTHENTICATE: &[ErrorCode] = codes![SASL_AUTHENTICATION_FAILED ILLEGAL_SASL_STATE];
@@ -18,7 +19,8 @@ const METADATA: &[ErrorCode] = codes![REBOOTSTRAP_REQUIRED];
 const METADATA_TOPIC: &[ErrorCode] = codes![
     LEADER_NOT_AVAILABLE INVALID_TOPIC_EXCEPTION TOPIC_AUTHORIZATION_FAILED INVALID_REPLICATION_FACTOR
 ];
-/// A failure for an assigned partition. A subscription waits for its topics to be created, as in the Java client.
+/// A failure for an assigned partition. A subscription waits for its topics to be created, as in
+/// the Java client.
 const NO_SUCH_TOPIC: &[ErrorCode] = codes![UNKNOWN_TOPIC_OR_PARTITION UNKNOWN_TOPIC_ID];
 const METADATA_PARTITION: &[ErrorCode] =
     codes![LEADER_NOT_AVAILABLE REPLICA_NOT_AVAILABLE LISTENER_NOT_FOUND];
@@ -58,7 +60,8 @@ const OFFSET_FETCH: &[ErrorCode] = codes![UNKNOWN_MEMBER_ID STALE_MEMBER_EPOCH];
 const OFFSET_FETCH_PARTITION: &[ErrorCode] = codes![
     UNKNOWN_TOPIC_OR_PARTITION TOPIC_AUTHORIZATION_FAILED UNSTABLE_OFFSET_COMMIT
 ];
-// The codes that Java's `TransactionManager` and `Sender` handle, in the classes of KIP-1050. `Cell::reaction` uses the classes.
+// The codes that Java's `TransactionManager` and `Sender` handle, in the classes of KIP-1050.
+// `Cell::reaction` uses the classes.
 const RETRIABLE_AT_COORDINATOR: &[ErrorCode] = codes![
     COORDINATOR_LOAD_IN_PROGRESS COORDINATOR_NOT_AVAILABLE NOT_COORDINATOR REQUEST_TIMED_OUT
 ];
@@ -98,7 +101,8 @@ pub(super) enum Scope {
     CoordinatorNode,
 }
 
-/// How the consumer gets its partition: by manual assignment or by one of the group protocols. A pipeline is in a classic group.
+/// How the consumer gets its partition: by manual assignment or by one of the group protocols. A
+/// pipeline is in a classic group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
     Assigned,
@@ -120,7 +124,8 @@ pub(super) enum Writes {
 pub(super) enum Reaction {
     /// It sends the request again, and one failure aborts no transaction.
     Resend,
-    /// It continues, after an abort if necessary. A Java application would abort, or create a new producer.
+    /// It continues, after an abort if necessary. A Java application would abort, or create a new
+    /// producer.
     Recover,
     /// It stops with `CannotWrite`, and names the cause.
     Stop,
@@ -167,7 +172,8 @@ pub(super) enum Failure {
 }
 
 impl Failure {
-    /// Whether the error identifies this failure: by Kafka's name, by a variant of its own, or in words.
+    /// Whether the error identifies this failure: by Kafka's name, by a variant of its own, or in
+    /// words.
     pub(super) fn is_cause_of(self, error: &impl Error) -> bool {
         let text = format!("{error} {error:?}");
         let signs: &[&str] = match self {
@@ -198,7 +204,8 @@ impl Failure {
         signs.iter().any(|sign| text.contains(sign))
     }
 
-    /// Another process uses this member's `group.instance.id`. Rejoining would fence that process in turn.
+    /// Another process uses this member's `group.instance.id`. Rejoining would fence that process
+    /// in turn.
     pub(super) const fn is_fatal(self) -> bool {
         matches!(
             self,
@@ -224,7 +231,8 @@ pub(super) struct Cell {
 }
 
 impl Cell {
-    /// A pipeline has so many connections that their logins would be a large part of its cell's cost.
+    /// A pipeline has so many connections that their logins would be a large part of its cell's
+    /// cost.
     pub(super) fn uses_sasl(self) -> bool {
         !matches!(self.mode, Mode::Pipeline(_)) || self.failure == Failure::Authentication
     }
@@ -246,18 +254,21 @@ impl Cell {
             _ if is_in(&[RETRIABLE_AT_COORDINATOR, RETRIABLE_AT_LEADER, CONCURRENT]) => {
                 Reaction::Resend
             }
-            // KIP-1050 counts an unexpected code as application-recoverable, which allows a restart.
+            // KIP-1050 counts an unexpected code as application-recoverable, which allows a
+            // restart.
             _ if is_in(&[ANY]) => Reaction::RecoverOrStop,
             _ if is_in(&[BAD_RECORD]) => Reaction::FailRecord,
             ApiKey::Produce if is_in(&[MISSING_TOPIC]) && is_once => Reaction::Resend,
             // The metadata still lists the topic.
             ApiKey::Produce if is_in(&[MISSING_TOPIC]) => Reaction::RecoverOrStop,
-            // Without transactions, the producer can do without an id, and so without the ACL for one.
+            // Without transactions, the producer can do without an id, and so without the ACL for
+            // one.
             ApiKey::InitProducerId if self.mode == Mode::Pipeline(Writes::Idempotent) => {
                 Reaction::Recover
             }
             ApiKey::Produce if is_in(&[CLUSTER_ACL]) && is_once => Reaction::Recover,
-            // No other instance has a random id, so a coordinator's own abort must have made the epoch stale.
+            // No other instance has a random id, so a coordinator's own abort must have made the
+            // epoch stale.
             ApiKey::InitProducerId if is_in(&[FENCED]) && is_once => Reaction::Recover,
             ApiKey::InitProducerId if is_in(&[FENCED]) => Reaction::Stop,
             _ if is_in(&[ABORTABLE, FENCED, SEQUENCE, INPUT_OFFSETS, MISSING_TOPIC]) => {

@@ -1,4 +1,5 @@
-//! What the broker has received when `System::run` returns, which is when a service exits. These tests use TCP and real threads.
+//! What the broker has received when `System::run` returns, which is when a service exits. These
+//! tests use TCP and real threads.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -48,7 +49,8 @@ fn system_stop_commits_every_acknowledged_record_and_leaves() {
             if has_listener {
                 builder = builder.rebalance_listener(Probe::default().recipient::<Rebalanced>());
             }
-            // The arbiter does not poll this many workers in one turn, so the stop leaves replies unread.
+            // The arbiter does not poll this many workers in one turn, so the stop leaves replies
+            // unread.
             builder.processor(["t"]).concurrency(100).max_attempts(1)
         };
         let journal = journal.clone();
@@ -82,7 +84,8 @@ fn a_return_from_main_leaves_the_running_call_uncommitted() {
     );
 }
 
-/// Calls `last` at the end of a `main` that leaves replies unread. The actor owns `state`, and is dropped before the workers.
+/// Calls `last` at the end of a `main` that leaves replies unread. The actor owns `state`, and is
+/// dropped before the workers.
 fn assert_commits_unread_replies(state: impl Sized + 'static, last: fn()) {
     let ((_runtime, broker), journal) = (remote(2000, 2000), Journal::default());
     let service = async {
@@ -150,7 +153,8 @@ fn the_end_of_the_system_does_not_wait_for_a_local_processor() {
 
 long_test!(unfinished_dead_letters_do_not_cost_the_commit);
 fn unfinished_dead_letters_do_not_cost_the_commit() {
-    /// The runtime drops its tasks in no fixed order, so some of these writes outlast the wait for the commit.
+    /// The runtime drops its tasks in no fixed order, so some of these writes outlast the wait for
+    /// the commit.
     struct Stuck(Counter);
 
     impl DeadLetterSink for Stuck {
@@ -205,6 +209,7 @@ fn several_processors_share_one_wait() {
         broker.inject(Fault::delay(SECOND * 3600).on(ApiKey::OffsetCommit));
     };
     let (log, ()) = logged(|| System::new().block_on(service));
-    // Consecutive waits would outlast the processors' own timeouts, so the last ones would not warn.
+    // Consecutive waits would outlast the processors' own timeouts, so the last ones would not
+    // warn.
     assert_eq!(log.matches("await Shutdown first").count(), PROCESSORS);
 }

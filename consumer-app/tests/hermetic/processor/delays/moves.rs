@@ -12,7 +12,8 @@ const DELAY: Duration = Duration::from_secs(120);
 /// The time between two moves.
 const STAY: Duration = Duration::from_secs(DELAY.as_secs() / 10);
 
-/// The timestamps for a record that is written at the given time: none, a year ahead, and half a delay ahead.
+/// The timestamps for a record that is written at the given time: none, a year ahead, and half a
+/// delay ahead.
 const STAMPS: [fn(i64) -> i64; 3] = [|_| -1, |now| now + 31_536_000_000, |now| now + 60_000];
 
 /// The value is the time of the write.
@@ -59,7 +60,8 @@ async fn rebalance_repeatedly(service: &Service, times: u32) {
     }
 }
 
-/// The first record has a valid timestamp, so the member does not meet the others for most of their delay.
+/// The first record has a valid timestamp, so the member does not meet the others for most of their
+/// delay.
 #[test]
 fn a_partition_that_returns_to_its_process_continues_its_wait() {
     for stamp in STAMPS {

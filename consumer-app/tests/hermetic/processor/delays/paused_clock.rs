@@ -1,4 +1,5 @@
-//! The guide's recipe for an application's test of a delay, which cannot replace the processor's clock.
+//! The guide's recipe for an application's test of a delay, which cannot replace the processor's
+//! clock.
 
 use consumer_app::processor::Permanent;
 use consumer_app::testing::test_broker::Clock;

@@ -1,4 +1,5 @@
-//! The README's processor example is safe to copy: no good order becomes a dead letter, and none waits for good.
+//! The README's processor example is safe to copy: no good order becomes a dead letter, and none
+//! waits for good.
 
 use std::ops::Range;
 
@@ -8,7 +9,8 @@ use consumer_app::processor::FullMetadata;
 use super::super::undecodable::undecodable;
 use super::*;
 
-/// Applies the calls to the builder, after checking that the README's processor example has exactly these.
+/// Applies the calls to the builder, after checking that the README's processor example has exactly
+/// these.
 macro_rules! as_in_readme {
     ($builder:expr, $($calls:tt)+) => {{
         let lines = include_str!("../../../../../README.md").lines();

@@ -11,7 +11,8 @@ fn in_each_mode(test: impl AsyncFn(TestBroker, Mode)) {
     }
 }
 
-/// Commits the first 20 records of both partitions, applies `disturb`, and commits 20 more without repeating a call.
+/// Commits the first 20 records of both partitions, applies `disturb`, and commits 20 more without
+/// repeating a call.
 async fn outlasts(broker: &TestBroker, mode: Mode, disturb: impl AsyncFnOnce()) {
     let service = start(mode(processor(broker)), succeed);
     complete(broker, 2, 20).await;
@@ -21,8 +22,8 @@ async fn outlasts(broker: &TestBroker, mode: Mode, disturb: impl AsyncFnOnce()) 
     assert_eq!(service.stop().await.len(), 80);
 }
 
-/// librdkafka #3575, where the epoch bump lost the transaction's earlier records, and platformatic/kafka #309, where the
-/// idempotent producer never recovered.
+/// librdkafka #3575, where the epoch bump lost the transaction's earlier records, and
+/// platformatic/kafka #309, where the idempotent producer never recovered.
 #[test]
 fn a_leader_that_lost_the_producers_state_loses_no_output_of_another_partition() {
     for code in [
@@ -135,7 +136,8 @@ fn an_output_topic_that_is_deleted_later_stops_the_processor() {
     });
 }
 
-/// redpanda #7069: InitProducerId fails with a code that Kafka's table does not call retriable, and librdkafka retries it.
+/// redpanda #7069: InitProducerId fails with a code that Kafka's table does not call retriable, and
+/// librdkafka retries it.
 #[test]
 fn a_producer_id_that_is_briefly_unavailable_costs_neither_the_run_nor_idempotence() {
     for code in [

@@ -64,8 +64,8 @@ fn a_fatal_error_of_the_abort_itself_ends_the_processor() {
     });
 }
 
-/// The responses are those of a restarted coordinator that writes some commit markers, and of its successor, which aborts. In
-/// protocol version 1 they do not prove an abort.
+/// The responses are those of a restarted coordinator that writes some commit markers, and of its
+/// successor, which aborts. In protocol version 1 they do not prove an abort.
 #[test]
 fn an_abort_whose_offsets_are_committed_ends_the_processor_and_names_the_inputs() {
     use ResponseError::{InvalidTxnState, ProducerFenced};

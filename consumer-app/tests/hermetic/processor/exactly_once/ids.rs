@@ -95,7 +95,8 @@ fn groups_whose_default_ids_coincide_learn_the_cause_and_a_remedy_that_works() {
     });
 }
 
-/// KAFKA-18019: a replaced instance that recovers from an expired id can repeat its successor's outputs.
+/// KAFKA-18019: a replaced instance that recovers from an expired id can repeat its successor's
+/// outputs.
 #[test]
 fn a_replaced_instance_whose_id_has_expired_repeats_no_output() {
     for version in VERSIONS {

@@ -1,4 +1,5 @@
-//! An operator can give up the record that keeps the last transaction before a revocation from committing.
+//! An operator can give up the record that keeps the last transaction before a revocation from
+//! committing.
 
 use actor_kit::{Sweep, sweep};
 use consumer_app::processor::{DeadLetter, DeadLetterSink, Output};
@@ -23,7 +24,8 @@ impl DeadLetterSink for SlowSink {
     }
 }
 
-/// In both partitions, offset 3 has an unavailable output, and the call for offset 5 hangs until the drain cancels it.
+/// In both partitions, offset 3 has an unavailable output, and the call for offset 5 hangs until
+/// the drain cancels it.
 fn serve(builder: ConsumerBuilder, remedy: Remedy) -> Service {
     let processor = pipeline(builder).drain_timeout(SECOND);
     let processor = match remedy {

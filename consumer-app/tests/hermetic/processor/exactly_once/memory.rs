@@ -81,7 +81,8 @@ impl Case {
             (0..self.partitions).all(|partition| committed(&broker, partition) == self.records)
         })
         .await;
-        // The processor has half of `buffer.memory`. The calls that fill it and those that then unblock a commit come on top.
+        // The processor has half of `buffer.memory`. The calls that fill it and those that then
+        // unblock a commit come on top.
         let limit = BUFFER_MEMORY / 2 + 2 * (CONCURRENCY * (OUTPUT + 1000)) as u64;
         assert!((BUFFER_MEMORY / 8..=limit).contains(&peak), "{peak}");
         let inputs = self.partitions as usize * self.records as usize;
@@ -151,7 +152,8 @@ fn outputs_that_the_metadata_cannot_list_wait_for_each_failing_record_in_turn() 
     .check();
 }
 
-/// The first record has no failure time, and that of the next failing one does not fit beside the committed ranges.
+/// The first record has no failure time, and that of the next failing one does not fit beside the
+/// committed ranges.
 #[test]
 fn full_metadata_without_room_for_a_failure_time_causes_no_deadlock() {
     Case {
@@ -229,7 +231,8 @@ fn outputs_that_wait_for_a_frequent_key_do_not_limit_a_transaction_to_one_record
     }
 }
 
-/// Commits 1,000 inputs of 1 KB and three keys, which exceed the memory. Returns the number of transactions, and their time.
+/// Commits 1,000 inputs of 1 KB and three keys, which exceed the memory. Returns the number of
+/// transactions, and their time.
 async fn commit_backlog(interval: Duration, output: usize) -> (u32, Duration) {
     let (broker, began) = (versioned(2, 1, 0), Instant::now());
     for _ in 0..100 {

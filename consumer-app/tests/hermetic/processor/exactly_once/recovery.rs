@@ -81,7 +81,8 @@ fn t10_rejected_metadata_is_shortened_by_withholding_outputs_but_never_below_wha
         };
         let length = || broker.committed("g", "t", 0).unwrap().metadata.len();
         reject_once();
-        // Every seventh record is held up and separates two ranges. The keys differ, so no entry can replace those.
+        // Every seventh record is held up and separates two ranges. The keys differ, so no entry
+        // can replace those.
         let processor = pipeline(member(&broker)).concurrency(100);
         let service = start(processor, move |record| async move {
             at(match record.offset() {
@@ -207,7 +208,8 @@ fn staged_records_of_a_deleted_topic_are_not_committed_to_its_successor() {
     });
 }
 
-/// Under `latest` the position is kept, as for a standby cluster, and the metadata lists no record of the previous topic.
+/// Under `latest` the position is kept, as for a standby cluster, and the metadata lists no record
+/// of the previous topic.
 #[test]
 fn t09_staged_records_from_before_a_change_of_the_topic_id_commit_only_in_order() {
     run(async {
@@ -232,7 +234,8 @@ fn t09_staged_records_from_before_a_change_of_the_topic_id_commit_only_in_order(
 }
 
 actor_kit::long_test!(a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer);
-/// TxnOffsetCommit v5 names the topic without its id, and a full buffer sends no Fetch that would reveal the change.
+/// TxnOffsetCommit v5 names the topic without its id, and a full buffer sends no Fetch that would
+/// reveal the change.
 fn a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer() {
     for (is_paused, version) in [(false, 5), (true, 5), (false, 6), (true, 6)] {
         run(async {

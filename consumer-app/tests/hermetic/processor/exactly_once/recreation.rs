@@ -1,4 +1,5 @@
-//! Input topics that are deleted or recreated, on brokers whose TxnOffsetCommit has topic ids (KIP-1319).
+//! Input topics that are deleted or recreated, on brokers whose TxnOffsetCommit has topic ids
+//! (KIP-1319).
 
 use actor_kit::{Sweep, sweep};
 use consumer_app::processor::Output;
@@ -171,7 +172,8 @@ fn a_transaction_that_settles_after_a_recreation_does_not_hide_the_kept_position
         broker.inject(delay.after_applying().times(1));
         extend(&broker, 0, 0..10);
         until(|| committed(&broker, 0) == 10).await;
-        // The records after the position make the member follow the jump while the transaction is in flight.
+        // The records after the position make the member follow the jump while the transaction is
+        // in flight.
         broker.recreate_topic("t").unwrap();
         extend(&broker, 0, 0..15);
         sleep(SECOND * 30).await;

@@ -5,7 +5,8 @@ use actor_kit::{Sweep, sweep};
 use super::*;
 
 sweep!(a_job_that_skips_failures_ends_although_its_output_topic_is_missing);
-/// KAFKA-16508, where Kafka Streams retried a missing output topic endlessly, although its handler was set to continue.
+/// KAFKA-16508, where Kafka Streams retried a missing output topic endlessly, although its handler
+/// was set to continue.
 fn a_job_that_skips_failures_ends_although_its_output_topic_is_missing(sweep: &Sweep) {
     in_each_mode(sweep, async |broker, mode| {
         Trouble::Missing.begin(&broker, "tenant");
@@ -18,7 +19,8 @@ fn a_job_that_skips_failures_ends_although_its_output_topic_is_missing(sweep: &S
 }
 
 sweep!(one_tenants_missing_topic_delays_no_transaction_of_the_others);
-/// LittleHorse #2439, where one tenant's missing topic made the Kafka Streams transactions of all tenants time out.
+/// LittleHorse #2439, where one tenant's missing topic made the Kafka Streams transactions of all
+/// tenants time out.
 fn one_tenants_missing_topic_delays_no_transaction_of_the_others(sweep: &Sweep) {
     in_each_mode(sweep, async |broker, mode| {
         Trouble::Missing.begin(&broker, "tenant");
@@ -38,7 +40,8 @@ fn one_tenants_missing_topic_delays_no_transaction_of_the_others(sweep: &Sweep) 
 }
 
 sweep!(inputs_that_each_name_another_missing_topic_fail_and_delay_no_other);
-/// Beats #4166, where an event whose fields named no existing topic was retried endlessly. Here each names another one.
+/// Beats #4166, where an event whose fields named no existing topic was retried endlessly. Here
+/// each names another one.
 fn inputs_that_each_name_another_missing_topic_fail_and_delay_no_other(sweep: &Sweep) {
     in_each_mode(sweep, async |broker, mode| {
         let processor = mode(processor(&broker)).dead_letter_topic("dead");
@@ -77,8 +80,8 @@ fn a_denied_topic_fails_no_later_write_to_another(sweep: &Sweep) {
 }
 
 sweep!(outputs_resume_when_a_deleted_topic_returns_with_fewer_partitions);
-/// librdkafka #3009, where a producer never wrote to a recreated topic again, and franz-go #377, where it kept failing the records
-/// of the partitions that the new topic lacks.
+/// librdkafka #3009, where a producer never wrote to a recreated topic again, and franz-go #377,
+/// where it kept failing the records of the partitions that the new topic lacks.
 fn outputs_resume_when_a_deleted_topic_returns_with_fewer_partitions(sweep: &Sweep) {
     in_each_mode(sweep, async |broker, mode| {
         let processor = mode(processor(&broker)).on_unwritable_topic(Wait);
@@ -95,7 +98,8 @@ fn outputs_resume_when_a_deleted_topic_returns_with_fewer_partitions(sweep: &Swe
 }
 
 sweep!(a_topic_that_is_unknown_for_a_while_fails_no_input);
-/// librdkafka #4401, where a broker reported an existing topic as unknown during a rolling restart, and the producer failed.
+/// librdkafka #4401, where a broker reported an existing topic as unknown during a rolling restart,
+/// and the producer failed.
 fn a_topic_that_is_unknown_for_a_while_fails_no_input(sweep: &Sweep) {
     in_each_mode(sweep, async |broker, mode| {
         let processor = mode(processor(&broker)).skip_failed();
@@ -118,7 +122,8 @@ fn a_topic_that_is_unknown_for_a_while_fails_no_input(sweep: &Sweep) {
 }
 
 sweep!(an_unwritable_dead_letter_topic_does_not_matter_until_a_record_fails);
-/// kafka-connect-storage-cloud #275, where a connector did not start because it could not set up its dead-letter topic.
+/// kafka-connect-storage-cloud #275, where a connector did not start because it could not set up
+/// its dead-letter topic.
 fn an_unwritable_dead_letter_topic_does_not_matter_until_a_record_fails(sweep: &Sweep) {
     with_each_trouble(sweep, async |broker, mode, _| {
         let processor = mode(processor(&broker)).dead_letter_topic("tenant");

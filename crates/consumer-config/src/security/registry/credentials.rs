@@ -83,7 +83,8 @@ pub(super) fn apply(
     }
 }
 
-/// The client credentials grant. As in Java, the registry's TLS settings also apply to the token endpoint.
+/// The client credentials grant. As in Java, the registry's TLS settings also apply to the token
+/// endpoint.
 #[cfg(feature = "oidc")]
 fn own_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
     use kafka_auth::TokenCache;

@@ -31,7 +31,8 @@ fn msk_iam(
     iam.profile = options.take("awsProfileName");
     let sts_region = options.take("awsStsRegion");
     if let Some(arn) = options.take("awsRoleArn") {
-        // Java uses the role only if the profile fails, so the identity would depend on the machine.
+        // Java uses the role only if the profile fails, so the identity would depend on the
+        // machine.
         if iam.profile.is_some() {
             return Err(unusable(
                 JAAS,
@@ -74,7 +75,8 @@ fn msk_iam(
             "awsShouldUseFips is not supported; set AWS_USE_FIPS_ENDPOINT=true",
         ));
     }
-    // `sasl.login.retry.*` governs retries, and a profile or role that fails never falls back to the default chain.
+    // `sasl.login.retry.*` governs retries, and a profile or role that fails never falls back to
+    // the default chain.
     for ignored in [
         "awsAddDefaultProviders",
         "awsDebugCreds",

@@ -44,7 +44,8 @@ pub(super) fn cache(
         client.request(config)?,
         options.take_prefixed("ssl."),
     )?;
-    // Only librdkafka has this key, and only its jwt-bearer flow falls back. Java always sends the access token.
+    // Only librdkafka has this key, and only its jwt-bearer flow falls back. Java always sends the
+    // access token.
     endpoint.id_token_fallback = config.grant_type() == GrantType::JwtBearer;
     options.into_cache(config, endpoint)
 }
@@ -121,7 +122,8 @@ impl Client {
         );
         match self.scope {
             Some(scope) if url_encoded => request.set("scope", &scope),
-            // librdkafka sends this scope verbatim, so existing files hold it encoded or append `&audience=...`.
+            // librdkafka sends this scope verbatim, so existing files hold it encoded or append
+            // `&audience=...`.
             Some(scope) => request.set_encoded(&format!("scope={scope}")),
             None => {}
         }
@@ -129,7 +131,8 @@ impl Client {
     }
 }
 
-/// `ssl` holds the endpoint's `ssl.*` settings without that prefix. The brokers' settings do not apply.
+/// `ssl` holds the endpoint's `ssl.*` settings without that prefix. The brokers' settings do not
+/// apply.
 pub(super) fn endpoint(
     config: &ConsumerConfig,
     url_key: &'static str,

@@ -1,4 +1,5 @@
-//! The settings that the built-in token providers share: JAAS options, the refresh policy and SASL extensions.
+//! The settings that the built-in token providers share: JAAS options, the refresh policy and SASL
+//! extensions.
 
 use std::collections::BTreeMap;
 

@@ -49,7 +49,8 @@ pub(super) fn cache(config: &ConsumerConfig, options: Options) -> Result<TokenCa
     for name in IGNORED {
         settings.take(name);
     }
-    // All options are taken first: an access token overrides the others, which are then not unknown.
+    // All options are taken first: an access token overrides the others, which are then not
+    // unknown.
     let url = settings.take("token.endpoint.uri");
     // Strimzi encodes the id and the secret since 0.18.0. The key restores the earlier behaviour.
     let url_encoded = config.sasl_oauthbearer_header_urlencode() || !config.is_given(URL_ENCODE);
@@ -98,7 +99,8 @@ pub(super) fn cache(config: &ConsumerConfig, options: Options) -> Result<TokenCa
     settings.options.into_cache(config, endpoint)
 }
 
-/// Options by their names without `oauth.`. As in Strimzi, `OAUTH_CLIENT_ID` overrides `oauth.client.id`.
+/// Options by their names without `oauth.`. As in Strimzi, `OAUTH_CLIENT_ID` overrides
+/// `oauth.client.id`.
 struct Settings {
     options: Options,
     environment: fn(&str) -> Option<String>,

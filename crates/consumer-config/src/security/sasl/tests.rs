@@ -8,7 +8,8 @@ use tokio::net::TcpListener;
 use super::tokens;
 use crate::ConsumerConfig;
 
-/// Returns the token that the settings obtain from `response`, and the decoded Basic credentials of the request.
+/// Returns the token that the settings obtain from `response`, and the decoded Basic credentials of
+/// the request.
 async fn exchange(settings: &str, response: &str) -> (Token, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

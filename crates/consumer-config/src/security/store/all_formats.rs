@@ -19,9 +19,10 @@ pub(super) fn trusted(
             let store = store.map_err(pkcs12_error)?;
             let has_key = !store.keys.is_empty();
             let certificates = store.certs.iter().filter(|entry| {
-                // OpenSSL does not set Java's trust attribute, so a store without a key is trusted as a whole. In a
-                // store with a key, the other certificates are the key's issuers and not CAs for brokers. As in Java,
-                // only the key's own certificate and those with the attribute are then trusted.
+                // OpenSSL does not set Java's trust attribute, so a store without a key is trusted
+                // as a whole. In a store with a key, the other certificates are the key's issuers
+                // and not CAs for brokers. As in Java, only the key's own certificate and those
+                // with the attribute are then trusted.
                 !has_key || entry.trusted || entry.local_key_id.is_some()
             });
             certificates.map(|entry| der(&entry.cert)).collect()

@@ -1,4 +1,5 @@
-//! Decrypts PEM private keys. The `pkcs8` crate handles PBES2; Java and librdkafka users often have the older schemes.
+//! Decrypts PEM private keys. The `pkcs8` crate handles PBES2; Java and librdkafka users often have
+//! the older schemes.
 
 use aes::{Aes128, Aes192, Aes256};
 use base64::prelude::{BASE64_STANDARD, Engine as _};

@@ -1,6 +1,6 @@
-//! Parses JKS, Java's default store format before Java 9, which is still common. A store is a sequence of entries, each
-//! with an alias, followed by a hash of the password and the content. Keys are encrypted with a SHA-1 key stream
-//! derived from their password.
+//! Parses JKS, Java's default store format before Java 9, which is still common. A store is a
+//! sequence of entries, each with an alias, followed by a hash of the password and the content.
+//! Keys are encrypted with a SHA-1 key stream derived from their password.
 //!
 //! The parser is our own, because the format is frozen and the `jks` crate is little used.
 
@@ -119,7 +119,8 @@ fn certificate(content: &mut &[u8], version: u32) -> Option<CertificateDer<'stat
     Some(CertificateDer::from(take_bytes(content, length)?.to_vec()))
 }
 
-/// The encrypted data of an `EncryptedPrivateKeyInfo` (RFC 5208); `None` unless it uses the JKS algorithm.
+/// The encrypted data of an `EncryptedPrivateKeyInfo` (RFC 5208); `None` unless it uses the JKS
+/// algorithm.
 fn protected(key: &[u8]) -> Option<&[u8]> {
     let mut reader = SliceReader::new(key).ok()?;
     let parts = reader.sequence(|reader| {

@@ -47,7 +47,8 @@ fn trusted_certificates_are_read_from_every_store_format() {
     }
 }
 
-/// As in Java's `TrustManagerFactory`, the issuer of the client's certificate is not trusted for brokers.
+/// As in Java's `TrustManagerFactory`, the issuer of the client's certificate is not trusted for
+/// brokers.
 #[test]
 fn a_key_store_used_for_trust_trusts_only_the_leaf_certificate() {
     let own = identity(fixture!("plain.pem"), NONE)
@@ -101,7 +102,8 @@ fn a_key_in_a_jks_store_may_have_a_password_of_its_own() {
     }
 }
 
-/// The Java client's `DefaultSslEngineFactory` accepts such text, which shells and orchestrators produce.
+/// The Java client's `DefaultSslEngineFactory` accepts such text, which shells and orchestrators
+/// produce.
 #[test]
 fn pem_text_without_line_breaks_is_read() {
     let text = str::from_utf8(fixture!("encrypted.pem")).unwrap();
@@ -230,7 +232,8 @@ fn a_truncated_store_is_rejected_at_every_length() {
 }
 
 proptest! {
-    /// Any content yields a result or an error, without a panic or an allocation out of proportion to its size.
+    /// Any content yields a result or an error, without a panic or an allocation out of proportion
+    /// to its size.
     #[test]
     fn a_damaged_store_causes_no_panic(which in 0_usize..5, at: prop::sample::Index, byte: u8, cut: prop::sample::Index) {
         let stores = [fixture!("keytool.jks"), fixture!("keytool.p12"), fixture!("openssl.p12"), fixture!("encrypted.pem"), fixture!("plain.pem")];

@@ -1,6 +1,7 @@
 //! Applies renewed stores to new connections.
 //!
-//! Each connection attempt compares the files' contents, because a renewal may keep their size and modification time.
+//! Each connection attempt compares the files' contents, because a renewal may keep their size and
+//! modification time.
 //!
 //! A file watcher would have to follow replaced symbolic links.
 
@@ -51,7 +52,8 @@ impl Reloading {
     }
 
     async fn latest(&self) -> Arc<TlsConnect> {
-        // File access and key derivation must not block the actors. The lock limits them to one thread.
+        // File access and key derivation must not block the actors. The lock limits them to one
+        // thread.
         let reloading = async {
             let mut loader = Arc::clone(&self.loader).lock_owned().await;
             let span = Span::current();
@@ -90,7 +92,8 @@ struct Loader {
     below: Arc<dyn Connect>,
     settings: Settings,
     publish: watch::Sender<Arc<TlsConnect>>,
-    /// A source has content that was not parsed yet. This outlasts a failure to read another source.
+    /// A source has content that was not parsed yet. This outlasts a failure to read another
+    /// source.
     changed: bool,
     /// Keeps a lasting failure from being logged at every connection attempt.
     last_error: Option<String>,

@@ -13,7 +13,8 @@ pub(super) struct Source {
 
 enum Origin {
     Inline,
-    /// A file or directory. Symbolic links are resolved at each read, since Kubernetes renews a secret by replacing one.
+    /// A file or directory. Symbolic links are resolved at each read, since Kubernetes renews a
+    /// secret by replacing one.
     File(PathBuf),
     /// A pipe, which can be read only once.
     Pipe,

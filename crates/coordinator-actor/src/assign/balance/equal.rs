@@ -1,5 +1,6 @@
-//! The sticky assignment of a group whose members subscribe to the same topics, and in which racks do not matter.
-//! Members keep their partitions up to a fair share, and the rest go to the least loaded members.
+//! The sticky assignment of a group whose members subscribe to the same topics, and in which racks
+//! do not matter. Members keep their partitions up to a fair share, and the rest go to the least
+//! loaded members.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -45,9 +46,10 @@ pub(super) fn assign(group: &Subscribers<'_>, owners: &Owners<'_>) -> Vec<Vec<To
     assigned
 }
 
-/// Lets each member keep its previous partitions, up to the partition count divided by the member count. If that
-/// division leaves a remainder, the members that owned the most partitions keep one more each, so that fewer partitions
-/// move. Returns, for each topic and partition, the rank of the member that keeps it.
+/// Lets each member keep its previous partitions, up to the partition count divided by the member
+/// count. If that division leaves a remainder, the members that owned the most partitions keep one
+/// more each, so that fewer partitions move. Returns, for each topic and partition, the rank of the
+/// member that keeps it.
 fn keep(
     group: &Subscribers<'_>,
     owners: &Owners<'_>,
@@ -76,8 +78,8 @@ fn keep(
             larger -= 1;
             count += 1;
         }
-        // A member that must give up partitions keeps those with the lowest partition numbers, whatever their topic.
-        // The kept partitions are thus spread over its topics.
+        // A member that must give up partitions keeps those with the lowest partition numbers,
+        // whatever their topic. The kept partitions are thus spread over its topics.
         owned.sort_unstable();
         for &(index, place) in owned.iter().take(count) {
             kept[place][index] = Some(rank);

@@ -1,9 +1,11 @@
-//! A flow network that moves units from the nodes with a supply to the nodes with a demand at the lowest cost.
+//! A flow network that moves units from the nodes with a supply to the nodes with a demand at the
+//! lowest cost.
 //!
-//! It uses the primal-dual method. Each node has a *price*, and an edge is *free* if its cost equals the rise in price
-//! along it. [`Network::drain`] moves as much as the free edges allow (Dinic's algorithm), and [`Network::reprice`]
-//! makes the cheapest remaining paths free (Dijkstra's). The number of such rounds depends on how many different costs
-//! the paths have, and not on the number of units.
+//! It uses the primal-dual method. Each node has a *price*, and an edge is *free* if its cost
+//! equals the rise in price along it. [`Network::drain`] moves as much as the free edges allow
+//! (Dinic's algorithm), and [`Network::reprice`] makes the cheapest remaining paths free
+//! (Dijkstra's). The number of such rounds depends on how many different costs the paths have, and
+//! not on the number of units.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -50,12 +52,14 @@ impl Steps {
 /// How many units take a path before the next path has its turn.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Portion {
-    /// One unit, so that a node spreads its units over its edges. This lasts only until the steps are used up.
+    /// One unit, so that a node spreads its units over its edges. This lasts only until the steps
+    /// are used up.
     One,
     All,
 }
 
-/// The index of an edge. The edge at `index ^ 1` is its reverse, whose room is the flow that can be taken back.
+/// The index of an edge. The edge at `index ^ 1` is its reverse, whose room is the flow that can be
+/// taken back.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EdgeId(usize);
 
@@ -114,8 +118,8 @@ impl Network {
         node.demand += units - met;
     }
 
-    /// Adds an edge. One with a negative cost starts full, because the method needs all edges with room to cost at
-    /// least their rise in price.
+    /// Adds an edge. One with a negative cost starts full, because the method needs all edges with
+    /// room to cost at least their rise in price.
     pub(super) fn connect(&mut self, from: usize, to: usize, room: usize, cost: i64) -> EdgeId {
         let id = self.edges.len();
         self.edges.push(Edge { to, room, cost });
@@ -152,8 +156,8 @@ impl Network {
         }
     }
 
-    /// Moves as many units as possible over free edges. Returns, for each node, whether the remaining supply can reach
-    /// it.
+    /// Moves as many units as possible over free edges. Returns, for each node, whether the
+    /// remaining supply can reach it.
     pub(super) fn drain(&mut self, portion: Portion, steps: &mut Steps) -> Vec<bool> {
         let mut onward = vec![VecDeque::new(); self.nodes.len()];
         let mut path = Vec::new();
@@ -187,7 +191,8 @@ impl Network {
         }
     }
 
-    /// Raises each node's price by the cost of the cheapest path to it from any supply, which makes those paths free.
+    /// Raises each node's price by the cost of the cheapest path to it from any supply, which makes
+    /// those paths free.
     pub(super) fn reprice(&mut self, steps: &mut Steps) {
         let mut rises = vec![i64::MAX; self.nodes.len()];
         let mut nearest = BinaryHeap::new();
@@ -208,14 +213,15 @@ impl Network {
                 }
             }
         }
-        // A node that no supply reaches rises as much as any other, so that no edge from it gets a negative toll.
+        // A node that no supply reaches rises as much as any other, so that no edge from it gets a
+        // negative toll.
         for (node, rise) in self.nodes.iter_mut().zip(rises) {
             node.price += rise.min(highest);
         }
     }
 
-    /// Fills `onward` with each node's free edges that lead one step further from the supply. Returns, for each node,
-    /// whether the supply can reach it.
+    /// Fills `onward` with each node's free edges that lead one step further from the supply.
+    /// Returns, for each node, whether the supply can reach it.
     fn find_shortest_paths(&self, onward: &mut [VecDeque<usize>], steps: &mut Steps) -> Vec<bool> {
         steps.take(self.nodes.len());
         let mut depths = vec![None; self.nodes.len()];
@@ -239,8 +245,9 @@ impl Network {
         depths.iter().map(Option::is_some).collect()
     }
 
-    /// Follows the first `onward` edges from `source` to a node with a demand, and returns that node. It leaves the
-    /// edges in `path`, and removes from `onward` those that are full or lead to no demand.
+    /// Follows the first `onward` edges from `source` to a node with a demand, and returns that
+    /// node. It leaves the edges in `path`, and removes from `onward` those that are full or lead
+    /// to no demand.
     fn find_path(
         &self,
         source: usize,
@@ -266,7 +273,8 @@ impl Network {
         Some(node)
     }
 
-    /// The edges with room that start at `node`, each with its end and its *toll*: its cost less the rise in price.
+    /// The edges with room that start at `node`, each with its end and its *toll*: its cost less
+    /// the rise in price.
     fn ways_out(
         &self,
         node: usize,

@@ -1,4 +1,5 @@
-//! Chooses the most local and sticky among the best-balanced assignments, as a minimum-cost flow of partitions.
+//! Chooses the most local and sticky among the best-balanced assignments, as a minimum-cost flow of
+//! partitions.
 //!
 //! ```text
 //!        ┌────────── stays with its owner: -1 ──────────┐
@@ -6,8 +7,9 @@
 //!        └── far ──► any rack ───────► hub ─────────► member ── one partition ──► remainder
 //! ```
 //!
-//! A *hub* stands for an audience's members in one rack, so that a pool needs no edge to each of them. A member demands
-//! one partition fewer than its quota, and the *remainder* demands the rest, at most one through each member.
+//! A *hub* stands for an audience's members in one rack, so that a pool needs no edge to each of
+//! them. A member demands one partition fewer than its quota, and the *remainder* demands the rest,
+//! at most one through each member.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +25,8 @@ use crate::assign::subscribers::Subscribers;
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Goal {
     LocalThenSticky,
-    /// No partition moves for the sake of its rack. One that moves anyway still tends to go to a near member, because
-    /// that path is shorter.
+    /// No partition moves for the sake of its rack. One that moves anyway still tends to go to a
+    /// near member, because that path is shorter.
     Sticky,
 }
 
@@ -62,7 +64,8 @@ struct Hubs {
 struct Source<'a> {
     pool: &'a Pool,
     junction: Junction,
-    /// The edge to each previous owner, in the order of [`Pool::owned`], unless the balance rules that member out.
+    /// The edge to each previous owner, in the order of [`Pool::owned`], unless the balance rules
+    /// that member out.
     stays: Vec<Option<EdgeId>>,
 }
 
@@ -76,7 +79,8 @@ pub(super) struct Placement<'a> {
 
 impl<'a> Placement<'a> {
     pub(super) fn new(pools: &'a Pools<'_>, quotas: &Quotas, goal: Goal) -> Self {
-        // An exchange of partitions moves at most one per member, so one far partition outweighs all its moves.
+        // An exchange of partitions moves at most one per member, so one far partition outweighs
+        // all its moves.
         let far = match goal {
             Goal::LocalThenSticky => {
                 i64::from(u32::try_from(pools.members()).unwrap_or(u32::MAX)) + 1
@@ -145,8 +149,9 @@ impl<'a> Placement<'a> {
         }
     }
 
-    /// Places all partitions in the best way, or returns false if the steps are used up first. The first round always
-    /// runs. With [`Goal::Sticky`], it suffices if no partition needs to leave its owner.
+    /// Places all partitions in the best way, or returns false if the steps are used up first. The
+    /// first round always runs. With [`Goal::Sticky`], it suffices if no partition needs to leave
+    /// its owner.
     pub(super) fn optimize(&mut self, steps: &mut Steps) -> bool {
         loop {
             self.network.drain(Portion::One, steps);
@@ -166,14 +171,16 @@ impl<'a> Placement<'a> {
         self.network.drain(Portion::All, steps);
     }
 
-    /// Chooses the actual partitions by following the flow. Returns those of each member, indexed by rank.
+    /// Chooses the actual partitions by following the flow. Returns those of each member, indexed
+    /// by rank.
     pub(super) fn into_assignment(self, group: &Subscribers<'_>) -> Vec<Vec<TopicPartition>> {
         let mut arrived = vec![Vec::new(); self.network.nodes()];
         for source in &self.sources {
             let mut leaving = source.pool.unowned.clone();
             for ((&rank, owned), stay) in source.pool.owned.iter().zip(&source.stays) {
-                // A member that must give up partitions keeps those with the lowest partition numbers, whatever their
-                // topic. The kept partitions are thus spread over its topics.
+                // A member that must give up partitions keeps those with the lowest partition
+                // numbers, whatever their topic. The kept partitions are thus spread over its
+                // topics.
                 let mut owned = owned.clone();
                 owned.sort_unstable_by_key(|partition| (partition.index, partition.topic));
                 let (kept, rest) = owned.split_at(stay.map_or(0, |edge| self.network.flow(edge)));
@@ -193,8 +200,9 @@ impl<'a> Placement<'a> {
         members.map(|own| own.iter().map(named).collect()).collect()
     }
 
-    /// Passes on the partitions that have arrived at a junction. Each exit takes its partitions at even distances
-    /// through the sorted list, so that a busy topic does not end up on a few members.
+    /// Passes on the partitions that have arrived at a junction. Each exit takes its partitions at
+    /// even distances through the sorted list, so that a busy topic does not end up on a few
+    /// members.
     fn deal(&self, junction: &Junction, arrived: &mut [Vec<Partition>]) {
         let mut partitions = std::mem::take(&mut arrived[junction.node]);
         partitions.sort_unstable();

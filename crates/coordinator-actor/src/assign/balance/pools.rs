@@ -1,5 +1,5 @@
-//! Groups the partitions that any member can take equally well, because their topics have the same subscribers and
-//! their replicas are in the same racks.
+//! Groups the partitions that any member can take equally well, because their topics have the same
+//! subscribers and their replicas are in the same racks.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

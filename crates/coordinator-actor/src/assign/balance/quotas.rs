@@ -1,12 +1,14 @@
 //! Finds how many partitions each member has in the best-balanced assignments.
 //!
-//! If partitions could be divided, the best balance would give each member one definite load. A member's *quota* is
-//! that load, rounded up, and an audience's quota is the lowest among its members. An assignment has the best balance
-//! exactly if each member gets its quota or one partition fewer, all from audiences with the same quota as its own.
+//! If partitions could be divided, the best balance would give each member one definite load. A
+//! member's *quota* is that load, rounded up, and an audience's quota is the lowest among its
+//! members. An assignment has the best balance exactly if each member gets its quota or one
+//! partition fewer, all from audiences with the same quota as its own.
 //!
-//! The search keeps a range of possible quotas for each member and audience, and splits each range at a limit. A
-//! maximum flow gives no member more than the limit. The members that the remaining partitions could still reach, also
-//! by displacing others, have a quota above the limit, and the other members do not.
+//! The search keeps a range of possible quotas for each member and audience, and splits each range
+//! at a limit. A maximum flow gives no member more than the limit. The members that the remaining
+//! partitions could still reach, also by displacing others, have a quota above the limit, and the
+//! other members do not.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +22,8 @@ pub(super) struct Quotas {
     pub(super) audiences: Vec<usize>,
 }
 
-/// The lowest and the highest quota that is still possible. Two ranges are either equal or disjoint.
+/// The lowest and the highest quota that is still possible. Two ranges are either equal or
+/// disjoint.
 type QuotaRange = (usize, usize);
 
 impl Quotas {
@@ -71,8 +74,8 @@ fn split(ranges: &mut [QuotaRange], pools: &Pools<'_>, steps: &mut Steps) {
     }
 }
 
-/// Chooses where to split each range that has more than one quota left. The average load of its members settles an
-/// even group in two rounds.
+/// Chooses where to split each range that has more than one quota left. The average load of its
+/// members settles an even group in two rounds.
 fn limits(ranges: &[QuotaRange], pools: &Pools<'_>) -> BTreeMap<QuotaRange, usize> {
     let (members, audiences) = ranges.split_at(pools.members());
     let mut totals: BTreeMap<QuotaRange, (usize, usize)> = BTreeMap::new();

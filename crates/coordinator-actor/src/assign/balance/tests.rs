@@ -11,13 +11,14 @@ use crate::assign::owners::{Claims, Owner, Owners};
 use crate::assign::subscribers::Subscribers;
 use crate::assign::{Member, PartitionMetadata, Subscription, TopicsMetadata};
 
-/// The cost of an assignment, compared lexicographically: the sum of the members' squared partition counts, the number
-/// of partitions without a replica in their member's rack, and the number of moved partitions.
+/// The cost of an assignment, compared lexicographically: the sum of the members' squared partition
+/// counts, the number of partitions without a replica in their member's rack, and the number of
+/// moved partitions.
 type Cost = (usize, usize, usize);
 
-/// The possible owners of one partition, with one entry per member. The entry is `None` if the member is not subscribed
-/// to the topic. Otherwise it holds whether the member's rack lacks a replica, and whether the member owned the
-/// partition before.
+/// The possible owners of one partition, with one entry per member. The entry is `None` if the
+/// member is not subscribed to the topic. Otherwise it holds whether the member's rack lacks a
+/// replica, and whether the member owned the partition before.
 type Choices = Vec<Option<(bool, bool)>>;
 
 fn cost(choices: &[Choices], taken: &[usize], members: usize) -> Cost {
@@ -154,8 +155,8 @@ fn sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_partitions_
         far += usize::from(best.1 > 0);
         uneven += usize::from(!equal);
     }
-    // The test is meaningful only if enough random groups need partition moves, have partitions outside their member's
-    // rack, and have unequal subscriptions.
+    // The test is meaningful only if enough random groups need partition moves, have partitions
+    // outside their member's rack, and have unequal subscriptions.
     assert!(
         moved > seeds / 6 && far > seeds / 30 && uneven > seeds / 6,
         "{moved} {far} {uneven}"

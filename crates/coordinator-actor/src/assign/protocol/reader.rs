@@ -40,8 +40,8 @@ impl<'a> Reader<'a> {
         Ok(i32::from_be_bytes(self.array(field)?))
     }
 
-    /// Reads an array's length, and checks that the remaining bytes can hold that many elements of at least `element`
-    /// bytes.
+    /// Reads an array's length, and checks that the remaining bytes can hold that many elements of
+    /// at least `element` bytes.
     pub(super) fn count(
         &mut self,
         field: &'static str,
@@ -102,8 +102,8 @@ impl<'a> Reader<'a> {
         field: &'static str,
     ) -> Result<Vec<TopicPartition>, AssignError> {
         let mut partitions = Vec::new();
-        // An encoded topic takes at least 6 bytes: 2 for the length of its name and 4 for the length of its partition
-        // array.
+        // An encoded topic takes at least 6 bytes: 2 for the length of its name and 4 for the
+        // length of its partition array.
         for _ in 0..self.count(field, 6)? {
             let topic: Arc<str> = self.string(field)?.into();
             for _ in 0..self.count(field, 4)? {

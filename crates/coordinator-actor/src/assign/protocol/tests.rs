@@ -171,7 +171,8 @@ fn encoding_a_subscription_fails_if_a_topic_name_exceeds_32767_bytes() {
     );
 }
 
-/// The coordinator sends a zero-byte assignment to a member that the group leader left out of its SyncGroup request.
+/// The coordinator sends a zero-byte assignment to a member that the group leader left out of its
+/// SyncGroup request.
 #[test]
 fn a_zero_byte_assignment_from_sync_group_decodes_as_no_partitions() {
     assert_eq!(Assignment::decode(&Bytes::new()), Ok(Assignment::default()));
@@ -197,8 +198,8 @@ fn a_truncated_subscription_is_rejected_with_the_name_of_the_incomplete_field() 
     );
 }
 
-/// The first test input declares two billion topics. The decoder of `kafka-protocol` would allocate memory for all of
-/// them and abort the process.
+/// The first test input declares two billion topics. The decoder of `kafka-protocol` would allocate
+/// memory for all of them and abort the process.
 #[test]
 fn decoding_rejects_a_huge_or_negative_array_length_without_allocating_memory_for_it() {
     let huge = [0, 3, 0x7f, 0xff, 0xff, 0xff];
@@ -268,7 +269,8 @@ fn decoding_corrupted_subscriptions_and_assignments_never_panics() {
             bytes[place] = rng.u8(..);
         }
         let bytes = Bytes::from(bytes);
-        // If the corrupted bytes still decode, the value must also survive being encoded and decoded again.
+        // If the corrupted bytes still decode, the value must also survive being encoded and
+        // decoded again.
         if let Ok(read) = Subscription::decode(&bytes) {
             let again = Subscription::decode(&read.encode(3).unwrap()).unwrap();
             assert_eq!(again.topics.len(), read.topics.len(), "seed {seed}");

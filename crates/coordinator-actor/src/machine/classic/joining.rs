@@ -17,11 +17,12 @@ use crate::assign::{AssignError, Assignment, Assignor, RebalanceProtocol, Subscr
 use crate::error::GroupError;
 use crate::model::{Effect, JoinGroup, Joined, Note, Request, SyncGroup};
 
-/// The JoinGroup timeout exceeds `max.poll.interval.ms` by this margin, because the response waits until all members
-/// have joined.
+/// The JoinGroup timeout exceeds `max.poll.interval.ms` by this margin, because the response waits
+/// until all members have joined.
 const JOIN_MARGIN: Duration = Duration::from_secs(5);
 
-/// A cluster may have no topics but the named ones, and nothing else shows that the list has arrived.
+/// A cluster may have no topics but the named ones, and nothing else shows that the list has
+/// arrived.
 const LISTING_WAIT: Duration = Duration::from_secs(1);
 
 impl Classic {
@@ -103,8 +104,9 @@ impl Classic {
         let assigned = &self.assigned;
         let metadata = |used: &Arc<dyn Assignor>| {
             let mut subscription = Subscription::new(topics.iter().cloned());
-            // Of the configured assignors, only the one that the group used in the last rebalance gets this member's
-            // previous assignment for its user data. The others get an empty assignment.
+            // Of the configured assignors, only the one that the group used in the last rebalance
+            // gets this member's previous assignment for its user data. The others get an empty
+            // assignment.
             let (owned, generation) = if used.name() == &*assigned.assignor {
                 (&assigned.partitions[..], assigned.generation)
             } else {
@@ -132,11 +134,13 @@ impl Classic {
         self.want_rejoin("JoinGroup was rejected");
         if error == ErrorCode::MEMBER_ID_REQUIRED {
             if !self.member_id.is_empty() || member_id.is_empty() {
-                // The broker returned MEMBER_ID_REQUIRED although the request had a member id, or the response has no
-                // id to use. Neither should happen, and the backoff prevents a tight JoinGroup loop with such a broker.
+                // The broker returned MEMBER_ID_REQUIRED although the request had a member id, or
+                // the response has no id to use. Neither should happen, and the backoff prevents a
+                // tight JoinGroup loop with such a broker.
                 self.retry.failed(context);
             }
-            // The member joins again with the id from the response, normally without a backoff (KIP-394).
+            // The member joins again with the id from the response, normally without a backoff
+            // (KIP-394).
             self.member_id = member_id;
             return;
         }
@@ -176,8 +180,9 @@ impl Classic {
         self.assign(context);
     }
 
-    /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an undecodable assignment, and
-    /// rejoins after a backoff. Rejoining can help, because the next generation may have another leader.
+    /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an
+    /// undecodable assignment, and rejoins after a backoff. Rejoining can help, because the next
+    /// generation may have another leader.
     fn start_over(&mut self, error: GroupError, context: &mut Context<'_>) {
         self.forget_generation(context);
         self.want_rejoin("the result of the rebalance was invalid");
@@ -185,17 +190,17 @@ impl Classic {
         context.reject(error);
     }
 
-    /// Starts to compute the assignment once the leader has the metadata of the group's topics. For any other member,
-    /// the computation ends at once with no assignments.
+    /// Starts to compute the assignment once the leader has the metadata of the group's topics. For
+    /// any other member, the computation ends at once with no assignments.
     fn compute(&mut self, context: &mut Context<'_>) {
         let (State::Assigning(joined, until), Computation::NotStarted) =
             (&self.state, &self.leader.computation)
         else {
             return;
         };
-        // A static group leader that restarts skips computing the assignment (KIP-814), but still waits for the
-        // metadata of the group's topics. If that metadata arrived after SyncGroup, the leader would mistake it for a
-        // change of partitions and start a needless rebalance.
+        // A static group leader that restarts skips computing the assignment (KIP-814), but still
+        // waits for the metadata of the group's topics. If that metadata arrived after SyncGroup,
+        // the leader would mistake it for a change of partitions and start a needless rebalance.
         if joined.is_leader {
             if !self.leader.knows_enough(context.cluster) && context.now < *until {
                 return;
@@ -272,13 +277,13 @@ impl Classic {
             member_id: Arc::clone(&self.member_id),
         });
         let Some(topics) = &self.topics else {
-            // The application has unsubscribed and the member is about to leave, so it ignores the assignment in the
-            // SyncGroup response.
+            // The application has unsubscribed and the member is about to leave, so it ignores the
+            // assignment in the SyncGroup response.
             return;
         };
         if self.restart.rejects(&assigned, topics.names()) {
-            // The generation makes the next JoinGroup request differ from the last. The coordinator would otherwise
-            // return the same assignment to a follower again, without a rebalance.
+            // The generation makes the next JoinGroup request differ from the last. The coordinator
+            // would otherwise return the same assignment to a follower again, without a rebalance.
             self.assigned.generation = Some(self.generation);
             self.assigned.partitions = assigned.into_iter().collect();
             self.want_rejoin("the static member's assignment may be for other topics");
@@ -290,8 +295,8 @@ impl Classic {
             .cloned()
             .collect();
         if !foreign.is_empty() {
-            // The assignment has topics that are not subscribed, because the subscription changed during the rebalance.
-            // The member rejoins.
+            // The assignment has topics that are not subscribed, because the subscription changed
+            // during the rebalance. The member rejoins.
             context.log(Note::AssignmentOfOthers(foreign));
             self.want_rejoin("the assignment has topics that are not subscribed to");
             return;
@@ -302,8 +307,8 @@ impl Classic {
         let gone: Vec<_> = owned.difference(&assigned).cloned().collect();
         let new: Vec<_> = assigned.difference(owned).cloned().collect();
         if !gone.is_empty() {
-            // The member rejoins after revoking, because the revoked partitions can be assigned to other members only
-            // in the next generation (KIP-429).
+            // The member rejoins after revoking, because the revoked partitions can be assigned to
+            // other members only in the next generation (KIP-429).
             self.ownership.revoke(gone, false, context);
             self.want_rejoin("partitions were revoked");
         }
@@ -313,9 +318,10 @@ impl Classic {
         }
     }
 
-    /// The end of the wait for a pattern's topics, while that wait lasts. A static member that joined before it knew
-    /// them would change its subscription, and so cause a rebalance at each restart. A member with named topics beside
-    /// the pattern would begin on those, only to drain them for a second rebalance.
+    /// The end of the wait for a pattern's topics, while that wait lasts. A static member that
+    /// joined before it knew them would change its subscription, and so cause a rebalance at each
+    /// restart. A member with named topics beside the pattern would begin on those, only to drain
+    /// them for a second rebalance.
     pub(super) fn listing_due(&self, context: &Context<'_>) -> Option<Instant> {
         let is_first = self.assigned.generation.is_none();
         if !is_first {

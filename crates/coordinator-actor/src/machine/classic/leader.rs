@@ -1,5 +1,5 @@
-//! The duties of a classic group's leader: it computes the assignment, and watches the topics of all members for
-//! changes.
+//! The duties of a classic group's leader: it computes the assignment, and watches the topics of
+//! all members for changes.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -26,7 +26,8 @@ pub(super) struct Leader {
     pub(super) computation: Computation,
     members: Arc<[Member]>,
     topics: BTreeSet<Arc<str>>,
-    /// The metadata on which the last assignment was based; `None` if this member is not the leader.
+    /// The metadata on which the last assignment was based; `None` if this member is not the
+    /// leader.
     last_inputs: Option<BTreeMap<Arc<str>, Vec<PartitionMetadata>>>,
 }
 
@@ -36,9 +37,11 @@ impl Leader {
         &self.topics
     }
 
-    /// Stores the members from a JoinGroup response. A member whose subscription cannot be decoded gets no partitions.
+    /// Stores the members from a JoinGroup response. A member whose subscription cannot be decoded
+    /// gets no partitions.
     ///
-    /// An older broker sends a restarted static leader no members. It then watches its `own` topics.
+    /// An older broker sends a restarted static leader no members. It then watches its `own`
+    /// topics.
     pub(super) fn set_members(&mut self, joined: &Joined, own: Option<&BTreeSet<Arc<str>>>) {
         let members = joined.members.iter().map(|(id, instance_id, metadata)| {
             let subscription = Subscription::decode(metadata).unwrap_or_default();
@@ -54,7 +57,8 @@ impl Leader {
             .iter()
             .map(|member| &member.subscription.topics);
         let own = if joined.members.is_empty() { own } else { None };
-        // Most members subscribe to the same topics, so the names are deduplicated before they are sorted.
+        // Most members subscribe to the same topics, so the names are deduplicated before they are
+        // sorted.
         let distinct: HashSet<_> = subscribed
             .flatten()
             .chain(own.into_iter().flatten())
@@ -93,7 +97,8 @@ impl Leader {
         matches!(self.computation, Computation::Running(_))
     }
 
-    /// Stores a job's result, unless the job was for an earlier join, whose members may have been others.
+    /// Stores a job's result, unless the job was for an earlier join, whose members may have been
+    /// others.
     pub(super) fn computed(&mut self, id: JobId, result: Result<Assignments, AssignError>) {
         if matches!(self.computation, Computation::Running(running) if running == id) {
             self.computation = Computation::Ended(result);
@@ -116,8 +121,9 @@ impl Leader {
         self.last_inputs = Some(self.assignment_inputs(cluster));
     }
 
-    /// The metadata whose change requires a rebalance: the partitions of the group's topics. Replica racks are included
-    /// only if a member has a rack (KIP-881), so that a broker failure does not rebalance a group that ignores racks.
+    /// The metadata whose change requires a rebalance: the partitions of the group's topics.
+    /// Replica racks are included only if a member has a rack (KIP-881), so that a broker failure
+    /// does not rebalance a group that ignores racks.
     fn assignment_inputs(
         &self,
         cluster: &ClusterSnapshot,
@@ -130,8 +136,8 @@ impl Leader {
         }
     }
 
-    /// Whether the partitions or replica racks of the group's topics have changed since the last assignment. Returns
-    /// true only once for each change.
+    /// Whether the partitions or replica racks of the group's topics have changed since the last
+    /// assignment. Returns true only once for each change.
     pub(super) fn sees_change(&mut self, cluster: &ClusterSnapshot) -> bool {
         let Some(last_inputs) = &self.last_inputs else {
             return false;
@@ -144,8 +150,8 @@ impl Leader {
         differs
     }
 
-    /// Returns, for each topic that a member subscribes to and that has metadata, its partitions with the racks of
-    /// their replicas.
+    /// Returns, for each topic that a member subscribes to and that has metadata, its partitions
+    /// with the racks of their replicas.
     fn shape(
         &self,
         cluster: &ClusterSnapshot,

@@ -1,9 +1,10 @@
 //! Leaves a classic group after `unsubscribe` or `close`.
 //!
-//! A cooperative member may have offsets to commit while a rebalance is in progress (KIP-429). The broker accepts the old
-//! generation until all members have joined, then nothing until the leader has sent the assignment, and then only the new
-//! generation. The member therefore finishes the rebalance if it must. Committing afterwards is safe, because its
-//! JoinGroup request lists the partitions as owned, so they are not reassigned before it leaves.
+//! A cooperative member may have offsets to commit while a rebalance is in progress (KIP-429). The
+//! broker accepts the old generation until all members have joined, then nothing until the leader
+//! has sent the assignment, and then only the new generation. The member therefore finishes the
+//! rebalance if it must. Committing afterwards is safe, because its JoinGroup request lists the
+//! partitions as owned, so they are not reassigned before it leaves.
 //!
 //! This module also decides whether a static member sends LeaveGroup.
 
@@ -15,7 +16,8 @@ use super::super::leave::Leave;
 use super::{Classic, LastAssignment, Leaving, Restart, State};
 use crate::model::{LeaveOption, Request};
 
-/// The end of a close's timeout that is kept for LeaveGroup, without which the group waits for the session to expire.
+/// The end of a close's timeout that is kept for LeaveGroup, without which the group waits for the
+/// session to expire.
 const LEAVE_RESERVE: Duration = Duration::from_secs(1);
 
 /// How a leaving member treats the rebalance that it is in.
@@ -28,10 +30,11 @@ pub(super) struct LastJoin {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
-    /// From this time on, a commit does not wait for the JoinGroup response. The group is probably waiting for a dead or
-    /// busy member, and so still accepts the old generation.
+    /// From this time on, a commit does not wait for the JoinGroup response. The group is probably
+    /// waiting for a dead or busy member, and so still accepts the old generation.
     Interruptible(Instant),
-    /// The broker has rejected a commit because the rebalance has moved on, so the member must send JoinGroup again.
+    /// The broker has rejected a commit because the rebalance has moved on, so the member must send
+    /// JoinGroup again.
     Due,
     Resumed,
 }
@@ -62,7 +65,8 @@ impl Classic {
     /// Sets the limits for a member that begins to leave.
     pub(super) fn last_join(&self, context: &Context<'_>) -> LastJoin {
         let timeout = context.closes_at.map(|at| at.duration_since(context.now));
-        // Two heartbeat intervals are enough for the other members to learn of the rebalance and join.
+        // Two heartbeat intervals are enough for the other members to learn of the rebalance and
+        // join.
         let brief = if self.awaits_member_id(context) {
             context.config.request_timeout
         } else {
@@ -70,7 +74,8 @@ impl Classic {
         };
         let brief = timeout.map_or(brief, |timeout| brief.min(timeout / 2));
         let longest = match timeout {
-            // The member owned no partitions when it joined, so the new generation would save no commit.
+            // The member owned no partitions when it joined, so the new generation would save no
+            // commit.
             _ if self.unfinished_join.is_none() => brief,
             Some(timeout) => timeout.saturating_sub(LEAVE_RESERVE),
             None => context.config.api_timeout,
@@ -81,7 +86,8 @@ impl Classic {
         }
     }
 
-    /// Repeats the unfinished JoinGroup request, to which the coordinator responds with the current generation.
+    /// Repeats the unfinished JoinGroup request, to which the coordinator responds with the current
+    /// generation.
     fn resume_join(&mut self, is_wanted: bool, context: &mut Context<'_>) {
         let is_pending = match self.unfinished_join.clone() {
             Some(protocols) if is_wanted && matches!(self.state, State::Unjoined) => {
@@ -137,8 +143,8 @@ impl Classic {
             LeaveOption::LeaveGroup => false,
             LeaveOption::RemainInGroup => true,
         };
-        // If no coordinator has been found for a whole session timeout, the member's session has expired and LeaveGroup
-        // is unnecessary.
+        // If no coordinator has been found for a whole session timeout, the member's session has
+        // expired and LeaveGroup is unnecessary.
         let is_forgotten = context.coordinator.is_none() && until <= context.now;
         if stays || self.member_id.is_empty() || is_forgotten {
             self.finish_leaving(context);
@@ -156,9 +162,10 @@ impl Classic {
         }
     }
 
-    /// Whether this is a dynamic member that has no member id yet, and gets one from its JoinGroup response (KIP-394).
-    /// If such a member is closed during the join, it waits for that id in order to send LeaveGroup. The coordinator
-    /// would otherwise delay the group's next rebalance, waiting for the new id to join.
+    /// Whether this is a dynamic member that has no member id yet, and gets one from its JoinGroup
+    /// response (KIP-394). If such a member is closed during the join, it waits for that id in
+    /// order to send LeaveGroup. The coordinator would otherwise delay the group's next rebalance,
+    /// waiting for the new id to join.
     pub(super) fn awaits_member_id(&self, context: &Context<'_>) -> bool {
         self.member_id.is_empty() && context.config.instance_id.is_none()
     }
@@ -171,8 +178,9 @@ impl Classic {
         }
     }
 
-    /// Abandons the JoinGroup or SyncGroup request in flight by closing the connection to the coordinator. The
-    /// connection would otherwise stay blocked until all members have joined or the leader has sent the assignment.
+    /// Abandons the JoinGroup or SyncGroup request in flight by closing the connection to the
+    /// coordinator. The connection would otherwise stay blocked until all members have joined or
+    /// the leader has sent the assignment.
     pub(super) fn abandon_join(&mut self, context: &mut Context<'_>) {
         context.lose_coordinator("JoinGroup was abandoned to leave the group", None);
         self.state = State::Unjoined;

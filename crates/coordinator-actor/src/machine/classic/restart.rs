@@ -1,11 +1,13 @@
-//! Detects that the assignment of a restarted static member is stale, whichever client leads the group.
+//! Detects that the assignment of a restarted static member is stale, whichever client leads the
+//! group.
 //!
-//! The coordinator returns the stored assignment to such a member without a rebalance (KIP-345). That is wrong if the
-//! subscription has changed (KAFKA-12759), or if the previous process owed the group a rebalance: the second round of a
-//! cooperative one, or, as the leader, one for added partitions.
+//! The coordinator returns the stored assignment to such a member without a rebalance (KIP-345).
+//! That is wrong if the subscription has changed (KAFKA-12759), or if the previous process owed the
+//! group a rebalance: the second round of a cooperative one, or, as the leader, one for added
+//! partitions.
 //!
-//! The member therefore sends DescribeGroups twice. Before JoinGroup overwrites it, the member reads its previous
-//! subscription. After SyncGroup, it looks for partitions without an owner.
+//! The member therefore sends DescribeGroups twice. Before JoinGroup overwrites it, the member
+//! reads its previous subscription. After SyncGroup, it looks for partitions without an owner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,8 +21,8 @@ use super::{Classic, State};
 use crate::assign::{Assignment, Subscription};
 use crate::model::{Description, Phase, Request, RequestId, Response};
 
-/// After this many DescribeGroups requests without a response, the member joins without the description, so that a
-/// proxy that drops the request does not keep it out of the group.
+/// After this many DescribeGroups requests without a response, the member joins without the
+/// description, so that a proxy that drops the request does not keep it out of the group.
 const ATTEMPTS: u32 = 3;
 
 /// The progress of the checks, which a dynamic member skips.
@@ -33,7 +35,8 @@ pub(super) enum Restart {
     },
     /// The member waits for its first assignment.
     Joining(Predecessor),
-    /// The member has accepted an assignment that may be the stored one, and describes the group again.
+    /// The member has accepted an assignment that may be the stored one, and describes the group
+    /// again.
     Assigned {
         sent: Option<RequestId>,
     },
@@ -107,7 +110,8 @@ impl Restart {
                     Predecessor::Subscribed(former.topics.into_iter().collect())
                 }
                 (Phase::Joining, _) => Predecessor::Rebalancing,
-                // A rebalance with the previous subscription may end before the JoinGroup request arrives.
+                // A rebalance with the previous subscription may end before the JoinGroup request
+                // arrives.
                 (Phase::Stable | Phase::Syncing, _) => Predecessor::Unknown,
             },
         )
@@ -122,14 +126,16 @@ impl Restart {
         matches!(self, Self::Joining(Predecessor::Subscribed(former)) if former != topics)
     }
 
-    /// Ends the checks of an accepted assignment when the member rejoins, because that causes a rebalance anyway.
+    /// Ends the checks of an accepted assignment when the member rejoins, because that causes a
+    /// rebalance anyway.
     pub(super) fn rejoins(&mut self) {
         if matches!(self, Self::Assigned { .. } | Self::Comparing(_)) {
             *self = Self::Settled;
         }
     }
 
-    /// Receives an assignment, and returns whether the member must discard it and cause a rebalance.
+    /// Receives an assignment, and returns whether the member must discard it and cause a
+    /// rebalance.
     pub(super) fn rejects(
         &mut self,
         assigned: &BTreeSet<TopicPartition>,
@@ -138,7 +144,8 @@ impl Restart {
         let Self::Joining(predecessor) = &*self else {
             return false;
         };
-        // The description can show the new subscription already, if the previous process stopped just after its join.
+        // The description can show the new subscription already, if the previous process stopped
+        // just after its join.
         let is_stale = matches!(predecessor, Predecessor::Unknown)
             || self.had_other_topics(topics)
             || assigned.iter().any(|name| !topics.contains(name.topic()));
@@ -152,7 +159,8 @@ impl Restart {
 }
 
 impl Classic {
-    /// Sends the first DescribeGroups request if it is due, and returns whether JoinGroup must wait for the response.
+    /// Sends the first DescribeGroups request if it is due, and returns whether JoinGroup must wait
+    /// for the response.
     pub(super) fn describe_before_joining(&mut self, context: &mut Context<'_>) -> bool {
         match &mut self.restart {
             Restart::Starting { sent, .. } if context.config.instance_id.is_some() => {
@@ -163,7 +171,8 @@ impl Classic {
         }
     }
 
-    /// Rejoins if the stored assignment, which the member has accepted, leaves partitions without an owner.
+    /// Rejoins if the stored assignment, which the member has accepted, leaves partitions without
+    /// an owner.
     pub(super) fn check_coverage(&mut self, context: &mut Context<'_>) {
         if !matches!(self.state, State::Stable) || self.rejoin.is_some() {
             return;

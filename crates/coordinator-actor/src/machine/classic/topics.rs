@@ -1,5 +1,5 @@
-//! A classic member's subscribed topics. Under the classic protocol the client, not the broker, matches a subscription
-//! pattern against the topic names.
+//! A classic member's subscribed topics. Under the classic protocol the client, not the broker,
+//! matches a subscription pattern against the topic names.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -14,8 +14,9 @@ pub(super) const fn is_missing(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether the error code can mean that the commit exceeded `max.message.bytes` of `__consumer_offsets`. Kafka 4.4 has
-/// no dedicated code for that case, so UNKNOWN_SERVER_ERROR counts too.
+/// Whether the error code can mean that the commit exceeded `max.message.bytes` of
+/// `__consumer_offsets`. Kafka 4.4 has no dedicated code for that case, so UNKNOWN_SERVER_ERROR
+/// counts too.
 pub(super) const fn may_be_too_large(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -23,7 +24,8 @@ pub(super) const fn may_be_too_large(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether the error code concerns only one partition, and leaves the commits of other partitions unaffected.
+/// Whether the error code concerns only one partition, and leaves the commits of other partitions
+/// unaffected.
 pub(super) const fn is_about_the_partition(code: ErrorCode) -> bool {
     is_missing(code)
         || matches!(

@@ -16,13 +16,15 @@ use crate::model::{Connection, Effect, Identity, Response};
 
 /// The next step for an offset that was not stored.
 enum OffsetAction {
-    /// The offset did not fit into the OffsetCommit request, or has failed during a join. It is sent in the next request.
+    /// The offset did not fit into the OffsetCommit request, or has failed during a join. It is
+    /// sent in the next request.
     Deferred,
-    /// The offset is sent again after a backoff. A periodic automatic commit is the exception: it fails, and a new
-    /// automatic commit with the latest offsets takes its place.
+    /// The offset is sent again after a backoff. A periodic automatic commit is the exception: it
+    /// fails, and a new automatic commit with the latest offsets takes its place.
     Retried(GroupError),
-    /// A manual commit retries the offset after a backoff, whereas an automatic commit fails at once. The error can
-    /// recur for a long time, and a rebalance that waits for an automatic commit must not be delayed by retries.
+    /// A manual commit retries the offset after a backoff, whereas an automatic commit fails at
+    /// once. The error can recur for a long time, and a rebalance that waits for an automatic
+    /// commit must not be delayed by retries.
     RetriedByCalls(GroupError),
     Failed(GroupError),
 }
@@ -40,8 +42,9 @@ pub(in crate::machine) fn is_between_generations(response: &Result<Response, Wir
 }
 
 impl Commits {
-    /// Whether the request in flight was sent during a join, and has failed for a reason other than one of its partitions. The
-    /// join may have ended meanwhile, so that shows nothing about the membership, and the offsets are sent again.
+    /// Whether the request in flight was sent during a join, and has failed for a reason other than
+    /// one of its partitions. The join may have ended meanwhile, so that shows nothing about the
+    /// membership, and the offsets are sent again.
     pub(in crate::machine) fn is_interim_failure(
         &self,
         response: &Result<Response, WireError>,
@@ -53,10 +56,11 @@ impl Commits {
             && !matches!(response, Ok(Response::OffsetCommit(codes)) if codes.values().all(is_decided))
     }
 
-    /// Handles the response to the OffsetCommit request in flight, and returns its most severe error code for the
-    /// caller to act on. `identity` is the member's current id and generation. If they have changed since the request
-    /// was sent, a membership error such as ILLEGAL_GENERATION is outdated, and `NONE` is returned instead. `rejoins`
-    /// means that a leaving member obtains the new generation for a retry.
+    /// Handles the response to the OffsetCommit request in flight, and returns its most severe
+    /// error code for the caller to act on. `identity` is the member's current id and generation.
+    /// If they have changed since the request was sent, a membership error such as
+    /// ILLEGAL_GENERATION is outdated, and `NONE` is returned instead. `rejoins` means that a
+    /// leaving member obtains the new generation for a retry.
     pub(in crate::machine) fn handle_response(
         &mut self,
         response: Result<Response, WireError>,
@@ -98,8 +102,8 @@ impl Commits {
                 _ if is_interim_failure => OffsetAction::Deferred,
                 (code, _) => {
                     let (code, error) = if code == ErrorCode::GROUP_ID_NOT_FOUND && is_member {
-                        // GROUP_ID_NOT_FOUND for a member means that the member was removed and the group was then
-                        // deleted, so it is handled like UNKNOWN_MEMBER_ID.
+                        // GROUP_ID_NOT_FOUND for a member means that the member was removed and the
+                        // group was then deleted, so it is handled like UNKNOWN_MEMBER_ID.
                         let group = context.group();
                         (
                             ErrorCode::UNKNOWN_MEMBER_ID,
@@ -112,9 +116,10 @@ impl Commits {
                         worst = code;
                     }
                     let action = match code {
-                        // The coordinator does not know the topic, and this consumer, which is not a group member, has
-                        // never seen it either. The topic may not have been created yet, so, as in Java, a manual
-                        // commit is retried until the topic exists or the commit times out.
+                        // The coordinator does not know the topic, and this consumer, which is not
+                        // a group member, has never seen it either. The topic may not have been
+                        // created yet, so, as in Java, a manual commit is retried until the topic
+                        // exists or the commit times out.
                         _ if is_missing(code)
                             && !is_member
                             && !self.is_like_librdkafka
@@ -149,8 +154,8 @@ impl Commits {
                         _ if code.is_retried() => OffsetAction::Retried(error),
                         _ => OffsetAction::Failed(error),
                     };
-                    // The retry backoff delays the commits of all partitions, so a non-retriable error that concerns
-                    // only one partition does not start the backoff.
+                    // The retry backoff delays the commits of all partitions, so a non-retriable
+                    // error that concerns only one partition does not start the backoff.
                     let is_isolated =
                         is_about_the_partition(code) && matches!(action, OffsetAction::Failed(_));
                     if !is_isolated {
@@ -164,8 +169,8 @@ impl Commits {
                 | (OffsetAction::Retried(error) | OffsetAction::RetriedByCalls(error), Some(_))
                 | (OffsetAction::Failed(error), _) => OffsetAction::Failed(error),
                 (action, None) => {
-                    // The offset is queued for a retry, unless a newer offset of the same partition was queued while
-                    // the request was in flight.
+                    // The offset is queued for a retry, unless a newer offset of the same partition
+                    // was queued while the request was in flight.
                     self.queued.offsets.entry(name.clone()).or_insert(offset);
                     action
                 }
@@ -201,8 +206,8 @@ impl Commits {
 }
 
 impl Waiter {
-    /// Applies an OffsetCommit response to this commit: records the partitions that failed, and keeps as pending only
-    /// the partitions whose offsets will be sent again.
+    /// Applies an OffsetCommit response to this commit: records the partitions that failed, and
+    /// keeps as pending only the partitions whose offsets will be sent again.
     fn apply(&mut self, actions: &BTreeMap<TopicPartition, OffsetAction>) {
         self.unknown.clear();
         self.partitions.retain(|name| match actions.get(name) {

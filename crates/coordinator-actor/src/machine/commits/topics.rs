@@ -10,27 +10,27 @@ use super::codes::commit_error;
 use crate::error::GroupError;
 use crate::machine::context::Context;
 
-/// How long a commit is retried for a partition that the coordinator reports as unknown. This allows time for a new
-/// topic to reach the coordinator, or for a metadata refresh to reveal that the topic was recreated. Afterwards the
-/// partition's commit fails.
+/// How long a commit is retried for a partition that the coordinator reports as unknown. This
+/// allows time for a new topic to reach the coordinator, or for a metadata refresh to reveal that
+/// the topic was recreated. Afterwards the partition's commit fails.
 const GRACE: Duration = Duration::from_secs(2);
-/// How long the client remembers when the coordinator first rejected a partition's commit as an unknown topic or
-/// partition. Such commits are retried only briefly after that first rejection. Once the rejection is forgotten, they
-/// are briefly retried again.
+/// How long the client remembers when the coordinator first rejected a partition's commit as an
+/// unknown topic or partition. Such commits are retried only briefly after that first rejection.
+/// Once the rejection is forgotten, they are briefly retried again.
 const RETENTION: Duration = Duration::from_secs(300);
 
 const DELETED: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
 
-/// For each partition, the time at which the coordinator first rejected its commit as an unknown topic or partition.
-/// Such commits are retried only for `GRACE` after that time. Later commits of a deleted topic thus fail on their first
-/// rejection, instead of each being retried.
+/// For each partition, the time at which the coordinator first rejected its commit as an unknown
+/// topic or partition. Such commits are retried only for `GRACE` after that time. Later commits of
+/// a deleted topic thus fail on their first rejection, instead of each being retried.
 #[derive(Debug, Default)]
 pub(super) struct MissingPartitions(BTreeMap<TopicPartition, Instant>);
 
 impl MissingPartitions {
-    /// Records that the coordinator rejected this partition's commit as an unknown topic or partition, and returns
-    /// whether to retry the commit. Retries stop 2 seconds (`GRACE`) after the first such rejection, or when metadata
-    /// shows that the topic is deleted.
+    /// Records that the coordinator rejected this partition's commit as an unknown topic or
+    /// partition, and returns whether to retry the commit. Retries stop 2 seconds (`GRACE`) after
+    /// the first such rejection, or when metadata shows that the topic is deleted.
     pub(super) fn is_retried(&mut self, name: &TopicPartition, context: &Context<'_>) -> bool {
         let since = *self.0.entry(name.clone()).or_insert(context.now);
         context.now < since + GRACE && !is_deleted(name, context.cluster)
@@ -45,8 +45,8 @@ impl MissingPartitions {
     }
 }
 
-/// Returns the error for an offset that was read from the topic `topic_id`, if current metadata shows that this topic
-/// has been deleted or recreated.
+/// Returns the error for an offset that was read from the topic `topic_id`, if current metadata
+/// shows that this topic has been deleted or recreated.
 pub(super) fn obsolete(
     name: &TopicPartition,
     topic_id: Option<Uuid>,
@@ -61,8 +61,8 @@ pub(super) fn obsolete(
     is_deleted(name, context.cluster).then(|| commit_error(name, DELETED, context))
 }
 
-/// Returns the error for an offset without a topic id, if its topic exists in the earlier metadata snapshot `before`
-/// and has been deleted or recreated in the current snapshot.
+/// Returns the error for an offset without a topic id, if its topic exists in the earlier metadata
+/// snapshot `before` and has been deleted or recreated in the current snapshot.
 pub(super) fn deleted_since(
     name: &TopicPartition,
     before: &ClusterSnapshot,
@@ -73,8 +73,8 @@ pub(super) fn deleted_since(
         .then(|| commit_error(name, DELETED, context))
 }
 
-/// Whether the client has seen the partition. Before Kafka 2.8 there are no topic ids, but the metadata keeps the
-/// partitions of a deleted topic while they are assigned.
+/// Whether the client has seen the partition. Before Kafka 2.8 there are no topic ids, but the
+/// metadata keeps the partitions of a deleted topic while they are assigned.
 pub(super) fn has_existed(
     name: &TopicPartition,
     topic_id: Option<Uuid>,

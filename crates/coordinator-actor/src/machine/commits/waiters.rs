@@ -1,5 +1,6 @@
-//! The commits that wait for a result. An application that commits each record can have thousands, so they are indexed
-//! by deadline and by partition, and no input visits those that it leaves unchanged.
+//! The commits that wait for a result. An application that commits each record can have thousands,
+//! so they are indexed by deadline and by partition, and no input visits those that it leaves
+//! unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -65,7 +66,8 @@ impl Waiters {
         self.deadlines.first().map(|&(at, _)| at)
     }
 
-    /// Adds a commit under a key that is not in use, such as the one that it had before its removal.
+    /// Adds a commit under a key that is not in use, such as the one that it had before its
+    /// removal.
     pub(super) fn insert(&mut self, key: CommitKey, waiter: Waiter) {
         count_visit();
         let entries = waiter.partitions.iter().map(|name| (name.clone(), key));
@@ -99,8 +101,9 @@ impl Waiters {
         self.remove(key)
     }
 
-    /// Removes and returns the abandoned calls that are superseded: another call retries the same partitions for at
-    /// least as long. The search runs only when the commits have doubled, so its cost per commit is constant.
+    /// Removes and returns the abandoned calls that are superseded: another call retries the same
+    /// partitions for at least as long. The search runs only when the commits have doubled, so its
+    /// cost per commit is constant.
     ///
     /// Each of the `boundaries` is the first key after a lookup. A call supersedes none on the
     /// other side of a boundary, because the lookup would then have no commit to wait for.

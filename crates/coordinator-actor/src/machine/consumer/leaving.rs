@@ -45,9 +45,9 @@ impl Consumer {
     }
 }
 
-/// The member epoch to send in the heartbeat that leaves the group: -1 to leave permanently, or -2 for a static
-/// member's temporary leave. `None` for a dynamic member that is closed with `RemainInGroup`, which sends no such
-/// heartbeat (KIP-1092).
+/// The member epoch to send in the heartbeat that leaves the group: -1 to leave permanently, or -2
+/// for a static member's temporary leave. `None` for a dynamic member that is closed with
+/// `RemainInGroup`, which sends no such heartbeat (KIP-1092).
 pub(super) fn leave_epoch(option: LeaveOption, config: &GroupConfig) -> Option<i32> {
     let is_static = config.instance_id.is_some();
     match option {

@@ -1,4 +1,5 @@
-//! Translates between the topic ids that the coordinator uses and the topic names that the rest of the consumer uses.
+//! Translates between the topic ids that the coordinator uses and the topic names that the rest of
+//! the consumer uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,20 +9,21 @@ use uuid::Uuid;
 
 use crate::machine::commits::is_replaced;
 
-/// A cache of the names and ids of the assigned topics. A deleted topic disappears from the metadata, but the member
-/// still needs its name and id to revoke its partitions and to report them in heartbeats.
+/// A cache of the names and ids of the assigned topics. A deleted topic disappears from the
+/// metadata, but the member still needs its name and id to revoke its partitions and to report them
+/// in heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct TopicNames {
     names: BTreeMap<Uuid, Arc<str>>,
-    /// The id of each topic, by name. For a recreated topic, this is the id that the coordinator assigned most
-    /// recently.
+    /// The id of each topic, by name. For a recreated topic, this is the id that the coordinator
+    /// assigned most recently.
     ids: BTreeMap<Arc<str>, Uuid>,
 }
 
 impl TopicNames {
-    /// Translates an assignment from topic ids to topic names, and returns its partitions. Topics whose names are not
-    /// known yet are omitted, and are reconciled when their metadata arrives. So are deleted topics whose name belongs
-    /// to a new topic.
+    /// Translates an assignment from topic ids to topic names, and returns its partitions. Topics
+    /// whose names are not known yet are omitted, and are reconciled when their metadata arrives.
+    /// So are deleted topics whose name belongs to a new topic.
     pub(super) fn resolve(
         &mut self,
         assignment: &[(Uuid, Vec<i32>)],
@@ -85,8 +87,8 @@ impl TopicNames {
         by_topic.into_iter().collect()
     }
 
-    /// Removes from the cache the topics that are neither in the target `assignment` nor among the `held` partitions,
-    /// which the member still owns.
+    /// Removes from the cache the topics that are neither in the target `assignment` nor among the
+    /// `held` partitions, which the member still owns.
     pub(super) fn retain(
         &mut self,
         assignment: &[(Uuid, Vec<i32>)],

@@ -6,15 +6,15 @@ use super::super::context::Context;
 use super::{Consumer, Reconciliation};
 
 impl Consumer {
-    /// Moves the member's partitions towards the coordinator's target assignment as far as is possible now. It revokes
-    /// the partitions that are not in the target, then assigns the new ones, and finally schedules a heartbeat that
-    /// acknowledges the result.
+    /// Moves the member's partitions towards the coordinator's target assignment as far as is
+    /// possible now. It revokes the partitions that are not in the target, then assigns the new
+    /// ones, and finally schedules a heartbeat that acknowledges the result.
     pub(super) fn reconcile(&mut self, context: &mut Context<'_>) {
         let Some(target) = &self.target else {
             return;
         };
-        // The client removes internal topics from the assignment itself, because the coordinator evaluates subscription
-        // patterns without regard to `exclude.internal.topics`.
+        // The client removes internal topics from the assignment itself, because the coordinator
+        // evaluates subscription patterns without regard to `exclude.internal.topics`.
         let config = context.config;
         let cluster = context.cluster;
         let is_excluded = |name: &str| {
@@ -23,9 +23,10 @@ impl Consumer {
                 && !self.named.contains(name)
         };
         if self.reconciliation == Reconciliation::None {
-            // The member does not start to apply the target assignment while a heartbeat is in flight. That heartbeat
-            // does not list the target's new partitions as owned, so the coordinator may take them out of the target in
-            // its response and assign them to another member.
+            // The member does not start to apply the target assignment while a heartbeat is in
+            // flight. That heartbeat does not list the target's new partitions as owned, so the
+            // coordinator may take them out of the target in its response and assign them to
+            // another member.
             if self.heartbeat.is_some() || !std::mem::take(&mut self.is_unsettled) {
                 return;
             }
@@ -51,8 +52,8 @@ impl Consumer {
             && !self.ownership.is_handing_over()
             && self.heartbeat.is_none()
         {
-            // The target assignment may have changed during the revocation, so the partitions to assign are computed
-            // again.
+            // The target assignment may have changed during the revocation, so the partitions to
+            // assign are computed again.
             let wanted = self.names.resolve(target, context.cluster, is_excluded);
             let new = wanted.difference(self.ownership.owned()).cloned().collect();
             self.ownership.assign(new, context);

@@ -1,12 +1,13 @@
 //! Reports the partitions of a recreated topic as lost.
 //!
-//! The coordinator assigns the new topic without waiting for the owners of the old one, because the ids differ. An
-//! owner that continued would read the new topic along with its real owner. An owner that revoked the partitions in the
-//! usual way could commit old offsets to the new topic, because a transaction commits by topic name before
-//! TxnOffsetCommit v6.
+//! The coordinator assigns the new topic without waiting for the owners of the old one, because the
+//! ids differ. An owner that continued would read the new topic along with its real owner. An owner
+//! that revoked the partitions in the usual way could commit old offsets to the new topic, because
+//! a transaction commits by topic name before TxnOffsetCommit v6.
 //!
-//! The member learns of the new id from the metadata, or from a target assignment that lacks the old id. An ordinary
-//! rebalance can have such a target too, so the member first requests the topic's current id.
+//! The member learns of the new id from the metadata, or from a target assignment that lacks the
+//! old id. An ordinary rebalance can have such a target too, so the member first requests the
+//! topic's current id.
 
 use kafka_wire::WireError;
 use uuid::Uuid;
@@ -57,7 +58,8 @@ impl Consumer {
         self.id_check == IdCheck::Done
     }
 
-    /// Ends the check. A failed request is not repeated, because the group is waiting for the revocation.
+    /// Ends the check. A failed request is not repeated, because the group is waiting for the
+    /// revocation.
     pub(super) fn topic_ids_found(
         &mut self,
         response: Result<Response, WireError>,

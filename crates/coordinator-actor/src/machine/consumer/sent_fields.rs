@@ -1,5 +1,5 @@
-//! Remembers the fields of the last ConsumerGroupHeartbeat request, so that the next one carries only those that
-//! changed.
+//! Remembers the fields of the last ConsumerGroupHeartbeat request, so that the next one carries
+//! only those that changed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,8 @@ struct Fields {
 }
 
 impl SentFields {
-    /// Makes the next heartbeat carry all fields, because the last one was rejected or may have been lost.
+    /// Makes the next heartbeat carry all fields, because the last one was rejected or may have
+    /// been lost.
     pub(super) fn forget(&mut self) {
         self.fields = None;
     }
@@ -67,8 +68,9 @@ impl SentFields {
             self.fields.as_ref()
         };
         let is_full = before.is_none();
-        // The topics and the pattern are sent together, as in librdkafka, whose mock cluster requires it. The empty one
-        // removes what the coordinator may still have from an earlier subscription.
+        // The topics and the pattern are sent together, as in librdkafka, whose mock cluster
+        // requires it. The empty one removes what the coordinator may still have from an earlier
+        // subscription.
         let resubscribes =
             before.is_none_or(|sent| sent.topics != now.topics || sent.regex != now.regex);
         let heartbeat = ConsumerHeartbeat {

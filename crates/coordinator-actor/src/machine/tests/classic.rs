@@ -364,8 +364,8 @@ fn the_group_leader_assigns_no_partitions_to_members_with_malformed_subscription
     assert_eq!(counts, [4, 0, 0]);
 }
 
-/// Builds a test fixture in which this member is the group leader and subscribes to topic `t`. Another member
-/// subscribes to topic `w`, for which the leader has no metadata yet.
+/// Builds a test fixture in which this member is the group leader and subscribes to topic `t`.
+/// Another member subscribes to topic `w`, for which the leader has no metadata yet.
 fn leader(config: GroupConfig, skip_assignment: bool) -> World {
     let mut world = World::new(config);
     world.cluster(&["t"]);
@@ -386,8 +386,8 @@ fn leader(config: GroupConfig, skip_assignment: bool) -> World {
     world
 }
 
-/// The group leader waits for the metadata of all members' topics before it assigns partitions. Later metadata causes a
-/// rebalance only if the partitions of those topics have changed.
+/// The group leader waits for the metadata of all members' topics before it assigns partitions.
+/// Later metadata causes a rebalance only if the partitions of those topics have changed.
 #[test]
 fn the_group_leader_rejoins_only_if_a_metadata_update_changes_the_groups_partitions() {
     let mut world = leader(cooperative(), false);
@@ -404,8 +404,9 @@ fn the_group_leader_rejoins_only_if_a_metadata_update_changes_the_groups_partiti
     assert_eq!(world.count("JoinGroup"), 2);
 }
 
-/// A static group leader that restarts does not compute an assignment (KIP-814), but still requests the metadata of all
-/// members' topics. It must not mistake the arrival of that metadata for a change of partitions.
+/// A static group leader that restarts does not compute an assignment (KIP-814), but still requests
+/// the metadata of all members' topics. It must not mistake the arrival of that metadata for a
+/// change of partitions.
 #[test]
 fn a_restarted_static_group_leader_does_not_rejoin_when_it_first_receives_topic_metadata() {
     let mut world = leader(static_member(cooperative()), true);
@@ -416,8 +417,8 @@ fn a_restarted_static_group_leader_does_not_rejoin_when_it_first_receives_topic_
     assert_eq!(world.count("JoinGroup"), 1);
 }
 
-/// The brokers have racks and the members have none, so the loss of a broker and its rack does not affect the
-/// assignment.
+/// The brokers have racks and the members have none, so the loss of a broker and its rack does not
+/// affect the assignment.
 #[test]
 fn a_change_of_broker_racks_causes_no_rebalance_if_no_member_has_a_client_rack() {
     let racked = |nodes: &[i32]| {
@@ -481,8 +482,8 @@ fn illegal_generation_for_a_commit_sent_before_a_rebalance_causes_no_partition_l
     assert_eq!(world.count("JoinGroup"), 2);
 }
 
-/// A negative generation in a JoinGroup response makes the member join again. Negative partition numbers in its
-/// assignment are ignored.
+/// A negative generation in a JoinGroup response makes the member join again. Negative partition
+/// numbers in its assignment are ignored.
 #[test]
 fn negative_generations_and_partition_numbers_from_the_coordinator_are_not_accepted() {
     let mut world = World::new(eager());

@@ -148,8 +148,8 @@ fn close_during_a_join_waits_for_the_join_and_commits_in_the_new_generation() {
         }
         world.processed = offsets(&[("t-0", 5)]);
         world.close(LeaveOption::Default, TIMEOUT);
-        // No commit is sent while the join is in progress, because the broker would reject a commit between two
-        // generations.
+        // No commit is sent while the join is in progress, because the broker would reject a commit
+        // between two generations.
         assert_eq!(world.count("OffsetCommit"), 0, "{state}");
         assert_eq!(world.disconnects, 0, "{state}");
         if state == "syncing" {
@@ -175,8 +175,8 @@ fn close_stops_waiting_for_a_slow_join_group_and_commits_with_the_old_generation
     world.pass(2 * HEARTBEAT);
     assert_eq!(world.disconnects, 1);
     world.find();
-    // The member has abandoned the join, so its commit carries the old generation. The broker accepts that generation
-    // until all members have joined.
+    // The member has abandoned the join, so its commit carries the old generation. The broker
+    // accepts that generation until all members have joined.
     assert_eq!(committer(&world), 1);
     world.commit_ok();
     world.respond_code("LeaveGroup", ErrorCode::NONE);
@@ -207,8 +207,8 @@ fn resubscribing_after_an_unsubscribe_abandons_the_pending_join_group_and_sends_
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
 }
 
-/// A removed member must not fall back to committing without a member id. The coordinator accepts such a commit if the
-/// group is empty, and it could overwrite newer offsets.
+/// A removed member must not fall back to committing without a member id. The coordinator accepts
+/// such a commit if the group is empty, and it could overwrite newer offsets.
 #[test]
 fn after_removal_from_the_group_a_commit_of_former_partitions_fails_without_a_request() {
     for config in [eager(), cooperative(), consumer()] {

@@ -12,7 +12,8 @@ pub(in crate::machine) fn count_visit() {
     VISITS.set(VISITS.get() + 1);
 }
 
-/// The commits wait behind a request in flight, or for a coordinator. They then time out one by one.
+/// The commits wait behind a request in flight, or for a coordinator. They then time out one by
+/// one.
 #[test]
 fn a_commit_costs_the_same_however_many_wait() {
     for has_coordinator in [true, false] {

@@ -1,4 +1,5 @@
-//! Tests that neither a deleted topic nor an oversized OffsetCommit request makes the commits of other partitions fail.
+//! Tests that neither a deleted topic nor an oversized OffsetCommit request makes the commits of
+//! other partitions fail.
 
 use super::*;
 
@@ -60,8 +61,8 @@ fn a_commit_rejected_with_unknown_topic_id_refreshes_metadata_and_fails_after_2_
     assert_eq!((world.count("OffsetCommit"), world.refreshes), (4, 4));
 }
 
-/// After a request is rejected as too large, commits are split into smaller requests. A minute later, a commit of the
-/// original size is sent in one request again.
+/// After a request is rejected as too large, commits are split into smaller requests. A minute
+/// later, a commit of the original size is sent in one request again.
 #[test]
 fn a_commit_that_the_broker_rejects_as_too_large_is_retried_in_smaller_requests() {
     for code in [
@@ -72,8 +73,8 @@ fn a_commit_that_the_broker_rejects_as_too_large_is_retried_in_smaller_requests(
         let first = world.commit_bound(large(1));
         world.find();
         world.respond_code("OffsetCommit", code);
-        // The oversized commit is split into two requests of four partitions. A newer commit of all eight partitions
-        // must not starve the four that were deferred.
+        // The oversized commit is split into two requests of four partitions. A newer commit of all
+        // eight partitions must not starve the four that were deferred.
         let second = world.commit_bound(large(2));
         let mut stored = world.commit_ok();
         assert_eq!(stored.len(), 4);

@@ -168,8 +168,9 @@ fn a_failed_commit_is_not_retried_if_the_member_lost_its_partitions_while_it_was
     world.respond_code("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
     world.confirm();
     world.join(3, &["t-0", "t-1"]);
-    // The OffsetCommit request that was sent before the member lost its partitions now fails. It must not be retried,
-    // because it could overwrite what another member committed for the partition in the meantime.
+    // The OffsetCommit request that was sent before the member lost its partitions now fails. It
+    // must not be retried, because it could overwrite what another member committed for the
+    // partition in the meantime.
     world.complete(commit, Err(lost()));
     world.find();
     world.pass(Duration::from_secs(1));

@@ -28,8 +28,8 @@ fn a_request_for_committed_offsets_does_not_reuse_an_offset_fetch_that_was_sent_
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     world.find();
-    // A second lookup of the partition arrives while the first is in flight, as if the partition had moved to another
-    // member and back.
+    // A second lookup of the partition arrives while the first is in flight, as if the partition
+    // had moved to another member and back.
     world.look_up("t-0", 2);
     let call = world.fetch(&["t-0"]);
     world.respond("OffsetFetch", found(&[("t-0", 3)]));
@@ -128,8 +128,8 @@ fn listing_all_committed_offsets_of_the_group_succeeds_while_offset_fetch_fails_
         world.fetched[&call].as_ref().unwrap(),
         &offsets(&[("u-0", 7)])
     );
-    // The lookup of the committed offset of `t-0`, which has been failing, is still retried after the application's
-    // request for all committed offsets has finished.
+    // The lookup of the committed offset of `t-0`, which has been failing, is still retried after
+    // the application's request for all committed offsets has finished.
     world.pass(Duration::from_secs(2));
     world.respond("OffsetFetch", found(&[("t-0", 3)]));
     assert_eq!(world.positions.len(), 1);

@@ -84,8 +84,8 @@ fn partitions_assigned_by_topic_id_are_applied_when_the_topics_metadata_arrives(
     world.confirm();
     assert_eq!(world.assigned, parts(&["t-0", "u-0"]).into_iter().collect());
     assert_eq!(beat(&world).owned, Some(target(&["t-0", "u-0"])));
-    // Topic `u` is deleted and disappears from the metadata. The member must still revoke `u-0` when the coordinator
-    // removes it from the assignment.
+    // Topic `u` is deleted and disappears from the metadata. The member must still revoke `u-0`
+    // when the coordinator removes it from the assignment.
     world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
     world.cluster(&["t"]);
     next(&mut world, heartbeat_response(2, Some(&["t-0"])));
@@ -105,8 +105,8 @@ fn a_fenced_member_loses_its_partitions_and_rejoins() {
             Some(&RebalanceEvent::Lost(parts(&["t-0"])))
         );
         assert!(world.assigned.is_empty());
-        // The member rejoins only after the listener has handled the lost partitions, so that a commit made in the
-        // `lost` callback is not sent with the new member epoch.
+        // The member rejoins only after the listener has handled the lost partitions, so that a
+        // commit made in the `lost` callback is not sent with the new member epoch.
         assert!(!world.is_in_flight("ConsumerHeartbeat"), "{code}");
         world.confirm();
         assert_eq!(
@@ -144,8 +144,9 @@ fn a_member_fenced_while_applying_a_new_assignment_discards_it_and_rejoins_with_
     assert_eq!(beat(&world).epoch, 0);
 }
 
-/// Under KIP-848, a heartbeat with member epoch -1 leaves the group. A static member sends -2, which keeps its
-/// assignment for a restart, unless the option is `LeaveGroup`. A dynamic member with `RemainInGroup` sends neither.
+/// Under KIP-848, a heartbeat with member epoch -1 leaves the group. A static member sends -2,
+/// which keeps its assignment for a restart, unless the option is `LeaveGroup`. A dynamic member
+/// with `RemainInGroup` sends neither.
 #[test]
 fn close_leaves_the_group_with_the_member_epoch_that_matches_the_leave_option() {
     let cases = [
@@ -214,8 +215,8 @@ fn a_member_that_exceeds_max_poll_interval_leaves_the_group_and_rejoins_on_the_n
     assert_eq!(beat(&world).epoch, 0);
 }
 
-/// The heartbeat that acknowledges an assignment is repeated after an error or a lost response, even if the coordinator
-/// has to be rediscovered.
+/// The heartbeat that acknowledges an assignment is repeated after an error or a lost response,
+/// even if the coordinator has to be rediscovered.
 #[test]
 fn a_failed_heartbeat_that_acknowledges_an_assignment_is_sent_again() {
     let rejections = [
@@ -398,8 +399,8 @@ fn a_revocation_is_acknowledged_to_the_coordinator_only_after_the_commit_and_rev
     next(&mut world, heartbeat_response(2, Some(&["t-0"])));
     assert_eq!(world.last_event(), Some(&RebalanceEvent::Checkpoint));
     for _ in 0..3 {
-        // While `t-1` is being revoked, heartbeats omit the owned partitions as unchanged, so the coordinator still
-        // counts `t-1` as owned by this member.
+        // While `t-1` is being revoked, heartbeats omit the owned partitions as unchanged, so the
+        // coordinator still counts `t-1` as owned by this member.
         next(&mut world, heartbeat_response(2, None));
         assert_eq!(beat(&world).owned, None);
     }
@@ -439,17 +440,18 @@ fn the_generation_is_minus_one_until_the_member_has_joined() {
     assert_eq!(world.generation(), 3);
 }
 
-/// The coordinator assigns the revoked partition `t-1` again, and revokes it again before the member has reconciled.
-/// The coordinator then waits for a heartbeat that reports `t-1` as not owned, and would remove the member if no such
-/// heartbeat came.
+/// The coordinator assigns the revoked partition `t-1` again, and revokes it again before the
+/// member has reconciled. The coordinator then waits for a heartbeat that reports `t-1` as not
+/// owned, and would remove the member if no such heartbeat came.
 #[test]
 fn every_target_assignment_change_is_acknowledged_by_a_heartbeat_with_the_owned_partitions() {
     let mut world = World::member(consumer(), &["t-0", "t-1"]);
     next(&mut world, heartbeat_response(1, Some(&["t-0"])));
     let revoked = world.unconfirmed.pop().unwrap();
     world.run(|machine, now, effects| machine.confirmed(now, revoked, effects));
-    // The listener has handled the revocation of `t-1`, but not the `Assigned` event that follows it. The member
-    // therefore has not finished applying the target assignment when the next target arrives.
+    // The listener has handled the revocation of `t-1`, but not the `Assigned` event that follows
+    // it. The member therefore has not finished applying the target assignment when the next target
+    // arrives.
     assert!(!world.unconfirmed.is_empty());
     next(&mut world, heartbeat_response(2, Some(&["t-0", "t-1"])));
     world.confirm();

@@ -1,4 +1,5 @@
-//! Responds to each request of a classic member with every error code. The member must recover or report the error.
+//! Responds to each request of a classic member with every error code. The member must recover or
+//! report the error.
 
 use super::*;
 
@@ -45,7 +46,8 @@ fn after_any_error_code_a_classic_member_ends_up_in_the_group_or_reports_a_fatal
     }
 }
 
-/// Lets all further requests succeed, and checks that the member has rejoined unless it reported a fatal error.
+/// Lets all further requests succeed, and checks that the member has rejoined unless it reported a
+/// fatal error.
 fn after(world: &mut World, request: &str, code: ErrorCode) {
     let what = format!("{request}, {code}");
     world.assert_alive(&what);
@@ -73,13 +75,15 @@ fn after(world: &mut World, request: &str, code: ErrorCode) {
     }
 }
 
-/// An unauthorized or invalid topic will never be assigned, so its error is reported once per call of `subscribe`.
+/// An unauthorized or invalid topic will never be assigned, so its error is reported once per call
+/// of `subscribe`.
 #[test]
 fn subscribing_to_an_unauthorized_or_invalid_topic_reports_one_error_that_names_the_topic() {
     let rejected = [
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, 1),
         (ErrorCode::INVALID_TOPIC_EXCEPTION, 1),
-        // The next two error codes are not reported to the application, because the topic may still appear.
+        // The next two error codes are not reported to the application, because the topic may still
+        // appear.
         (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, 0),
         (ErrorCode::LEADER_NOT_AVAILABLE, 0),
     ];
@@ -107,8 +111,8 @@ fn subscribing_to_an_unauthorized_or_invalid_topic_reports_one_error_that_names_
     }
 }
 
-/// The error must name the subscription, because the broker's error message may be empty and metadata may not show yet
-/// which topic is affected.
+/// The error must name the subscription, because the broker's error message may be empty and
+/// metadata may not show yet which topic is affected.
 #[test]
 fn if_the_broker_rejects_a_subscription_without_a_message_the_error_names_the_topics_or_pattern() {
     let topics = Subscription::Topics(["t", "hidden"].map(Arc::from).into());

@@ -21,8 +21,8 @@ fn find_coordinator_is_retried_until_a_broker_responds() {
     assert!(world.is_in_flight("JoinGroup"));
 }
 
-/// Every broker that an idle member knows may have been replaced, so FindCoordinator must fall back to the bootstrap
-/// servers.
+/// Every broker that an idle member knows may have been replaced, so FindCoordinator must fall back
+/// to the bootstrap servers.
 #[test]
 fn bootstrap_servers_are_tried_when_no_known_broker_responds() {
     let mut world = World::new(consumer());
@@ -75,8 +75,8 @@ fn a_leaving_member_stops_looking_for_the_coordinator_after_the_session_timeout(
     let mut world = World::member(eager(), &["t-0"]);
     world.commit(&[("t-0", 1)]);
     world.lose("OffsetCommit");
-    // Five seconds pass without a heartbeat before the unsubscribe. The test thus also covers a session that expires
-    // while the leaving member is still looking for the coordinator.
+    // Five seconds pass without a heartbeat before the unsubscribe. The test thus also covers a
+    // session that expires while the leaving member is still looking for the coordinator.
     world.pass(Duration::from_secs(5));
     world.unsubscribe();
     world.confirm();

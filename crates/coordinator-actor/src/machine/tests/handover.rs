@@ -15,8 +15,8 @@ fn with_auto_commit_the_offsets_of_revoked_partitions_are_committed_before_the_m
         world.join(2, &["t-1"]);
         assert_eq!(world.last_event(), Some(&RebalanceEvent::Checkpoint));
         assert_eq!(world.count("OffsetCommit"), 0);
-        // The application processes more records between the revocation and its next poll. The automatic commit of the
-        // revoked partition must include those records.
+        // The application processes more records between the revocation and its next poll. The
+        // automatic commit of the revoked partition must include those records.
         world.processed = offsets(&[("t-0", 9), ("t-1", 9)]);
         world.confirm();
         assert_eq!(world.count("JoinGroup"), 2);

@@ -16,7 +16,8 @@ impl Assignor for Custom {
     }
 }
 
-/// Responds to JoinGroup with the leadership of this many members, all with this member's subscription.
+/// Responds to JoinGroup with the leadership of this many members, all with this member's
+/// subscription.
 fn elect(world: &mut World, generation: i32, members: usize) {
     let own = world.join_request().protocols[0].1.clone();
     let Response::JoinGroup(Ok(mut response)) = joined(generation) else {

@@ -1,5 +1,6 @@
-//! Runs random sequences of application calls, responses, network failures and delays, and then lets every request
-//! succeed. In the end the member must be in the group, and every call must have a result.
+//! Runs random sequences of application calls, responses, network failures and delays, and then
+//! lets every request succeed. In the end the member must be in the group, and every call must have
+//! a result.
 
 use actor_kit::{Sweep, sweep};
 
@@ -10,7 +11,8 @@ struct Walk {
     world: World,
     random: u64,
     generation: i32,
-    /// The latest offset that the simulated application has processed. It increases with every commit.
+    /// The latest offset that the simulated application has processed. It increases with every
+    /// commit.
     offset: i64,
     /// The offsets that the scripted coordinator has stored.
     stored: BTreeMap<TopicPartition, i64>,
@@ -148,7 +150,8 @@ impl Walk {
 
     fn some_request(&mut self) -> Option<(RequestId, Request)> {
         let ids: Vec<RequestId> = self.world.in_flight.keys().copied().collect();
-        // The oldest request in flight is chosen, because responses on one connection arrive in order.
+        // The oldest request in flight is chosen, because responses on one connection arrive in
+        // order.
         let id = *ids.first()?;
         let request = self.world.in_flight.remove(&id)?;
         Some((id, request))
@@ -160,8 +163,8 @@ impl Walk {
         }
     }
 
-    /// Delivers an error response to a request that has already completed, to check that the machine ignores such a
-    /// response.
+    /// Delivers an error response to a request that has already completed, to check that the
+    /// machine ignores such a response.
     fn stale(&mut self) {
         if self.world.sent.is_empty() {
             return;

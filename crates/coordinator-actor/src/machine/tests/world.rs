@@ -28,7 +28,8 @@ pub(super) struct World {
     pub(super) reported_errors: Vec<GroupError>,
     pub(super) failures: Vec<GroupError>,
     pub(super) watched: WatchTopics,
-    /// The assignments that the machine has handed out for computing, and that the test has not run yet.
+    /// The assignments that the machine has handed out for computing, and that the test has not run
+    /// yet.
     pub(super) jobs: Vec<(JobId, Job)>,
     pub(super) collects: usize,
     pub(super) refreshes: usize,
@@ -100,8 +101,8 @@ impl World {
         }
     }
 
-    /// Creates a test harness whose member has joined the group and received these partitions, and whose application
-    /// has handled the assignment.
+    /// Creates a test harness whose member has joined the group and received these partitions, and
+    /// whose application has handled the assignment.
     pub(super) fn member(config: GroupConfig, names: &[&str]) -> Self {
         let mut world = Self::new(config);
         world.cluster(&["t", "u"]);
@@ -238,8 +239,9 @@ impl World {
         }
     }
 
-    /// Asserts that a JoinGroup or ConsumerGroupHeartbeat request reports the right owned partitions: JoinGroup lists
-    /// no revoked partition, and the heartbeat omits none that is owned or still being revoked.
+    /// Asserts that a JoinGroup or ConsumerGroupHeartbeat request reports the right owned
+    /// partitions: JoinGroup lists no revoked partition, and the heartbeat omits none that is owned
+    /// or still being revoked.
     pub(super) fn check(&self, request: &Request) {
         match request {
             Request::JoinGroup(join) => {
@@ -365,8 +367,8 @@ impl World {
         self.run(|machine, now, effects| machine.look_up(now, vec![wanted], effects));
     }
 
-    /// Confirms all pending rebalance events as the application would, including the events that those confirmations
-    /// cause.
+    /// Confirms all pending rebalance events as the application would, including the events that
+    /// those confirmations cause.
     pub(super) fn confirm(&mut self) {
         while let Some(last) = self.unconfirmed.last().copied() {
             self.unconfirmed.clear();
@@ -428,7 +430,8 @@ impl World {
         request
     }
 
-    /// Responds to the latest request in flight for the API `name` with this error code, which may be `NONE`.
+    /// Responds to the latest request in flight for the API `name` with this error code, which may
+    /// be `NONE`.
     pub(super) fn respond_code(&mut self, name: &str, code: ErrorCode) -> Request {
         let (id, request) = self.take(name);
         let response = error(&request, code);
@@ -500,8 +503,8 @@ impl World {
         }
     }
 
-    /// Checks that the member does not hang: while it is subscribed, a request, a timeout, an event or a failure must
-    /// be pending.
+    /// Checks that the member does not hang: while it is subscribed, a request, a timeout, an event
+    /// or a failure must be pending.
     pub(super) fn assert_alive(&mut self, what: &str) {
         let is_alive = !self.in_flight.is_empty()
             || self.machine.poll_timeout(self.now).is_some()

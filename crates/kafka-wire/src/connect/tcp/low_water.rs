@@ -2,14 +2,14 @@
 //!
 //! A mark for bytes that never arrive would hang the connection, so three rules limit it:
 //!
-//! - The mark is at most half of the highest one that the kernel accepts. Otherwise the sender could wait for room in
-//!   the receive window while the reader waits for more bytes.
-//! - Only reads over 16 KiB on streams from `Connect::connect_framed` have a mark. Such a read is for the body of a
-//!   frame, whose length is known, so all its bytes will arrive.
+//! - The mark is at most half of the highest one that the kernel accepts. Otherwise the sender
+//!   could wait for room in the receive window while the reader waits for more bytes.
+//! - Only reads over 16 KiB on streams from `Connect::connect_framed` have a mark. Such a read is
+//!   for the body of a frame, whose length is known, so all its bytes will arrive.
 //! - Under TLS, the mark is reduced by the part of a TLS record that has already been read.
 //!
-//! The crate `nix` sets the option without `unsafe`. Of the alternatives, `MSG_WAITALL` blocks the thread, and io_uring
-//! would be a second I/O path to maintain.
+//! The crate `nix` sets the option without `unsafe`. Of the alternatives, `MSG_WAITALL` blocks the
+//! thread, and io_uring would be a second I/O path to maintain.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -24,19 +24,20 @@ use tokio::time::{Sleep, sleep};
 
 use crate::frame::READ_AHEAD;
 
-/// The highest low-water mark: a large read wakes after this many bytes. The mark is lower if the socket's receive
-/// buffer is small.
+/// The highest low-water mark: a large read wakes after this many bytes. The mark is lower if the
+/// socket's receive buffer is small.
 const MAX_MARK: usize = 512 << 10;
 
 /// The receive window to request before the first mark is set; see [`reserve_window`].
 const WINDOW: usize = 2 * MAX_MARK;
 
-/// The mark is lowered for one read after each such interval. On a slow link, the reader could otherwise time out although bytes
-/// are arriving.
+/// The mark is lowered for one read after each such interval. On a slow link, the reader could
+/// otherwise time out although bytes are arriving.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 sockopt_impl!(
-    /// `SO_RCVLOWAT`: the socket becomes readable when it holds this many bytes, or at end of stream.
+    /// `SO_RCVLOWAT`: the socket becomes readable when it holds this many bytes, or at end of
+    /// stream.
     LowWaterMark,
     Both,
     libc::SOL_SOCKET,
@@ -44,12 +45,13 @@ sockopt_impl!(
     i32
 );
 
-/// A [`TcpStream`] that is read by a [`FrameReader`](crate::frame::FrameReader), directly or through TLS.
+/// A [`TcpStream`] that is read by a [`FrameReader`](crate::frame::FrameReader), directly or
+/// through TLS.
 ///
-/// A broker sends a response of several megabytes as fast as the client reads it. A reader that takes whatever has
-/// arrived wakes about twenty times per response, each time with a system call and usually a context switch. A read of
-/// more than [`READ_AHEAD`] bytes is for a frame's body, so all those bytes will arrive and the read can safely wait
-/// for many of them.
+/// A broker sends a response of several megabytes as fast as the client reads it. A reader that
+/// takes whatever has arrived wakes about twenty times per response, each time with a system call
+/// and usually a context switch. A read of more than [`READ_AHEAD`] bytes is for a frame's body, so
+/// all those bytes will arrive and the read can safely wait for many of them.
 pub(super) struct LowWater {
     stream: TcpStream,
     mark: usize,
@@ -102,13 +104,13 @@ impl LowWater {
     }
 }
 
-/// Sets a mark of [`WINDOW`] and returns the mark that the kernel accepted. That is half of the receive buffer, if the
-/// buffer has a fixed size and is too small. Returns 0 if the option is unsupported; the reader then wakes for every
-/// segment.
+/// Sets a mark of [`WINDOW`] and returns the mark that the kernel accepted. That is half of the
+/// receive buffer, if the buffer has a fixed size and is too small. Returns 0 if the option is
+/// unsupported; the reader then wakes for every segment.
 ///
-/// When a mark exceeds the buffer, the kernel also clamps the receive window to the mark. A sender that waits for room
-/// for a whole segment could then deadlock with a reader that waits for that segment. The first mark is therefore twice
-/// as high as any that a reader waits for.
+/// When a mark exceeds the buffer, the kernel also clamps the receive window to the mark. A sender
+/// that waits for room for a whole segment could then deadlock with a reader that waits for that
+/// segment. The first mark is therefore twice as high as any that a reader waits for.
 fn reserve_window(stream: &TcpStream) -> io::Result<usize> {
     if LowWaterMark.set(stream, &(WINDOW as i32)).is_err() {
         return Ok(0);

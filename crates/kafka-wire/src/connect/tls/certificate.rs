@@ -1,4 +1,5 @@
-//! The certificate fields that webpki does not expose. Nothing here verifies a signature or builds a path.
+//! The certificate fields that webpki does not expose. Nothing here verifies a signature or builds
+//! a path.
 
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
@@ -40,7 +41,8 @@ impl Certificate {
         self.0.version() == Version::V1 && self.0.extensions().is_none()
     }
 
-    /// Applies Java's test for a trust anchor. X.509 v1 cannot mark a CA, so any v1 certificate passes.
+    /// Applies Java's test for a trust anchor. X.509 v1 cannot mark a CA, so any v1 certificate
+    /// passes.
     pub(super) fn may_issue(&self) -> bool {
         let is_ca = self
             .extension::<BasicConstraints>()
@@ -64,7 +66,8 @@ impl Certificate {
             && self.0.subject_public_key_info() == other.0.subject_public_key_info()
     }
 
-    /// The most specific common name, unless the certificate has a DNS name (RFC 2818, section 3.1).
+    /// The most specific common name, unless the certificate has a DNS name (RFC 2818, section
+    /// 3.1).
     pub(super) fn fallback_name(&self) -> Option<String> {
         let is_dns = |name: &GeneralName| matches!(name, GeneralName::DnsName(_));
         if self.has::<SubjectAltName>() && self.extension::<SubjectAltName>()?.0.iter().any(is_dns)
@@ -135,7 +138,8 @@ impl Certificate {
     }
 }
 
-/// Uses webpki's parser for trust anchors, the only one that reads version 1. This confers no trust.
+/// Uses webpki's parser for trust anchors, the only one that reads version 1. This confers no
+/// trust.
 pub(super) fn public_key(
     der: &CertificateDer<'_>,
 ) -> Result<SubjectPublicKeyInfoDer<'static>, CertificateError> {

@@ -12,7 +12,8 @@ use crate::frame::READ_AHEAD;
 /// The buffer grows to this size on a connection that receives large responses.
 const MAX_SIZE: usize = 256 << 10;
 
-/// The most bytes of an incomplete message. A handshake message has at most 64 KiB, but its records may be arbitrarily small.
+/// The most bytes of an incomplete message. A handshake message has at most 64 KiB, but its records
+/// may be arbitrarily small.
 const MAX_INCOMPLETE: usize = 128 << 10;
 
 #[derive(Default)]
@@ -32,10 +33,11 @@ impl Ciphertext {
         self.start += count;
     }
 
-    /// Reads more bytes, once all complete messages have been processed. Returns their number, which is 0 at the end of the stream.
+    /// Reads more bytes, once all complete messages have been processed. Returns their number,
+    /// which is 0 at the end of the stream.
     ///
-    /// `expected` bytes of plaintext are certain to arrive. Only these make a read exceed [`READ_AHEAD`], because a framed stream may
-    /// wait until a large read is filled.
+    /// `expected` bytes of plaintext are certain to arrive. Only these make a read exceed
+    /// [`READ_AHEAD`], because a framed stream may wait until a large read is filled.
     pub(super) fn poll_refill(
         &mut self,
         context: &mut Context<'_>,
@@ -53,7 +55,8 @@ impl Ciphertext {
             self.start = 0;
             self.end = held;
         }
-        // Encryption never shortens the plaintext, so its ciphertext has at least `expected` bytes, including those held.
+        // Encryption never shortens the plaintext, so its ciphertext has at least `expected` bytes,
+        // including those held.
         let limit = expected.clamp(held + READ_AHEAD, MAX_SIZE);
         if self.buffer.len() < limit {
             self.buffer.resize(limit.next_power_of_two(), 0);

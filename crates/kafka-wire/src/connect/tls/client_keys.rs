@@ -16,8 +16,8 @@ use super::explain::listed;
 use super::{Identity, LOG_TARGET};
 
 tokio::task_local! {
-    /// Carries the outcome to the connection. The resolver cannot store it: all connections share one resolver, as
-    /// session resumption requires.
+    /// Carries the outcome to the connection. The resolver cannot store it: all connections share
+    /// one resolver, as session resumption requires.
     static WITHHELD: Cell<Option<Withheld>>;
 }
 
@@ -153,8 +153,9 @@ impl ClientKey {
         })
     }
 
-    /// An empty list accepts any CA. Subjects count too, since a broker may trust the client certificate itself. Names are
-    /// compared as text, so their case and ASN.1 string type do not matter.
+    /// An empty list accepts any CA. Subjects count too, since a broker may trust the client
+    /// certificate itself. Names are compared as text, so their case and ASN.1 string type do not
+    /// matter.
     fn chains_to(&self, accepted: &[String]) -> bool {
         let mut names = self
             .chain

@@ -20,7 +20,8 @@ pub(super) fn handshake(error: io::Error, phase: Phase, withheld: Option<&Withhe
     rustls_error(error, phase, withheld)
 }
 
-/// Explains a rustls error, and marks a permanent one as a [`Refusal`]. Other I/O errors pass unchanged.
+/// Explains a rustls error, and marks a permanent one as a [`Refusal`]. Other I/O errors pass
+/// unchanged.
 pub(super) fn rustls_error(
     error: io::Error,
     phase: Phase,

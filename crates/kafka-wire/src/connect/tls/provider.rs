@@ -1,11 +1,13 @@
-//! Chooses the source of cryptography: the application's provider, then the process's default, then aws-lc-rs.
+//! Chooses the source of cryptography: the application's provider, then the process's default, then
+//! aws-lc-rs.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-/// The provider that the application supplied, if any. A provider is immutable, so the settings that hold one stay unwind safe.
+/// The provider that the application supplied, if any. A provider is immutable, so the settings
+/// that hold one stay unwind safe.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct SuppliedProvider(Option<AssertUnwindSafe<Arc<CryptoProvider>>>);

@@ -1,14 +1,16 @@
 //! A TLS connection without its socket, on rustls's unbuffered interface.
 //!
-//! The caller refills [`Session::received`] and sends [`Session::unsent`]. Every method first processes what has been received. The
-//! first error is final: later calls return it again, and `unsent` holds the alert for the broker.
+//! The caller refills [`Session::received`] and sends [`Session::unsent`]. Every method first
+//! processes what has been received. The first error is final: later calls return it again, and
+//! `unsent` holds the alert for the broker.
 //!
-//! This decrypts records where the socket's read has put them. tokio-rustls first moves each record to the start of a
-//! second buffer, and then copies the plaintext out. With glibc 2.36 on AMD Zen 3, that copy is far slower if its
-//! source and destination addresses differ by a few bytes more than a multiple of 4 KiB.
+//! This decrypts records where the socket's read has put them. tokio-rustls first moves each record
+//! to the start of a second buffer, and then copies the plaintext out. With glibc 2.36 on AMD Zen
+//! 3, that copy is far slower if its source and destination addresses differ by a few bytes more
+//! than a multiple of 4 KiB.
 //!
-//! rustls 0.24 replaces the unbuffered interface. The upgrade should measure tokio-rustls again before it rewrites this
-//! driver.
+//! rustls 0.24 replaces the unbuffered interface. The upgrade should measure tokio-rustls again
+//! before it rewrites this driver.
 
 use std::io;
 use std::sync::Arc;
@@ -29,8 +31,9 @@ use super::phase::Phase;
 /// Room for the headers and tags of one write. rustls requests more if it needs it.
 const WRITE_OVERHEAD: usize = 256;
 
-/// The plaintext after which TLS 1.3 renews the sending key. A Java broker decrypts 2^37 bytes with one key, and then
-/// requests a new one after each further record, which rustls takes for an attack. Tests cannot send that much.
+/// The plaintext after which TLS 1.3 renews the sending key. A Java broker decrypts 2^37 bytes with
+/// one key, and then requests a new one after each further record, which rustls takes for an
+/// attack. Tests cannot send that much.
 pub(super) const BYTES_PER_KEY: u64 = if cfg!(test) { 1 << 16 } else { 1 << 36 };
 
 pub(super) struct Session {
@@ -90,7 +93,8 @@ impl Session {
         Ok(is_complete)
     }
 
-    /// Adds the available plaintext to `buf`, and returns its length. An error waits until the bytes before it have been read.
+    /// Adds the available plaintext to `buf`, and returns its length. An error waits until the
+    /// bytes before it have been read.
     pub(super) fn read(&mut self, buf: &mut ReadBuf<'_>) -> io::Result<usize> {
         let room = buf.remaining();
         let ready = self.unread.len().min(room);
@@ -198,7 +202,8 @@ impl Session {
     }
 }
 
-/// Copies plaintext to the reader, and to `unread` what does not fit. Returns the further bytes of ciphertext to discard.
+/// Copies plaintext to the reader, and to `unread` what does not fit. Returns the further bytes of
+/// ciphertext to discard.
 fn deliver(
     mut records: ReadTraffic<'_, '_, ClientConnectionData>,
     goal: &mut Goal<'_, '_>,

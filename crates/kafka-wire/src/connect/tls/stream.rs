@@ -17,14 +17,15 @@ use crate::frame::READ_AHEAD;
 /// The most plaintext that one write accepts, which bounds the unsent ciphertext.
 const MAX_WRITE: usize = 64 << 10;
 
-/// A TLS stream whose errors name the remedy. In TLS 1.3 the client finishes its handshake before the broker has
-/// checked the client certificate, so a rejection appears only in a read (RFC 8446, section 4.4.2.4).
+/// A TLS stream whose errors name the remedy. In TLS 1.3 the client finishes its handshake before
+/// the broker has checked the client certificate, so a rejection appears only in a read (RFC 8446,
+/// section 4.4.2.4).
 pub(super) struct TlsStream {
     socket: Stream,
     session: Session,
     withheld: Option<Withheld>,
-    /// Whether a read of more than [`READ_AHEAD`] bytes is always for a frame's body, so that all those bytes will
-    /// arrive.
+    /// Whether a read of more than [`READ_AHEAD`] bytes is always for a frame's body, so that all
+    /// those bytes will arrive.
     framed: bool,
 }
 

@@ -70,7 +70,8 @@ fn suite_names(provider: &CryptoProvider) -> String {
     names.join(", ")
 }
 
-/// Skips names that exist but are unsupported. Fails with a misspelt name, or with the first name if none is supported.
+/// Skips names that exist but are unsupported. Fails with a misspelt name, or with the first name
+/// if none is supported.
 fn usable_subset<T>(
     key: &str,
     names: &[String],

@@ -364,8 +364,8 @@ impl Connect for Once {
 #[tokio::test]
 async fn tls_to_a_plaintext_port_points_to_security_protocol() {
     let trusted = authority().pem();
-    // A plaintext Kafka listener reads the ClientHello as an oversized frame and disconnects. Other servers respond in
-    // their own protocol.
+    // A plaintext Kafka listener reads the ClientHello as an oversized frame and disconnects. Other
+    // servers respond in their own protocol.
     let responses: [(&[u8], &str); 3] = [
         (b"", "plaintext listener"),
         (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not use TLS"),

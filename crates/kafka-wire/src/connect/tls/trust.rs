@@ -1,4 +1,5 @@
-//! Decides whether a broker's certificate is trusted. Path validation is webpki's, or OpenSSL's for [`Legacy`] certificates.
+//! Decides whether a broker's certificate is trusted. Path validation is webpki's, or OpenSSL's for
+//! [`Legacy`] certificates.
 
 #[cfg(feature = "tls-openssl")]
 mod openssl;
@@ -113,8 +114,8 @@ impl TrustedCertificates {
         })
     }
 
-    /// As in Java, a pin survives a renewal that keeps the subject and the key. A certificate that may issue others must match
-    /// exactly, or a CA could escape its name constraints.
+    /// As in Java, a pin survives a renewal that keeps the subject and the key. A certificate that
+    /// may issue others must match exactly, or a CA could escape its name constraints.
     fn pins(&self, der: &CertificateDer<'_>, leaf: &Certificate) -> bool {
         self.certificates.iter().any(|(trusted_der, trusted)| {
             trusted_der == der || (trusted.has_subject_and_key_of(leaf) && !trusted.may_issue())
@@ -197,7 +198,8 @@ impl TrustedCertificates {
         })
     }
 
-    /// The trusted certificates whose subject is the issuer of `issued`. Signatures are not checked.
+    /// The trusted certificates whose subject is the issuer of `issued`. Signatures are not
+    /// checked.
     fn issuers_of(&self, issued: &Certificate) -> impl Iterator<Item = &Certificate> {
         let trusted = self.certificates.iter().map(|(_, parsed)| parsed);
         trusted.filter(|trusted| trusted.subject() == issued.issuer())

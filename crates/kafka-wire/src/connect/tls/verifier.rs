@@ -1,4 +1,5 @@
-//! Authenticates a broker: its certificate is trusted, names the host, and has the key that signed the handshake.
+//! Authenticates a broker: its certificate is trusted, names the host, and has the key that signed
+//! the handshake.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
@@ -56,8 +57,8 @@ impl ServerCertVerifier for BrokerVerifier {
             return verify_tls12_signature(message, certificate, signed, &self.algorithms)
                 .map_err(handshake_error);
         }
-        // The certificate is X.509 v1. rustls has no raw-key function for TLS 1.2, where one scheme covers several
-        // curves.
+        // The certificate is X.509 v1. rustls has no raw-key function for TLS 1.2, where one scheme
+        // covers several curves.
         let key = public_key(certificate)?;
         let key = RawPublicKeyEntity::try_from(&key).map_err(from_webpki)?;
         let schemes = self.algorithms.mapping.iter();
@@ -121,7 +122,8 @@ fn verify_host(chain: &Presented<'_>, path: &Path, host: &ServerName<'_>) -> Res
     Err(Error::InvalidCertificate(error))
 }
 
-/// webpki's rule for DNS names: a wildcard is the whole first label, and at least two labels follow.
+/// webpki's rule for DNS names: a wildcard is the whole first label, and at least two labels
+/// follow.
 fn common_name_matches(name: &str, host: &str) -> bool {
     match (name.strip_prefix("*."), host.split_once('.')) {
         (Some(domain), Some((_, parent))) => {

@@ -1,4 +1,5 @@
-//! Starts a stopping share group's last deliveries, whatever holds its route back. The broker would drop one that is released.
+//! Starts a stopping share group's last deliveries, whatever holds its route back. The broker would
+//! drop one that is released.
 //!
 //! Once the route has *exempt* records, no pause or limit applies for the rest of the stop, and a
 //! hold delays only retries. The route therefore takes no other records, and forgets the others
@@ -16,7 +17,8 @@ use crate::scheduler::partition::Partition;
 use crate::scheduler::{RouteId, Scheduler};
 
 impl<T> Scheduler<T> {
-    /// Exempts the unfinished `records`, if one of them may have had no call yet. Returns whether that exempts a new one.
+    /// Exempts the unfinished `records`, if one of them may have had no call yet. Returns whether
+    /// that exempts a new one.
     #[doc(hidden)]
     pub fn exempt(&mut self, records: BTreeSet<RecordId>) -> bool {
         let is_waiting = |record: &RecordId| {

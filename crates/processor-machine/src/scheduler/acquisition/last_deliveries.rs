@@ -1,8 +1,9 @@
 //! Keeps a share group's last deliveries apart from other records.
 //!
-//! The broker makes a record's last delivery singly, so that a record that kills its consumer is dropped alone. Acquiring more beside
-//! it would undo that, and a larger response has a last delivery of each partition that has one. The partitions that are known to
-//! have them are *suspects*: their single polls alternate with ordinary polls of the others.
+//! The broker makes a record's last delivery singly, so that a record that kills its consumer is
+//! dropped alone. Acquiring more beside it would undo that, and a larger response has a last
+//! delivery of each partition that has one. The partitions that are known to have them are
+//! *suspects*: their single polls alternate with ordinary polls of the others.
 //!
 //! A *last delivery* is one that has reached the group's delivery count limit. A *single poll*
 //! acquires at most one record.
@@ -58,7 +59,8 @@ pub struct LastDeliveries {
     unfinished: Vec<(RecordId, Instant)>,
     /// The partitions whose latest record was a last delivery, and the ends of their timeouts.
     suspects: BTreeMap<TopicPartition, Instant>,
-    /// How many more records to acquire singly, so that the broker rotates through the partitions and shows the suspects.
+    /// How many more records to acquire singly, so that the broker rotates through the partitions
+    /// and shows the suspects.
     single_polls: usize,
     /// What the latest poll that could acquire was allowed.
     previous: Allowed,
@@ -117,8 +119,9 @@ impl LastDeliveries {
         }
     }
 
-    /// Notes a [hurried](Self::is_hurried) poll that has sent no ShareFetch, and returns whether its side gets another. On a slow
-    /// broker, all polls of one side could otherwise fall into the wait for the other's responses.
+    /// Notes a [hurried](Self::is_hurried) poll that has sent no ShareFetch, and returns whether
+    /// its side gets another. On a slow broker, all polls of one side could otherwise fall into the
+    /// wait for the other's responses.
     pub fn prolong_turn(&mut self, now: Instant) -> bool {
         let end = *self.turn_ends.get_or_insert(now + LONGEST_TURN);
         now < end
@@ -156,7 +159,8 @@ impl LastDeliveries {
         }
     }
 
-    /// Whether a poll should not wait for records, because the partitions that it excludes may have some.
+    /// Whether a poll should not wait for records, because the partitions that it excludes may have
+    /// some.
     pub fn is_hurried(&self, allowed: Allowed) -> bool {
         match allowed {
             Allowed::OneOfSuspects => true,

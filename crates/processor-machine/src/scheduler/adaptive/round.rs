@@ -1,7 +1,7 @@
 //! Measures the median call time at one limit.
 //!
-//! A round samples the first calls that *start* in it. Earlier calls would reflect the previous limit, and the first calls to end
-//! would be the fast ones.
+//! A round samples the first calls that *start* in it. Earlier calls would reflect the previous
+//! limit, and the first calls to end would be the fast ones.
 //!
 //! The *limit* is the number of concurrent handler calls, and a *slot* is the right to run one. The
 //! *dependency* is the service that the handler calls. The *target* is the highest median that the
@@ -10,14 +10,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A round samples as many calls as the limit, but at least this many, so that one outlier is not its median.
+/// A round samples as many calls as the limit, but at least this many, so that one outlier is not
+/// its median.
 const FEWEST_SAMPLES: usize = 10;
 
-/// Two call times count as equal unless one exceeds the other by this factor. It is small, since one of many members has only a small
-/// effect on their common queue.
+/// Two call times count as equal unless one exceeds the other by this factor. It is small, since
+/// one of many members has only a small effect on their common queue.
 const MARGIN: f64 = 1.05;
 
-/// A round's median, and its confidence interval of about 95 %. Varying call times must not pass for an effect of the limit.
+/// A round's median, and its confidence interval of about 95 %. Varying call times must not pass
+/// for an effect of the limit.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Median {
     pub(super) time: Duration,

@@ -1,7 +1,8 @@
 //! Decides what a round's median means for the limit.
 //!
-//! The limit falls while calls miss the application's target, but only as long as that shortens them. If half the limit leaves them as
-//! slow, the earlier limit returns, and their time becomes the *baseline*, which replaces the target until a round meets it again.
+//! The limit falls while calls miss the application's target, but only as long as that shortens
+//! them. If half the limit leaves them as slow, the earlier limit returns, and their time becomes
+//! the *baseline*, which replaces the target until a round meets it again.
 //!
 //! The *limit* is the number of concurrent handler calls, and a *slot* is the right to run one. A
 //! *round* measures the median call time at one limit. The *dependency* is the service that the
@@ -14,7 +15,8 @@ use std::time::Duration;
 
 use super::round::Median;
 
-/// The rounds after which half the limit is tried again. The member's own load could otherwise hide that the dependency has recovered.
+/// The rounds after which half the limit is tried again. The member's own load could otherwise hide
+/// that the dependency has recovered.
 const RETEST_ROUNDS: u32 = 30;
 
 #[derive(Debug, Clone, Copy)]
@@ -41,8 +43,9 @@ struct Baseline {
     median: Median,
     /// The rounds since the baseline was measured.
     rounds: u32,
-    /// The shortest call time of this backlog, and the most slots that have met it. Longer calls allow no more slots than those.
-    /// Members that share a queue would otherwise take each other's load for the baseline, and outbid each other without end.
+    /// The shortest call time of this backlog, and the most slots that have met it. Longer calls
+    /// allow no more slots than those. Members that share a queue would otherwise take each other's
+    /// load for the baseline, and outbid each other without end.
     best: Option<Point>,
 }
 
@@ -83,7 +86,8 @@ impl Baseline {
             best.median = median;
         }
         if median.is_longer_than(best.median) {
-            // The calls may be waiting behind those of other members, so slots return in the smallest steps, and never while the time grows.
+            // The calls may be waiting behind those of other members, so slots return in the
+            // smallest steps, and never while the time grows.
             return Some(match slots.cmp(&best.slots) {
                 Ordering::Greater => Change::Lower(best.slots),
                 Ordering::Less if median.time <= self.median.time => Change::RaiseBy(0),
@@ -123,11 +127,13 @@ impl Target {
         self.reference = None;
     }
 
-    /// Judges a round that has used this many `slots`. `is_full` means that the limit allowed no more.
+    /// Judges a round that has used this many `slots`. `is_full` means that the limit allowed no
+    /// more.
     pub(super) fn judge(&mut self, slots: usize, is_full: bool, median: Median) -> Change {
         let point = Point { slots, median };
         let times = |factor| (slots as f64 * factor) as usize;
-        // In a queue, the time is proportional to the slots, so this factor would just meet the target.
+        // In a queue, the time is proportional to the slots, so this factor would just meet the
+        // target.
         let room = self.stated.div_duration_f64(median.time);
         // A round that meets the target ends the baseline and the comparison. The limit may then
         // rise by 25 % to 100 %.

@@ -20,7 +20,8 @@ use crate::scheduler::{Scheduler, Work};
 use crate::segments::Contents;
 use crate::tracker::Position;
 
-/// The memory that a packed record takes besides its data until it is staged: its entry, and its places in half-full collections.
+/// The memory that a packed record takes besides its data until it is staged: its entry, and its
+/// places in half-full collections.
 const PACKED_OVERHEAD: u64 = 352;
 
 /// A polled record.
@@ -70,7 +71,8 @@ pub enum Incoming<'a, T> {
 }
 
 impl<T> Scheduler<T> {
-    /// Queues the record for which [`oversized`](Self::oversized) has just returned [`Overdraw`](crate::Oversized::Overdraw).
+    /// Queues the record for which [`oversized`](Self::oversized) has just returned
+    /// [`Overdraw`](crate::Oversized::Overdraw).
     pub fn admit_overdraft(
         &mut self,
         name: &TopicPartition,
@@ -107,7 +109,8 @@ impl<T> Scheduler<T> {
 
     /// Like [`admit`](Self::admit), for records that may be packed into segments.
     ///
-    /// A deferred record keeps its entry from the overdraft, which has no room for its bytes. `copy` gives it its own allocation.
+    /// A deferred record keeps its entry from the overdraft, which has no room for its bytes.
+    /// `copy` gives it its own allocation.
     #[doc(hidden)]
     pub fn admit_packed<'a>(
         &mut self,
@@ -133,7 +136,8 @@ impl<T> Scheduler<T> {
         self.admit_all(name, records, now);
     }
 
-    /// The partition and the first record of a call that has just been handed out, if that record is packed.
+    /// The partition and the first record of a call that has just been handed out, if that record
+    /// is packed.
     #[doc(hidden)]
     #[inline]
     pub fn packed(&self, work: &Work<T>) -> Option<(&TopicPartition, Record<'_>)> {

@@ -1,4 +1,5 @@
-//! What a route's crowded partitions share: a part of its slots, and the credit that its successes earn.
+//! What a route's crowded partitions share: a part of its slots, and the credit that its successes
+//! earn.
 //!
 //! A partition is *crowded* if failures have nearly filled it. It makes room by *hurrying* retries,
 //! which start early, and by giving records up early, which costs *credit*. A *route* is a set of
@@ -18,8 +19,9 @@ const HURRIED_PARTS: u32 = 2;
 /// A timer can be this late, which must not limit short retries to one per tick.
 const TICK: Duration = Duration::from_millis(1);
 
-/// Only this many of the latest successes count, which bounds the records that a full outage can cost. A full partition must be able
-/// to outlast a run of bad records with them: if a fifth are bad at random, that fails less than once in 10^19 times.
+/// Only this many of the latest successes count, which bounds the records that a full outage can
+/// cost. A full partition must be able to outlast a run of bad records with them: if a fifth are
+/// bad at random, that fails less than once in 10^19 times.
 const MAX_CREDIT: u32 = 32;
 
 /// Partitions that are served in turn. One may have been revoked since it joined.
@@ -51,8 +53,8 @@ pub(in crate::scheduler) struct Relief {
     credit: u32,
     /// The number of the latest call whose success has counted.
     last_success: u64,
-    /// The latest failed call has waited for something. A success that returned at once may then be a filtered record, which says
-    /// nothing about the dependency.
+    /// The latest failed call has waited for something. A success that returned at once may then be
+    /// a filtered record, which says nothing about the dependency.
     do_failures_wait: bool,
 }
 
@@ -77,7 +79,8 @@ impl Relief {
         }
     }
 
-    /// Whether a call that started after the key began to fail has succeeded. In a full outage, none has.
+    /// Whether a call that started after the key began to fail has succeeded. In a full outage,
+    /// none has.
     pub(super) const fn has_overtaken(&self, onset: Onset) -> bool {
         self.last_success > onset.latest_call
     }

@@ -1,4 +1,5 @@
-//! Remembers when a partition's log end was seen at each offset, from which the delay of a record without a usable timestamp counts.
+//! Remembers when a partition's log end was seen at each offset, from which the delay of a record
+//! without a usable timestamp counts.
 //!
 //! The *delay* is the least time from a record's timestamp to its first handler call. A timestamp
 //! is not *usable* if it is missing, or well ahead of the time at which the record was seen.
@@ -25,7 +26,8 @@ struct ObservedEnd {
     due: Instant,
     /// When the log had reached `end`, in milliseconds since 1970.
     millis: u64,
-    /// A record of a later epoch was written after the observed log end, in place of one that an unclean election has removed.
+    /// A record of a later epoch was written after the observed log end, in place of one that an
+    /// unclean election has removed.
     leader_epoch: Option<i32>,
 }
 
@@ -39,7 +41,8 @@ const fn millis(time: WallTime) -> u64 {
 pub(super) struct ObservedEnds {
     /// The log that the observed log ends are about.
     log: Option<LogId>,
-    /// Only an earlier assignment has seen that log. A new leader may have truncated it since, and reused the offsets.
+    /// Only an earlier assignment has seen that log. A new leader may have truncated it since, and
+    /// reused the offsets.
     is_inherited: bool,
     entries: VecDeque<ObservedEnd>,
     /// The log end when a record without a usable timestamp last waited. Commits before it carry
@@ -121,7 +124,8 @@ impl ObservedEnds {
             .map_or((0, None), |seen| (seen.end, seen.leader_epoch))
     }
 
-    /// Forgets the observed log ends of `offset` and beyond that a record of `epoch` disproves, and returns whether there were any.
+    /// Forgets the observed log ends of `offset` and beyond that a record of `epoch` disproves, and
+    /// returns whether there were any.
     pub(super) fn forget_replaced(&mut self, offset: i64, epoch: i32) -> bool {
         let is_replaced = |seen: &ObservedEnd| {
             seen.end > offset && seen.leader_epoch.is_some_and(|then| then < epoch)
@@ -185,7 +189,8 @@ impl ObservedEnds {
         })
     }
 
-    /// Adds the observed log ends of a commit to those that this process has kept, unless those are of another log.
+    /// Adds the observed log ends of a commit to those that this process has kept, unless those are
+    /// of another log.
     pub(super) fn inherit(&mut self, stored: Seen, now: Instant, wall: WallTime, delay: Duration) {
         if self.log != Some(stored.log) {
             *self = Self::default();

@@ -1,12 +1,15 @@
-//! Decides whether an ordinary failure is its record's fault, or part of an outage that the handler has not marked.
+//! Decides whether an ordinary failure is its record's fault, or part of an outage that the handler
+//! has not marked.
 //!
-//! The evidence is the order in which calls started. Failures of different records with no later success open the breaker, and a later
-//! success closes it. A record that such a success has overtaken is *singled out*: the dependency worked while it failed. Its retries
-//! do not open the breaker, and the next records of its key count as one. Otherwise the poison records that remain after a backlog
-//! would keep each other from becoming dead letters.
+//! The evidence is the order in which calls started. Failures of different records with no later
+//! success open the breaker, and a later success closes it. A record that such a success has
+//! overtaken is *singled out*: the dependency worked while it failed. Its retries do not open the
+//! breaker, and the next records of its key count as one. Otherwise the poison records that remain
+//! after a backlog would keep each other from becoming dead letters.
 //!
-//! A handler that filters records succeeds during an outage too. It can [say so](Contact::None). Even if it does not, a success that
-//! returned at once is no evidence against a failure that had to wait.
+//! A handler that filters records succeeds during an outage too. It can [say so](Contact::None).
+//! Even if it does not, a success that returned at once is no evidence against a failure that had
+//! to wait.
 //!
 //! A failure is *ordinary* if the handler has not marked its cause. The *dependency* is the service
 //! that a route's handler calls. A *route* is a set of partitions that share a handler and its
@@ -24,13 +27,15 @@ use crate::scheduler::route::Route;
 use crate::scheduler::work::{Call, Contact};
 use crate::scheduler::{RouteId, Scheduler, Work};
 
-/// The failing records that open the breaker. With default settings, they occur within one record's attempts even at one record per
-/// second. Records of one key count too, or an outage would drain a topic with few keys into the dead-letter topic.
+/// The failing records that open the breaker. With default settings, they occur within one record's
+/// attempts even at one record per second. Records of one key count too, or an outage would drain a
+/// topic with few keys into the dead-letter topic.
 const RECORDS: usize = 3;
 
 const MAX_SUSPECTS: usize = 64;
 
-/// If the breaker was open for this long, the failures until then single no record out. A new owner waits as long for evidence.
+/// If the breaker was open for this long, the failures until then single no record out. A new owner
+/// waits as long for evidence.
 const LONG_OUTAGE: Duration = Duration::from_secs(10);
 
 /// The evidence expires after this time without a failing record.
@@ -61,7 +66,8 @@ pub(in crate::scheduler) enum Last {
 pub(in crate::scheduler) enum Blame {
     /// The failure uses an attempt.
     Record,
-    /// The failure would use the last attempt, but other records are about to show whether this is an outage.
+    /// The failure would use the last attempt, but other records are about to show whether this is
+    /// an outage.
     Undecided,
     /// The dependency is at fault, so the failure uses no attempt.
     Outage,
@@ -199,7 +205,8 @@ impl Route {
             .is_some_and(Breaker::is_open)
     }
 
-    /// Judges the ordinary failure of a call that has [returned](Scheduler::returned). `last` says why blaming the record would give it up.
+    /// Judges the ordinary failure of a call that has [returned](Scheduler::returned). `last` says
+    /// why blaming the record would give it up.
     pub(in crate::scheduler) fn blame<T>(
         &mut self,
         work: &mut Work<T>,
@@ -219,7 +226,8 @@ impl Route {
         if blame != Blame::Undecided {
             return blame;
         }
-        // A commit keeps the deadline but not the breaker, so after a restart the other partitions' records must get time to arrive.
+        // A commit keeps the deadline but not the breaker, so after a restart the other partitions'
+        // records must get time to arrive.
         let tracker = partition.tracker();
         let received = tracker.and_then(|tracker| tracker.received_at(work.first.receipt));
         let grace = self.limits.retry_for.unwrap_or_default().min(LONG_OUTAGE);
@@ -247,7 +255,8 @@ impl Route {
 }
 
 impl<T> Scheduler<T> {
-    /// Closes an open breaker whose route has no record left. Its next poison record would otherwise count as an outage.
+    /// Closes an open breaker whose route has no record left. Its next poison record would
+    /// otherwise count as an outage.
     pub(in crate::scheduler) fn close_unfounded_breaker(&mut self, id: RouteId) {
         if self.routes[id.0].is_breaker_open() && !self.has_unfinished(id) {
             self.routes[id.0].dependency.breaker = Some(Breaker::default());

@@ -1,8 +1,8 @@
 //! The retry budget, which pays for the calls that are likely to fail.
 //!
-//! A partition needs a [`Permit`] for each retry, and for each first attempt that follows a failed one. It waits for that in a [`Line`],
-//! and joins it again after each call, so partitions take turns. In [`Line::Share`] a short retry passes the long ones, as it does
-//! within its partition.
+//! A partition needs a [`Permit`] for each retry, and for each first attempt that follows a failed
+//! one. It waits for that in a [`Line`], and joins it again after each call, so partitions take
+//! turns. In [`Line::Share`] a short retry passes the long ones, as it does within its partition.
 //!
 //! ```text
 //!                   in an outage: a success's credit, or a probe
@@ -39,10 +39,12 @@ use crate::scheduler::route::Route;
 use crate::scheduler::work::{Call, CallEnd, Contact, Outcome};
 use crate::scheduler::{RouteId, Scheduler};
 
-/// The first attempts for which a successful record pays. A topic keeps its speed while one new record in 16 succeeds.
+/// The first attempts for which a successful record pays. A topic keeps its speed while one new
+/// record in 16 succeeds.
 const CREDIT_PER_SUCCESS: u32 = 16;
 
-/// The most first attempts that a topic saves. A partition in which that many have failed in a row is down, and gets no credit.
+/// The most first attempts that a topic saves. A partition in which that many have failed in a row
+/// is down, and gets no credit.
 const MAX_CREDIT: u32 = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -240,7 +242,8 @@ impl RetryBudget {
         Some((*place, *id))
     }
 
-    /// Returns whether the call needs no probe: its topic has no outage, or has credit, which this spends.
+    /// Returns whether the call needs no probe: its topic has no outage, or has credit, which this
+    /// spends.
     fn pay(&mut self, topic: usize, payer: Payer, attempt: Attempt) -> bool {
         let Some(outage) = self.outage(topic) else {
             return true;

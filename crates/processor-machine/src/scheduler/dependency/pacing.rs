@@ -1,4 +1,5 @@
-//! The two clocks of the [retry budget](super::budget). One protects the healthy records, and the other a dependency that is down.
+//! The two clocks of the [retry budget](super::budget). One protects the healthy records, and the
+//! other a dependency that is down.
 //!
 //! The *dependency* is the service that a route's handler calls. A *slot* is the right to run one
 //! of a route's concurrent handler calls. A *probe* is a call that tests whether an outage has
@@ -10,7 +11,8 @@ use std::time::{Duration, Instant};
 use super::{OUTAGE_FAILURES, PROBE_INTERVAL};
 use crate::scheduler::retry_backoff::RetryBackoff;
 
-/// Failing retries get one part in this many of the slots and of a rate limit. The rest stays free for records that have yet to arrive.
+/// Failing retries get one part in this many of the slots and of a rate limit. The rest stays free
+/// for records that have yet to arrive.
 const RETRY_PARTS: u32 = 4;
 
 /// Replaces [`RETRY_PARTS`] while first attempts wait for a slot, so that those keep more than 90 %
@@ -37,8 +39,9 @@ impl Slots {
     }
 }
 
-/// Spaces the starts of retries by the time that each took when it last failed. Counting the running ones instead could not give them
-/// less than one slot, and those that hang would all start and end together.
+/// Spaces the starts of retries by the time that each took when it last failed. Counting the
+/// running ones instead could not give them less than one slot, and those that hang would all start
+/// and end together.
 #[derive(Debug, Default)]
 pub(super) struct RetryShare {
     /// When the latest retry was allowed, and its expected time.
@@ -127,7 +130,8 @@ impl Probes {
     /// A large batch, or the failures of many partitions at the start, could use up the probes of
     /// minutes. Each backoff therefore has at least one batch or a few records.
     ///
-    /// Probes that hang are spaced further apart, so that they hold no more of the slots than failing retries may.
+    /// Probes that hang are spaced further apart, so that they hold no more of the slots than
+    /// failing retries may.
     pub(super) fn next(&self, backoff: RetryBackoff, slots: u32) -> Instant {
         let Some((at, records)) = self.latest else {
             return self.began + PROBE_INTERVAL;

@@ -1,11 +1,12 @@
 //! Keeps a sink's writes below a size that times out, or that the store rejects.
 //!
-//! A timeout halves the size, and successful writes raise it again. A store can be fast up to some size and hang above
-//! it, so after a repeated timeout the halved size stays for one maximum backoff. A longer time would delay the
-//! recovery if the size was not the cause.
+//! A timeout halves the size, and successful writes raise it again. A store can be fast up to some
+//! size and hang above it, so after a repeated timeout the halved size stays for one maximum
+//! backoff. A longer time would delay the recovery if the size was not the cause.
 //!
-//! An ordinary error can also mean that a write was too large. A short outage looks the same, so the sink keeps a size
-//! only after two searches that find no bad record, with no larger write succeeding in between.
+//! An ordinary error can also mean that a write was too large. A short outage looks the same, so
+//! the sink keeps a size only after two searches that find no bad record, with no larger write
+//! succeeding in between.
 //!
 //! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. A
 //! *search* repeats the records of a failed write in smaller writes, to find the one that caused
@@ -16,7 +17,8 @@ use std::time::{Duration, Instant};
 /// The part of a timeout that a write should take.
 const TIMEOUT_PART: f64 = 0.75;
 
-/// A failed write that may have been too large. It was not if a record fails alone, or if a write of its size succeeds.
+/// A failed write that may have been too large. It was not if a record fails alone, or if a write
+/// of its size succeeds.
 #[derive(Debug, Clone, Copy)]
 struct Doubt {
     records: usize,
@@ -60,8 +62,9 @@ impl BatchSize {
         self.records
     }
 
-    /// The largest write that has succeeded since the previous unexplained failure, if `records` are more. Their number is then the
-    /// likely cause of this failure, as in a store with a fixed limit.
+    /// The largest write that has succeeded since the previous unexplained failure, if `records`
+    /// are more. Their number is then the likely cause of this failure, as in a store with a fixed
+    /// limit.
     fn limit_below(&self, records: usize) -> Option<usize> {
         self.largest
             .filter(|largest| (1..records).contains(largest))
@@ -90,14 +93,16 @@ impl BatchSize {
     /// `retry_at`.
     pub(in crate::scheduler) fn failed(&mut self, records: usize, retry_at: Instant) {
         if records == 1 {
-            // The search has found a bad record, or an outage. Either explains its larger failures, which have thus shown no limit.
+            // The search has found a bad record, or an outage. Either explains its larger failures,
+            // which have thus shown no limit.
             if self.doubt.take().is_some() {
                 self.kept_until = None;
             }
         } else if let Some(limit) = self.limit_below(records)
             && self.records < self.most
         {
-            // An attempt at a larger size has failed. Until a search had confirmed that, each partition would fail at it too.
+            // An attempt at a larger size has failed. Until a search had confirmed that, each
+            // partition would fail at it too.
             self.keep(limit, records, retry_at);
         } else if self.doubt.is_none_or(|doubt| records < doubt.records) {
             // This is the smallest write of the search that has failed so far.
@@ -148,7 +153,8 @@ impl BatchSize {
             // in between, so the size is the likely cause.
             self.keep(limit, doubt.records, doubt.retry_at);
         } else {
-            // One such search also follows a short outage, after which the backlog needs full batches.
+            // One such search also follows a short outage, after which the backlog needs full
+            // batches.
             self.largest = Some(stored);
             self.kept_until = None;
         }

@@ -1,7 +1,7 @@
 //! Keeps track of what a sink could write next, and of whose turn it is.
 //!
-//! Healthy partitions share their writes. A partition with trouble moves to another [`Track`], so that its records cannot make the
-//! others' writes fail. The tracks take turns at the sink's slots.
+//! Healthy partitions share their writes. A partition with trouble moves to another [`Track`], so
+//! that its records cannot make the others' writes fail. The tracks take turns at the sink's slots.
 //!
 //! A *sink* is a handler that stores batches of records, a *write* is one of its calls, and a
 //! *slot* is the right to run one of them. A *search* repeats the records of a failed write in
@@ -22,7 +22,8 @@ use crate::scheduler::dependency::FailedWrites;
 use crate::scheduler::index::Index;
 use crate::scheduler::partition::Partition;
 
-/// The shared batches that may precede each write of the other tracks, which leaves healthy partitions most of their rate.
+/// The shared batches that may precede each write of the other tracks, which leaves healthy
+/// partitions most of their rate.
 const SHARED_STREAK: u8 = 2;
 
 /// When a sink's batch is complete, apart from its number of records.
@@ -53,8 +54,8 @@ impl WriteLimits {
 pub(super) enum Track {
     /// A batch of the partitions that have no trouble.
     Shared,
-    /// A batch of a few partitions that were in a failed write, of one partition's records that overtake its suspects, or of the
-    /// partitions whose records the sink names with an outage.
+    /// A batch of a few partitions that were in a failed write, of one partition's records that
+    /// overtake its suspects, or of the partitions whose records the sink names with an outage.
     Trial,
     /// A part of one partition's failed write.
     Search,
@@ -68,7 +69,8 @@ pub(super) enum WriteState {
     /// The partition is under no suspicion, so it joins the shared batches.
     #[default]
     Clear,
-    /// The partition was in a write that has failed, so its next write has at most this many partitions.
+    /// The partition was in a write that has failed, so its next write has at most this many
+    /// partitions.
     Doubted(usize),
     /// The partition's records meet an outage, so its next write is a probe.
     Down,
@@ -79,7 +81,8 @@ pub(super) enum WriteState {
 pub(super) enum WriteFailures {
     #[default]
     None,
-    /// All writes have met the same outage of the whole store. The number of earlier recoveries identifies that outage.
+    /// All writes have met the same outage of the whole store. The number of earlier recoveries
+    /// identifies that outage.
     OneOutage(u32),
     /// The partition's own records may be the cause, also if its writes meet an outage again after
     /// the others have succeeded.
@@ -92,7 +95,8 @@ pub(super) enum FailedRecord {
     /// No record has failed alone yet.
     #[default]
     Unknown,
-    /// One record has failed alone. It explains the failed writes, so the partition's next success acquits the other suspects.
+    /// One record has failed alone. It explains the failed writes, so the partition's next success
+    /// acquits the other suspects.
     Found,
     /// There may be more bad records: a second has failed alone, or the other suspects were
     /// acquitted once already. Each acquittal would restart the search, so the suspects keep their
@@ -113,7 +117,8 @@ pub(super) enum WriteDue {
     At(Instant),
 }
 
-/// A partition's place in the order of a batch: when it is due, the number of its latest batch, and its id.
+/// A partition's place in the order of a batch: when it is due, the number of its latest batch, and
+/// its id.
 type Queued = ((WriteDue, u64), usize);
 
 /// A sink's state of one partition. `run_batches` uses the fields of the search.
@@ -123,7 +128,8 @@ pub(in crate::scheduler) struct Writer {
     pub(super) failures: WriteFailures,
     /// An outage that explains the partition's latest failure has ended. Only a sink sets this.
     pub(super) is_acquitted: bool,
-    /// The partition was in a failed write with others, so its records do not wait for a batch again.
+    /// The partition was in a failed write with others, so its records do not wait for a batch
+    /// again.
     pub(super) is_split: bool,
     /// The start and the number of the partition's latest batch. The partition queues behind the
     /// others after each, however old its backlog is.
@@ -154,7 +160,8 @@ impl Writer {
 struct Batches {
     /// The partitions with records for this track, in the order of `Queued`.
     partitions: Index<(WriteDue, u64)>,
-    /// The partitions that have no room for more records. They make a write due, but do not get ahead of the others.
+    /// The partitions that have no room for more records. They make a write due, but do not get
+    /// ahead of the others.
     full: Index<()>,
     /// The fresh records of those partitions, without the suspects.
     records: usize,
@@ -181,7 +188,8 @@ pub(in crate::scheduler) struct Collector {
     rotation: [Track; 3],
     /// The shared batches since the latest write of another track.
     shared_streak: u8,
-    /// The latest failed write had one partition, which explains the failures of the larger writes before it.
+    /// The latest failed write had one partition, which explains the failures of the larger writes
+    /// before it.
     pub(super) has_found_partition: bool,
 }
 
@@ -253,7 +261,8 @@ impl Collector {
         }
     }
 
-    /// The partition after `previous` in a track that collects batches. The longest waiting is first.
+    /// The partition after `previous` in a track that collects batches. The longest waiting is
+    /// first.
     pub(super) fn next_queued(&self, track: Track, previous: Option<Queued>) -> Option<Queued> {
         let after = previous.map_or(Bound::Unbounded, Bound::Excluded);
         let partitions = &self.batches.get(track as usize)?.partitions;
@@ -346,8 +355,9 @@ impl<T> Partition<T> {
         let due = || {
             let oldest = self.queue.first_fresh()?;
             let received = self.tracker()?.received_at(oldest.receipt)?;
-            // Records that return from a backoff wait for a batch again, or each of many would cause a write of its own.
-            // So does the rest of a share group's full batch, to which nothing could be added while that was written.
+            // Records that return from a backoff wait for a batch again, or each of many would
+            // cause a write of its own. So does the rest of a share group's full batch, to which
+            // nothing could be added while that was written.
             let waits_again = oldest.retries > 0 || source == Source::ShareGroup;
             let rest = if waits_again { wait } else { Duration::ZERO };
             Some(received + wait).max(served_at.map(|at| at + rest))
@@ -381,7 +391,8 @@ impl<T> Partition<T> {
         self.write_state() != WriteState::Clear
     }
 
-    /// Whether an outage of the whole store explains the partition's latest error, so that it only awaits its turn once that is over.
+    /// Whether an outage of the whole store explains the partition's latest error, so that it only
+    /// awaits its turn once that is over.
     pub(in crate::scheduler) const fn has_only_past_errors(&self) -> bool {
         (self.writer.is_acquitted && self.assigned.last_error.is_some())
             || matches!(self.writer.failures, WriteFailures::OneOutage(_))

@@ -1,7 +1,8 @@
-//! Ends a sink's write or a batch whose records have different results, and keeps the order of each key.
+//! Ends a sink's write or a batch whose records have different results, and keeps the order of each
+//! key.
 //!
-//! No record finishes while an earlier one of its key may still be written, whether by a retry or by the partition's next owner. An
-//! upsert would otherwise keep the older value.
+//! No record finishes while an earlier one of its key may still be written, whether by a retry or
+//! by the partition's next owner. An upsert would otherwise keep the older value.
 //!
 //! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. A
 //! *batch* here is a call of `run_batches`. A record is *named* if the handler has reported an
@@ -36,7 +37,8 @@ pub enum RecordResult {
 }
 
 impl RecordResult {
-    /// Without a sink, each named record is retried alone, and the error of that call decides about it.
+    /// Without a sink, each named record is retried alone, and the error of that call decides about
+    /// it.
     const fn without_sink(self) -> Self {
         match self {
             Self::Written | Self::Unwritten | Self::Faulty(_) => self,
@@ -46,8 +48,8 @@ impl RecordResult {
     }
 }
 
-/// Records of one key in offset order, with their indices in the write. The first is to be given up, and each of the others is either
-/// written or to be given up. The last one holds the key.
+/// Records of one key in offset order, with their indices in the write. The first is to be given
+/// up, and each of the others is either written or to be given up. The last one holds the key.
 pub type Chain<T> = Vec<(usize, Work<T>)>;
 
 /// The records that need no further write. They still count as running.
@@ -61,7 +63,8 @@ pub struct Remains<T> {
 }
 
 impl<T> Work<T> {
-    /// Splits a write that has returned its slot into single records, each of which counts as a running call.
+    /// Splits a write that has returned its slot into single records, each of which counts as a
+    /// running call.
     fn divide(self, partitions: &mut Slab<Partition<T>>) -> Vec<Self> {
         let call = Call {
             records: 1,
@@ -165,8 +168,9 @@ impl<T> Scheduler<T> {
         Remains { finished, chains }
     }
 
-    /// The partitions with a backlog whose records have all met an outage, and the numbers of those records. Their next writes need a
-    /// permit, or the backlog would be sent as fast as it is read. A share group's backlog is still at the broker.
+    /// The partitions with a backlog whose records have all met an outage, and the numbers of those
+    /// records. Their next writes need a permit, or the backlog would be sent as fast as it is
+    /// read. A share group's backlog is still at the broker.
     fn failing_partitions(
         &self,
         work: &Work<T>,

@@ -1,11 +1,12 @@
 //! Narrows a sink's failed write, or a failed call of `run_batches`, down to its cause.
 //!
-//! A failed write of several partitions is repeated with half as many. A failed write of one partition returns its records to the
-//! queue as suspects, which are written in halves, oldest first. A record's attempts begin when it is alone in a write. Only an outage
-//! of the whole write delays the whole sink.
+//! A failed write of several partitions is repeated with half as many. A failed write of one
+//! partition returns its records to the queue as suspects, which are written in halves, oldest
+//! first. A record's attempts begin when it is alone in a write. Only an outage of the whole write
+//! delays the whole sink.
 //!
-//! A sink spaces its writes while they keep failing. The calls of `run_batches` run beside those of healthy partitions, so there only the
-//! failed records wait.
+//! A sink spaces its writes while they keep failing. The calls of `run_batches` run beside those of
+//! healthy partitions, so there only the failed records wait.
 //!
 //! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. This
 //! narrowing is a *search*. A *suspect* shares a call only with records of the same `batch_limit`,
@@ -23,11 +24,13 @@ use crate::scheduler::partition::Partition;
 use crate::scheduler::work::{Call, CallEnd, Purpose};
 use crate::scheduler::{Outcome, Retry, Scheduler};
 
-/// While no write succeeds, a partition's search continues through this many failed ones before another partition's turn. That reaches
-/// several single records, which the circuit breaker needs as evidence.
+/// While no write succeeds, a partition's search continues through this many failed ones before
+/// another partition's turn. That reaches several single records, which the circuit breaker needs
+/// as evidence.
 const SEARCH_STREAK: u8 = 16;
 
-/// A failed write of one partition. If all its records succeed in smaller writes, none of them was at fault.
+/// A failed write of one partition. If all its records succeed in smaller writes, none of them was
+/// at fault.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Halved {
     /// The numbers of the write's first and last record. Other searches run beside this one, and
@@ -221,7 +224,8 @@ impl<T> Scheduler<T> {
             // errors for an outage, may be wrong. The search then continues at the pace of the
             // probes.
             Outcome::Outage if !route.is_breaker_open() => UNLIMITED,
-            // Each halving would hold a slot until another timeout. A sink halves instead, because its size may be the cause.
+            // Each halving would hold a slot until another timeout. A sink halves instead, because
+            // its size may be the cause.
             _ if call.has_timed_out && !route.is_sink() => 1,
             _ => partition.writer.narrow_down(call),
         };
@@ -241,10 +245,12 @@ impl<T> Scheduler<T> {
                 // The handler has chosen the delay.
                 Retry::After(delay) => delay,
                 _ if is_in_outage => backoff.delay(record.retries, jitter),
-                // A failure of a few milliseconds would otherwise reach the single records, and use their attempts.
+                // A failure of a few milliseconds would otherwise reach the single records, and use
+                // their attempts.
                 _ if is_halved_batch && is_first_failure => backoff.delay(0, jitter),
-                // The second half waits for the retry budget, or a partition full of bad records would take the others' slots. The
-                // first half does not, so that the circuit breaker soon gets single records as evidence.
+                // The second half waits for the retry budget, or a partition full of bad records
+                // would take the others' slots. The first half does not, so that the circuit
+                // breaker soon gets single records as evidence.
                 _ if is_halved_batch && index >= limit as usize => Duration::ZERO,
                 // Any other record needs no backoff of its own.
                 _ => {
@@ -256,7 +262,8 @@ impl<T> Scheduler<T> {
             if record.has_delay || is_in_outage {
                 record.retries = record.retries.saturating_add(1);
             } else {
-                // A search counts as one retry, or the record that it finds would begin with the longest backoff.
+                // A search counts as one retry, or the record that it finds would begin with the
+                // longest backoff.
                 record.retries = record.retries.max(1);
             }
             // A record that waits for an earlier one of its key needs no timer.

@@ -14,7 +14,8 @@ use crate::scheduler::dependency::Attempt;
 use crate::scheduler::work::{Owner, Purpose};
 use crate::scheduler::{RouteId, Scheduler, Work};
 
-/// A write that is taking its records. They count as running from the moment at which they are added.
+/// A write that is taking its records. They count as running from the moment at which they are
+/// added.
 pub(super) struct WriteDraft<'a, T> {
     scheduler: &'a mut Scheduler<T>,
     route: RouteId,

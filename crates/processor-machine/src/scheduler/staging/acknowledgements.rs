@@ -1,7 +1,9 @@
-//! Stages records outside a transaction, where an acknowledgement finishes them in place of a commit.
+//! Stages records outside a transaction, where an acknowledgement finishes them in place of a
+//! commit.
 //!
-//! The caller passes a record's outputs to the producer as soon as it is staged, so they are in the order of the calls. The record
-//! normally releases its key then, so that a key does not wait for a round trip per record.
+//! The caller passes a record's outputs to the producer as soon as it is staged, so they are in the
+//! order of the calls. The record normally releases its key then, so that a key does not wait for a
+//! round trip per record.
 //!
 //! A record keeps its key if the producer has [doubts](Prospect) about the write. While an output
 //! waits for a missing or denied topic, those of the key's later records would otherwise appear in
@@ -30,8 +32,9 @@ use crate::state::{Finish, State, Write};
 /// The memory of a key's entry among the [chains](super::chains).
 const CHAIN_BYTES: usize = 48;
 
-/// A key stops running ahead when none of its records has finished for this long. The producer cannot foresee a silent broker or a
-/// topic's first failure, and the next owner would repeat all that the key has written meanwhile.
+/// A key stops running ahead when none of its records has finished for this long. The producer
+/// cannot foresee a silent broker or a topic's first failure, and the next owner would repeat all
+/// that the key has written meanwhile.
 const STUCK_AFTER: Duration = Duration::from_secs(2);
 
 /// The memory of a record's outputs while they are written. Each exists only in its batch, with a
@@ -52,7 +55,8 @@ pub(super) fn ticket(id: usize, number: u64, write: Write) -> Ticket {
     }
 }
 
-/// A record that has finished because its outputs, and those of the earlier records of its key, were acknowledged.
+/// A record that has finished because its outputs, and those of the earlier records of its key,
+/// were acknowledged.
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Written<T> {
@@ -106,7 +110,8 @@ impl<T> Scheduler<T> {
             route.has_outputs |= how == Finish::Succeeded;
             stage.write_time.began(number, now);
         }
-        // A batch could not wait for the earlier records of each of its keys, so there the record keeps its key.
+        // A batch could not wait for the earlier records of each of its keys, so there the record
+        // keeps its key.
         let key = if route.dispatch == Dispatch::Single {
             work.first.key
         } else {
@@ -177,7 +182,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Call it after the results of a response. The pool may have room again for partitions that were not in it.
+    /// Call it after the results of a response. The pool may have room again for partitions that
+    /// were not in it.
     pub fn end_response(&mut self) {
         // The size of earlier outputs is forgotten, unless outputs still fill the memory.
         if self.budget.pool_free() > 0 {
@@ -202,7 +208,8 @@ impl<T> Scheduler<T> {
         Some((work, how))
     }
 
-    /// Abandons the records of a partition that starts no further call, and withdraws their writes, including later ones.
+    /// Abandons the records of a partition that starts no further call, and withdraws their writes,
+    /// including later ones.
     pub fn cancel_writes(&mut self, name: &TopicPartition, now: Instant) {
         if let Some(&id) = self.by_name.get(name) {
             self.partitions[id].stage.is_cancelled = self.partitions[id].tracker().is_some();
@@ -220,14 +227,16 @@ impl<T> Scheduler<T> {
         std::mem::take(&mut self.staging.withdrawn)
     }
 
-    /// The records that [`write`](Self::write) and [`acknowledged`](Self::acknowledged) have finished.
+    /// The records that [`write`](Self::write) and [`acknowledged`](Self::acknowledged) have
+    /// finished.
     pub fn take_written(&mut self) -> impl Iterator<Item = Written<T>> + use<T> {
         std::mem::take(&mut self.written).into_iter()
     }
 }
 
 impl<T> Scheduler<T> {
-    /// The ticket's write and its record's key; `None` if it was withdrawn. Its partition may be gone too.
+    /// The ticket's write and its record's key; `None` if it was withdrawn. Its partition may be
+    /// gone too.
     #[inline]
     fn awaited_write(&mut self, ticket: Ticket) -> Option<(&mut Write, Option<OrderKey>)> {
         let partition = self.partitions.get_mut(ticket.partition as usize)?;
@@ -256,7 +265,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Finishes a written record if it can, and then the later ones of its key that have only waited for it. Returns whether it could.
+    /// Finishes a written record if it can, and then the later ones of its key that have only
+    /// waited for it. Returns whether it could.
     #[inline]
     fn finish_written(
         &mut self,

@@ -1,8 +1,11 @@
-//! The order in which one partition's records may finish, while their outputs are being written outside a transaction.
+//! The order in which one partition's records may finish, while their outputs are being written
+//! outside a transaction.
 //!
-//! No record finishes before an earlier one of its key. Suppose that the output of offset 1 is rejected, that of offset 2 is written,
-//! and the processor stops. If offset 2 had finished, the next owner would write only offset 1, and the key would end with its older
-//! value. The later writes of the key are therefore withdrawn, and the next owner repeats those that were already sent.
+//! No record finishes before an earlier one of its key. Suppose that the output of offset 1 is
+//! rejected, that of offset 2 is written, and the processor stops. If offset 2 had finished, the
+//! next owner would write only offset 1, and the key would end with its older value. The later
+//! writes of the key are therefore withdrawn, and the next owner repeats those that were already
+//! sent.
 //!
 //! A *write* is the sending of one record's outputs or dead letter. A key's unfinished writes form
 //! its *chain*, in which each has a *place*. A record is *recalled* if its write is withdrawn so
@@ -20,7 +23,8 @@ use smallvec::{SmallVec, smallvec};
 use crate::queue::{IdentityHasher, OrderKey};
 use crate::state::Write;
 
-/// The unfinished writes of a key have the [places](Write::place) from `first` up to `next`, which wrap around.
+/// The unfinished writes of a key have the [places](Write::place) from `first` up to `next`, which
+/// wrap around.
 #[derive(Debug)]
 struct WriteChain {
     first: u32,

@@ -1,18 +1,23 @@
 //! Decides which records may start while staged outputs fill the memory.
 //!
-//! The size of a record's outputs is known only when its call returns. Calls therefore start freely while the pool has room, and those
-//! that are running may overdraw it. From then on, a partition starts a call only if its own share has room for the outputs.
+//! The size of a record's outputs is known only when its call returns. Calls therefore start freely
+//! while the pool has room, and those that are running may overdraw it. From then on, a partition
+//! starts a call only if its own share has room for the outputs.
 //!
-//! That alone could deadlock, because staged records may wait for an earlier one: with `exactly_once_in_order`, or if the commit
-//! metadata cannot list them. The one record that a commit [needs](super::Stage::needed) may therefore start without room,
-//! but only while no commit is about to free memory of the pool. Each of many partitions would otherwise add its own outputs.
+//! That alone could deadlock, because staged records may wait for an earlier one: with
+//! `exactly_once_in_order`, or if the commit metadata cannot list them. The one record that a
+//! commit [needs](super::Stage::needed) may therefore start without room, but only while no commit
+//! is about to free memory of the pool. Each of many partitions would otherwise add its own
+//! outputs.
 //!
-//! Outputs that wait for a stuck record, an unavailable partition or a slow broker must not stop the other partitions. The exemption
-//! therefore continues beside them, and a partition with smaller outputs is judged by its own. Both end when the pool is overdrawn by
-//! the outputs of `concurrency` calls, so that the running calls can at most double that.
+//! Outputs that wait for a stuck record, an unavailable partition or a slow broker must not stop
+//! the other partitions. The exemption therefore continues beside them, and a partition with
+//! smaller outputs is judged by its own. Both end when the pool is overdrawn by the outputs of
+//! `concurrency` calls, so that the running calls can at most double that.
 //!
-//! Outputs that have overtaken many records keep the memory for many transactions, each of which would have only the needed record.
-//! Within the same bound, a few records [after it](super::Stage::next_in_line) may therefore start too, one at a time.
+//! Outputs that have overtaken many records keep the memory for many transactions, each of which
+//! would have only the needed record. Within the same bound, a few records [after
+//! it](super::Stage::next_in_line) may therefore start too, one at a time.
 //!
 //! A record is *staged* from the end of its last handler call until its outputs are durable. Each
 //! partition has a *share* of the memory budget, and the rest is a *pool* for all of them. A
@@ -25,7 +30,8 @@ use crate::scheduler::partition::Partition;
 use crate::scheduler::{RouteId, Scheduler};
 use crate::segments::Receipt;
 
-/// The most records that start without room before the first of them has committed. It bounds the search for the next one.
+/// The most records that start without room before the first of them has committed. It bounds the
+/// search for the next one.
 const MAX_REACH: usize = 32;
 
 /// A partition's dead letters close its gate only beyond one part in this many of its share. For
@@ -66,7 +72,8 @@ impl<T> Partition<T> {
         self.stage.bytes - self.stage.selected_bytes > self.bytes / EARLY_COMMIT
     }
 
-    /// Whether a commit needs the record. One that a rewind has made stale counts too: it may hold the needed key, and stages nothing.
+    /// Whether a commit needs the record. One that a rewind has made stale counts too: it may hold
+    /// the needed key, and stages nothing.
     fn is_needed(&self, receipt: Receipt) -> bool {
         self.tracker().is_some_and(|tracker| {
             !tracker.is_unfinished(receipt) || self.stage.needed(tracker) == Some(receipt)
@@ -83,7 +90,8 @@ impl<T> Scheduler<T> {
         let staging = &self.staging;
         let stage = &self.partitions[id].stage;
         let budget = &self.budget;
-        // The calls of a route without outputs free memory, so they continue beside a few stuck dead letters.
+        // The calls of a route without outputs free memory, so they continue beside a few stuck
+        // dead letters.
         let is_exempt = || {
             !(self.route_of(id).has_outputs || staging.has_transactions)
                 && stage.bytes <= budget.share() / LETTERS
@@ -100,8 +108,9 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Whether the pool is overdrawn by less than the outputs of `concurrency` calls. A lower adaptive limit does not undo what the
-    /// earlier calls have overdrawn, and must not close the gates of all partitions.
+    /// Whether the pool is overdrawn by less than the outputs of `concurrency` calls. A lower
+    /// adaptive limit does not undo what the earlier calls have overdrawn, and must not close the
+    /// gates of all partitions.
     fn may_overdraw(&self, id: usize) -> bool {
         let calls = self.route_of(id).peak_concurrency() as u64;
         self.budget.pool_overdrawn() < self.staging.largest.saturating_mul(calls)
@@ -144,7 +153,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Whether the partition's gate can change. This saves a processor without outputs several updates per call.
+    /// Whether the partition's gate can change. This saves a processor without outputs several
+    /// updates per call.
     #[inline]
     pub(in crate::scheduler) fn may_gate_change(&self, id: usize) -> bool {
         let Partition { stage, gate, .. } = &self.partitions[id];
@@ -200,8 +210,9 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Updates the gate of the partition whose turn it is, which the outputs of another may have closed since its last change. Doing
-    /// that for all partitions at once would cost each call in proportion to their number.
+    /// Updates the gate of the partition whose turn it is, which the outputs of another may have
+    /// closed since its last change. Doing that for all partitions at once would cost each call in
+    /// proportion to their number.
     pub(in crate::scheduler) fn check_next_gate(&mut self, route: RouteId) {
         while self.staging.has_outputs()
             && let Some(id) = self.routes[route.0]

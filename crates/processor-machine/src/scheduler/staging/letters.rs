@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use crate::scheduler::RouteId;
 
-/// A longer gap between two letters ends a flood. Their topic may have been deleted or denied in the meantime.
+/// A longer gap between two letters ends a flood. Their topic may have been deleted or denied in
+/// the meantime.
 const GAP: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]

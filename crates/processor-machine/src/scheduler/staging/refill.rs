@@ -4,8 +4,9 @@
 //! began at once would take only the records that were staged while its predecessor ran, so two
 //! transactions would share one memory of records.
 //!
-//! The wait pays only if the handlers can fill the whole memory in less time than a transaction takes. Slower ones lose more by it,
-//! because a larger transaction leaves them less room to work beside it.
+//! The wait pays only if the handlers can fill the whole memory in less time than a transaction
+//! takes. Slower ones lose more by it, because a larger transaction leaves them less room to work
+//! beside it.
 //!
 //! A record is *staged* from the end of its last handler call until its outputs are durable.
 
@@ -16,7 +17,8 @@ use crate::scheduler::Scheduler;
 /// How often the wait checks the handlers' pace, in the time of one transaction.
 const CHECKS: u32 = 32;
 
-/// A longer transaction is limited by its writes, or has met a failure. A larger one would only delay the commits further.
+/// A longer transaction is limited by its writes, or has met a failure. A larger one would only
+/// delay the commits further.
 const LONGEST_TRANSACTION: Duration = Duration::from_secs(2);
 
 /// The wait between two transactions.

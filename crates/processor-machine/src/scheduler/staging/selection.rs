@@ -1,10 +1,12 @@
 //! Takes a partition's staged records for a transaction.
 //!
-//! The [`TransactionPlanner`] chooses among them in offset order. A record that it leaves out keeps the later records of its key out too, so the
-//! outputs of a key keep their order. Of the chosen records, the transaction takes as many as the commit metadata can list.
+//! The [`TransactionPlanner`] chooses among them in offset order. A record that it leaves out keeps
+//! the later records of its key out too, so the outputs of a key keep their order. Of the chosen
+//! records, the transaction takes as many as the commit metadata can list.
 //!
-//! The record at a partition's stored commit may have stopped the previous run with a rejected output. Each restart would write the
-//! later outputs with it and abort them, so a [resumed](Scheduler::resume_commits) partition commits one record before it takes more.
+//! The record at a partition's stored commit may have stopped the previous run with a rejected
+//! output. Each restart would write the later outputs with it and abort them, so a
+//! [resumed](Scheduler::resume_commits) partition commits one record before it takes more.
 //!
 //! A record is *staged* from the end of its last handler call until its outputs are durable. A
 //! *selection* has the records that one partition contributes to one transaction.
@@ -213,7 +215,8 @@ impl<T> Scheduler<T> {
         let chosen = choose(id, stage, &partition.objects, tracker, is_in_order, planner);
         let mut taken = chosen.records;
         let staged = taken.iter().map(|record| record.receipt);
-        // The record at which the choice has stopped counts too, to find out whether a larger transaction could have taken it.
+        // The record at which the choice has stopped counts too, to find out whether a larger
+        // transaction could have taken it.
         let wanted = staged.clone().chain(chosen.stopped.map(|(at, _)| at));
         // In order, only an unbroken run from the lowest unfinished record can commit.
         let reachable = if is_in_order {
@@ -295,7 +298,8 @@ impl<T> Scheduler<T> {
         selection.records
     }
 
-    /// Stages the records of an aborted transaction again, unless they have been revoked or rewound.
+    /// Stages the records of an aborted transaction again, unless they have been revoked or
+    /// rewound.
     pub fn aborted(&mut self, selection: Selection<T>) {
         let id = selection.owner.partition;
         if !self.is_owned(&selection) {
@@ -314,7 +318,8 @@ impl<T> Scheduler<T> {
         self.end_selection(&selection);
     }
 
-    /// Ends a selection that has no records and would repeat the stored commit. Unlike an abort, that is no change of its partition.
+    /// Ends a selection that has no records and would repeat the stored commit. Unlike an abort,
+    /// that is no change of its partition.
     pub fn omitted(&mut self, selection: Selection<T>) {
         debug_assert!(selection.taken.is_empty());
         self.partitions[selection.owner.partition].selections -= 1;

@@ -1,4 +1,5 @@
-//! Measures how long a partition's outputs and dead letters wait for their acknowledgements. It times one record at a time.
+//! Measures how long a partition's outputs and dead letters wait for their acknowledgements. It
+//! times one record at a time.
 //!
 //! A record is *staged* from the end of its last handler call until its outputs are durable.
 

@@ -1,13 +1,16 @@
-//! Lets a partition's turn last for several calls, while calls are too short to gain from a second thread.
+//! Lets a partition's turn last for several calls, while calls are too short to gain from a second
+//! thread.
 //!
-//! Threads that alternate at the scheduler spend one to three microseconds per call on moving its state between their caches. A long
-//! turn instead has its route to itself, and updates the partition's place among the others only at its end. Each call still takes its
-//! record when it starts, so a pause or a revocation has nothing to take back.
+//! Threads that alternate at the scheduler spend one to three microseconds per call on moving its
+//! state between their caches. A long turn instead has its route to itself, and updates the
+//! partition's place among the others only at its end. Each call still takes its record when it
+//! starts, so a pause or a revocation has nothing to take back.
 //!
-//! A call that waits or fails ends the turn at once. One that blocks its thread ends it within two [`CHECK_INTERVAL`]s.
+//! A call that waits or fails ends the turn at once. One that blocks its thread ends it within two
+//! [`CHECK_INTERVAL`]s.
 //!
-//! A record takes its key only when it is next in line. In a long turn, the previous call has ended by then, so a
-//! partition with one key is as fast as one with a million.
+//! A record takes its key only when it is next in line. In a long turn, the previous call has ended
+//! by then, so a partition with one key is as fast as one with a million.
 //!
 //! A *route* is a set of partitions that share a handler and its limits. A *worker* is a task that
 //! runs handler calls. A record is *fresh* if it waits for its first attempt, and no earlier record
@@ -30,7 +33,8 @@ const STILL_SHORT_NANOS: u64 = 3_000;
 /// The mean covers about this many calls.
 const WINDOW: u64 = 256;
 
-/// The highest mean, which also follows a call that has waited or failed. Several hundred short calls must come after it.
+/// The highest mean, which also follows a call that has waited or failed. Several hundred short
+/// calls must come after it.
 const LONG_NANOS: u64 = 4 * SHORT_NANOS;
 
 /// One call counts for at most this long, since the operating system may have interrupted it.
@@ -148,7 +152,8 @@ impl<T> Scheduler<T> {
         turn.is_short = total < WINDOW * threshold;
     }
 
-    /// Reports a call that has waited or failed. If it [is solo](Work::is_solo), report this as soon as it begins to wait.
+    /// Reports a call that has waited or failed. If it [is solo](Work::is_solo), report this as
+    /// soon as it begins to wait.
     pub fn waited(&mut self, route: RouteId) {
         self.end_turn(route);
         self.routes[route.0].long_turn = LongTurn::NONE;
@@ -170,7 +175,8 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Starts the next call of a turn that was kept open, unless anything but the partition's oldest fresh record needs attention.
+    /// Starts the next call of a turn that was kept open, unless anything but the partition's
+    /// oldest fresh record needs attention.
     #[inline]
     pub(in crate::scheduler) fn continue_turn(
         &mut self,

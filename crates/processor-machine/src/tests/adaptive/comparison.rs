@@ -101,7 +101,8 @@ fn cases() -> Vec<Case> {
 }
 
 impl Case {
-    /// The useful rate, and the rejected part of the calls. A storm of rejections ends the run, with a rate of 0.
+    /// The useful rate, and the rejected part of the calls. A storm of rejections ends the run,
+    /// with a rate of 0.
     fn measure(&self, seed: u64) -> (f64, f64) {
         let mut world = World::new(self.setup, seed);
         (0..self.members).for_each(|_| world.join());
@@ -128,7 +129,8 @@ impl Case {
         (rate, rejections as f64 / calls as f64)
     }
 
-    /// The rate of the best fixed limit. A dependency that rejects is taken at its full capacity, which no limit can exceed.
+    /// The rate of the best fixed limit. A dependency that rejects is taken at its full capacity,
+    /// which no limit can exceed.
     fn best_rate(&self) -> f64 {
         let mut setup = self.setup;
         if let Some(quota) = setup.quota {

@@ -1,4 +1,5 @@
-//! What an application expects of the limit. Most inputs and bounds are those of the processor's end-to-end tests.
+//! What an application expects of the limit. Most inputs and bounds are those of the processor's
+//! end-to-end tests.
 
 use std::time::Duration;
 

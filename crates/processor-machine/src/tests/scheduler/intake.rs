@@ -1,4 +1,5 @@
-//! The model's steps that bring records: the rounds of a consumer group, with or without a delay, and the polls of a share group.
+//! The model's steps that bring records: the rounds of a consumer group, with or without a delay,
+//! and the polls of a share group.
 
 use std::iter::repeat;
 use std::time::{Duration, Instant};

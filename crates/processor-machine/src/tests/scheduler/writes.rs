@@ -1,4 +1,5 @@
-//! The model's steps for outputs that are written outside a transaction, and acknowledged or rejected in any order.
+//! The model's steps for outputs that are written outside a transaction, and acknowledged or
+//! rejected in any order.
 
 use std::collections::BTreeSet;
 

@@ -1,13 +1,14 @@
 //! The senders that wait for memory.
 //!
-//! Each partition has a *line*, in the order of the senders' first attempts. Released memory is *granted* to the first sender of each
-//! line, oldest first, and no other record can take it until that sender is polled. A sender whose partition holds its share delays
-//! only its own line.
+//! Each partition has a *line*, in the order of the senders' first attempts. Released memory is
+//! *granted* to the first sender of each line, oldest first, and no other record can take it until
+//! that sender is polled. A sender whose partition holds its share delays only its own line.
 //!
-//! A future need not be polled when it is woken, as when its task awaits another send in the meantime. Its record cannot be admitted
-//! for it, because dropping the future must still withdraw the record. So a grant lapses, and the line's first senders are *absent*
-//! until they are polled again. A later sender passes them only after a grant. It is then woken after them, so a task that polls its
-//! futures in the order of their wake-ups keeps the order of its records.
+//! A future need not be polled when it is woken, as when its task awaits another send in the
+//! meantime. Its record cannot be admitted for it, because dropping the future must still withdraw
+//! the record. So a grant lapses, and the line's first senders are *absent* until they are polled
+//! again. A later sender passes them only after a grant. It is then woken after them, so a task
+//! that polls its futures in the order of their wake-ups keeps the order of its records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,11 +25,12 @@ use crate::{Cause, Placement, View};
 /// For how long a sender that has been woken keeps its grant.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// How many senders of a line must show at once that they are polled. Waking more would delay an executor that is only busy, and so
-/// cause the next lapse.
+/// How many senders of a line must show at once that they are polled. Waking more would delay an
+/// executor that is only busy, and so cause the next lapse.
 const WOKEN_AT_LAPSE: usize = 1_000;
 
-/// How often the producer checks again whether a sender's memory is being released, or another partition would take its record.
+/// How often the producer checks again whether a sender's memory is being released, or another
+/// partition would take its record.
 const RECHECK: Duration = Duration::from_secs(1);
 
 /// Identifies a waiting sender. A lower id has waited for longer.
@@ -54,7 +56,8 @@ struct Waiter {
     placement: Placement,
     key: Option<Box<[u8]>>,
     size: usize,
-    /// The partition in which its record without a key has found no room despite a grant, and until when it expects the same.
+    /// The partition in which its record without a key has found no room despite a grant, and until
+    /// when it expects the same.
     full_partition: Option<(i32, Instant)>,
     /// When the sender began to wait.
     since: Instant,
@@ -122,8 +125,8 @@ pub(super) struct Waiters {
     lines: BTreeMap<LineId, Line>,
     /// The sum of the grants.
     reserved: Reserved,
-    /// The oldest sender that [awaits released memory](Room::Coming), and its limit for the later ones. Otherwise
-    /// small records could take each release, and a large one would never fit.
+    /// The oldest sender that [awaits released memory](Room::Coming), and its limit for the later
+    /// ones. Otherwise small records could take each release, and a large one would never fit.
     foremost: Option<(WaiterId, Limit)>,
     /// When a grant lapses or the memory must be checked again, at the earliest.
     alarm: Option<Instant>,
@@ -185,7 +188,8 @@ impl Waiters {
             // Busy senders can keep a line in existence long after the shortage, by rejoining it.
             (Some(line), SenderKind::Impatient) if line.next().is_some() => {
                 let mut reserved = self.reserved_before(None, record.topic);
-                // The line's records will count against both the memory and their partition's share of it.
+                // The line's records will count against both the memory and their partition's share
+                // of it.
                 reserved.bytes += 2 * line.bytes;
                 reserved.records += line.present.len();
                 Precedence::After(reserved)
@@ -234,7 +238,8 @@ impl Waiters {
         woken.extend(self.all.values().map(|waiter| waiter.waker.clone()));
     }
 
-    /// Ends the waits and the grants whose time is over. A sender that has waited for `max.block.ms` finds its entry gone.
+    /// Ends the waits and the grants whose time is over. A sender that has waited for
+    /// `max.block.ms` finds its entry gone.
     pub(super) fn expire(&mut self, now: Instant, woken: &mut Vec<Waker>) {
         while let Some(&waiter_id) = self.present.first()
             && self.all[&waiter_id].until.is_some_and(|until| until <= now)
@@ -250,7 +255,8 @@ impl Waiters {
                 self.alarm = earlier(self.alarm, Some(lapses));
                 continue;
             }
-            // The same task may own most of the line, and a grant for each in turn would take too long to find the others.
+            // The same task may own most of the line, and a grant for each in turn would take too
+            // long to find the others.
             line.end_grant(&mut self.reserved);
             for _ in 0..WOKEN_AT_LAPSE {
                 let Some(waiter_id) = line.present.pop_first() else {
@@ -411,7 +417,8 @@ impl Waiters {
             // The sender has come to the front, or an earlier sender has returned and can have its
             // grant.
             (true, false) | (false, true) => self.offer(&id, writer, woken),
-            // The grant has not sufficed. Repeating that estimate at each release would keep the memory from the other lines.
+            // The grant has not sufficed. Repeating that estimate at each release would keep the
+            // memory from the other lines.
             (true, true) => {
                 let chosen = writer.cluster.spread_partition(&id.to.topic);
                 if let Some(waiter) = self.all.get_mut(&waiter_id) {
@@ -446,7 +453,8 @@ impl Waiters {
 }
 
 impl Intake {
-    /// Like [`admit`](Self::admit), but waits for memory. A caller that stops waiting must [`leave`](Self::leave) with its `waiter_id`.
+    /// Like [`admit`](Self::admit), but waits for memory. A caller that stops waiting must
+    /// [`leave`](Self::leave) with its `waiter_id`.
     pub(in crate::intake) fn poll_admit(
         &mut self,
         record: &View<'_>,

@@ -47,7 +47,8 @@ pub(super) fn headers(record: &Record<'_>) -> Vec<(Bytes, Option<Bytes>)> {
     Vec::from_iter(headers.map(|header| (copy(header.key()), header.value().map(copy))))
 }
 
-/// The bytes of a batch with failed records, which their errors share. They are decoded when a caller first asks for a record.
+/// The bytes of a batch with failed records, which their errors share. They are decoded when a
+/// caller first asks for a record.
 pub(crate) struct Encoded(Mutex<Form>);
 
 enum Form {

@@ -1,4 +1,5 @@
-//! Checks [`Batch::rebuild`] against a list of records. A unit test supplies random choices, and the fuzz target its own.
+//! Checks [`Batch::rebuild`] against a list of records. A unit test supplies random choices, and
+//! the fuzz target its own.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -71,7 +72,8 @@ fn owners<'a>(batch: &Batch, runs: impl IntoIterator<Item = &'a Run>) -> Vec<Own
 /// Fills a batch, and then repeatedly removes records from one batch and rebuilds it.
 ///
 /// # Panics
-/// If a record is lost, changed, moved or given to another caller, or if a batch exceeds its limits.
+/// If a record is lost, changed, moved or given to another caller, or if a batch exceeds its
+/// limits.
 #[doc(hidden)]
 pub fn check_rebuild(choices: &[u8]) {
     let choices = &mut Choices(choices);

@@ -48,8 +48,9 @@ pub(super) enum Counter {
     Unused,
     /// No transmission that a broker may append has had this number, or a later one.
     Next(Sequence),
-    /// A batch of this epoch may be in the log, but will not be sent again. The broker would acknowledge other records with its
-    /// numbers as a duplicate and drop them, so the epoch takes no further batch.
+    /// A batch of this epoch may be in the log, but will not be sent again. The broker would
+    /// acknowledge other records with its numbers as a duplicate and drop them, so the epoch takes
+    /// no further batch.
     Spent(ProducerId),
 }
 

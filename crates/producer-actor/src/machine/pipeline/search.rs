@@ -1,15 +1,18 @@
 //! Finds out whether a batch in doubt is in the log, although it cannot be sent again unchanged.
 //!
-//! A broker checks a batch's size and records before its sequence numbers, and a limit or a timestamp's age can change between two
-//! attempts. The rejection of a retry therefore does not show that an earlier attempt has failed.
+//! A broker checks a batch's size and records before its sequence numbers, and a limit or a
+//! timestamp's age can change between two attempts. The rejection of a retry therefore does not
+//! show that an earlier attempt has failed.
 //!
-//! A *part* of the batch is sent under the batch's first number. It ends where no transmission in doubt ends, so the broker cannot
-//! take it for a duplicate. If the broker has any of those transmissions, it rejects the part as out of order. If it accepts the
-//! part, it has none of them, and rejects their late copies.
+//! A *part* of the batch is sent under the batch's first number. It ends where no transmission in
+//! doubt ends, so the broker cannot take it for a duplicate. If the broker has any of those
+//! transmissions, it rejects the part as out of order. If it accepts the part, it has none of them,
+//! and rejects their late copies.
 //!
-//! If the broker has rejected every record of the batch, the next batch in doubt is sent unchanged, as a *probe*. The broker
-//! acknowledges it only if it has the batch before it. Otherwise the probe is out of order, and the gap has kept it and all later
-//! batches out of the log. This assumes that the broker does not accept a late copy of a record that it has just rejected.
+//! If the broker has rejected every record of the batch, the next batch in doubt is sent unchanged,
+//! as a *probe*. The broker acknowledges it only if it has the batch before it. Otherwise the probe
+//! is out of order, and the gap has kept it and all later batches out of the log. This assumes that
+//! the broker does not accept a late copy of a record that it has just rejected.
 //!
 //! A batch is *in doubt* if the broker may have appended it without the producer knowing. A *round*
 //! is one attempt for each batch in flight. A batch *has gaps* if some of its records have their
@@ -107,7 +110,8 @@ impl Pipeline {
         for (index, batch) in (0..).zip(whole.batch.rebuild(pool, limit, first_records)) {
             self.memory += batch.memory();
             let part = Sent {
-                // The closes at a larger batch justify further halving, but not the failure of one of its records.
+                // The closes at a larger batch justify further halving, but not the failure of one
+                // of its records.
                 closes: if batch.len() > 1 { whole.closes } else { 0 },
                 batch,
                 sequence,
@@ -162,7 +166,8 @@ impl Pipeline {
         }
     }
 
-    /// Notes that no batch is in the log. The new epoch keeps out the late copies that could follow the next batch.
+    /// Notes that no batch is in the log. The new epoch keeps out the late copies that could follow
+    /// the next batch.
     pub(super) fn rule_out_all(&mut self) {
         for sent in &mut self.sent {
             sent.fate = Fate::NotAppended;

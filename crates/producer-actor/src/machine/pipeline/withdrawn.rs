@@ -5,12 +5,15 @@
 //! pipeline's first remaining outputs. No other transmission under that number has its length, so
 //! the broker cannot take it for a duplicate.
 //!
-//! - If the broker accepts it, no batch of the pipeline is in the log. The other outputs follow in a new epoch.
-//! - If the broker rejects it as out of order, the number is taken, so no transmission under it can append anything. The earlier
-//!   substitutes and then the batch itself are sent unchanged, until the broker acknowledges the one that it has.
+//! - If the broker accepts it, no batch of the pipeline is in the log. The other outputs follow in
+//!   a new epoch.
+//! - If the broker rejects it as out of order, the number is taken, so no transmission under it can
+//!   append anything. The earlier substitutes and then the batch itself are sent unchanged, until
+//!   the broker acknowledges the one that it has.
 //!
-//! The outputs stay in their batches meanwhile, so that withdrawals and failures need not know of substitutes. If too few remain for
-//! an unused length, a [search](super::search) tries the next batch as a probe.
+//! The outputs stay in their batches meanwhile, so that withdrawals and failures need not know of
+//! substitutes. If too few remain for an unused length, a [search](super::search) tries the next
+//! batch as a probe.
 //!
 //! An *output* is a record that a processor writes for one of its input records. The processor
 //! *withdraws* an output that must no longer be written, for example because its input partition
@@ -108,7 +111,8 @@ impl Pipeline {
             if earlier.is_last_unsent {
                 earlier.batches.pop();
             }
-            // A search and a substitute do not know each other's transmissions under the first number.
+            // A search and a substitute do not know each other's transmissions under the first
+            // number.
             let can_substitute = self.search.is_none() && self.sent[0].sequence.is_some();
             match self.unused_length(&earlier.batches) {
                 Some(length) if can_substitute => self.add_substitute(pool, earlier, length),

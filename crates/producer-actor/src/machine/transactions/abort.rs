@@ -1,7 +1,8 @@
 //! Chooses how a failed transaction is aborted, and decides whether the producer has been replaced.
 //!
-//! In protocol version 1, the markers of an EndTxn keep the producer's epoch. A leader that does not verify partitions
-//! (KIP-890) therefore appends a late batch after the abort's marker, and the producer's next marker commits that batch.
+//! In protocol version 1, the markers of an EndTxn keep the producer's epoch. A leader that does
+//! not verify partitions (KIP-890) therefore appends a late batch after the abort's marker, and the
+//! producer's next marker commits that batch.
 //!
 //! ```text
 //! Drain -> Abort -> Init                          every write has its response
@@ -9,9 +10,9 @@
 //!          CheckEpoch -> Probe -> Init
 //! ```
 //!
-//! Like Java, `Drain` waits for the responses. If one is missing, `Fence` makes the coordinator abort as it does at a
-//! timeout, with markers whose higher epoch rejects the late batch. That request would also abort a successor's
-//! transaction, so `CheckEpoch` precedes each attempt.
+//! Like Java, `Drain` waits for the responses. If one is missing, `Fence` makes the coordinator
+//! abort as it does at a timeout, with markers whose higher epoch rejects the late batch. That
+//! request would also abort a successor's transaction, so `CheckEpoch` precedes each attempt.
 //!
 //! A *successor* is another instance that has acquired the transactional id. `Probe` repeats the
 //! abort with the next epoch, to tell a successor from the coordinator's own abort.
@@ -41,14 +42,16 @@ impl Evidence {
 }
 
 impl Transactions {
-    /// Handles a newer epoch at the coordinator, which has either aborted the transaction or given the id to a successor.
+    /// Handles a newer epoch at the coordinator, which has either aborted the transaction or given
+    /// the id to a successor.
     ///
     /// In version 2 an abort succeeds after a mere timeout, so its rejection proves a successor.
     ///
-    /// In version 1 the coordinator rejects the old epoch in both cases. But its own abort leaves an aborted transaction at the
-    /// next epoch, where a repeated abort succeeds and changes nothing. A successor has no such transaction, and it is two
-    /// epochs ahead if it found ours open. InitProducerId would abort the successor's transaction, so it is sent only if ours
-    /// may have been aborted and the next epoch may be the successor's.
+    /// In version 1 the coordinator rejects the old epoch in both cases. But its own abort leaves
+    /// an aborted transaction at the next epoch, where a repeated abort succeeds and changes
+    /// nothing. A successor has no such transaction, and it is two epochs ahead if it found ours
+    /// open. InitProducerId would abort the successor's transaction, so it is sent only if ours may
+    /// have been aborted and the next epoch may be the successor's.
     pub(super) fn fenced(&mut self, writer: &mut Writer) {
         // An exclusive id has no successor, so the producer requests a new epoch without naming its
         // own.

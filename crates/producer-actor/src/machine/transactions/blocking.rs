@@ -1,6 +1,8 @@
-//! Limits how long an application waits in `begin`, `commit` and `abort`, as Java does with `max.block.ms`.
+//! Limits how long an application waits in `begin`, `commit` and `abort`, as Java does with
+//! `max.block.ms`.
 //!
-//! The call returns what is known by then. The machine continues to settle the transaction, and the next one waits for that.
+//! The call returns what is known by then. The machine continues to settle the transaction, and the
+//! next one waits for that.
 //!
 //! A transaction is *settled* once it is known to have ended at its coordinator.
 
@@ -42,7 +44,8 @@ impl Transactions {
         let caller = self.active.as_ref().map(|active| active.caller);
         let limit = writer.config.intake.max_transaction_block();
         match (caller, self.calls.back()) {
-            // A slow link or a quota is no failure. The transaction's own timeout limits those writes.
+            // A slow link or a quota is no failure. The transaction's own timeout limits those
+            // writes.
             (Some(Caller::BlockedSince(_)), _)
                 if writer.has_records()
                     && writer.last_error().is_none()
@@ -51,7 +54,8 @@ impl Transactions {
                 None
             }
             (Some(Caller::BlockedSince(since)), _) => since.checked_add(limit),
-            // The call may have waited for other tasks' transactions. That time counts only if they have made no progress.
+            // The call may have waited for other tasks' transactions. That time counts only if they
+            // have made no progress.
             (_, Some(&(_, TransactionCall::Open(called)))) => {
                 let stalled_since = self.stalled_since?;
                 called.max(stalled_since).checked_add(limit)
@@ -93,11 +97,13 @@ impl Transactions {
             let is_undecided = self.step == Step::Commit;
             self.report(writer, is_undecided.then_some(TransactionError::Unknown));
         } else if let Some((call, _)) = self.calls.pop_back() {
-            // The acquisition of the id continues, so that the health reports its failure for as long as that lasts.
+            // The acquisition of the id continues, so that the health reports its failure for as
+            // long as that lasts.
             if self.calls.is_empty() {
                 self.calls.push_back((NO_CALL, TransactionCall::Session));
             }
-            // After `Aborted`, a caller would expect its consumer to deliver the polled records again.
+            // After `Aborted`, a caller would expect its consumer to deliver the polled records
+            // again.
             let error = TransactionError::Fatal(FatalError::BeginTimedOut { after, last });
             writer.effects.push(Effect::completed(call, Err(error)));
         }

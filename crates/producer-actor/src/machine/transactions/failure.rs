@@ -62,7 +62,8 @@ const fn is_membership(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether TxnOffsetCommit may have exceeded `max.message.bytes` of `__consumer_offsets`. Kafka 4.4 has no code for that.
+/// Whether TxnOffsetCommit may have exceeded `max.message.bytes` of `__consumer_offsets`. Kafka 4.4
+/// has no code for that.
 pub(super) const fn may_be_too_large(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -140,7 +141,8 @@ impl RequestFailure {
             // These requests belong to no transaction that an abort could cure, so they are
             // repeated.
             _ if is_recoverable(code) && outside_transaction => return Self::Retry(source),
-            // These codes show nothing about the transaction's state, and EndTxn must reach a result.
+            // These codes show nothing about the transaction's state, and EndTxn must reach a
+            // result.
             _ if code.is_unexplained() && api == ApiKey::EndTxn => return Self::Retry(source),
             _ if is_recoverable(code) => transient(api, code),
             _ if is_membership(code) && api == ApiKey::TxnOffsetCommit => {
@@ -180,12 +182,14 @@ impl RequestFailure {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
                 TransactionError::Fatal(FatalError::Produce(ProduceError::Unauthorized { topic }))
             }
-            // The processor's next transaction looks the topic up again, and leaves it out if it is still missing. An
-            // application's transaction retries, as in Java, because the coordinator may not know a new topic yet.
+            // The processor's next transaction looks the topic up again, and leaves it out if it is
+            // still missing. An application's transaction retries, as in Java, because the
+            // coordinator may not know a new topic yet.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if !of_offsets && feed == Some(Feed::List) => {
                 transient(api, code)
             }
-            // Kafka calls an unknown topic retriable, but a deleted one would hold all other partitions until the timeout.
+            // Kafka calls an unknown topic retriable, but a deleted one would hold all other
+            // partitions until the timeout.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             | ErrorCode::UNKNOWN_TOPIC_ID
             | ErrorCode::OFFSET_METADATA_TOO_LARGE

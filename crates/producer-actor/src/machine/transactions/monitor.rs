@@ -1,10 +1,11 @@
-//! Observes the writes of an isolating transaction, so that its failure can be attributed to records, to partitions or to a quota.
+//! Observes the writes of an isolating transaction, so that its failure can be attributed to
+//! records, to partitions or to a quota.
 //!
 //! A transaction is *isolating* if its caller omits the causes of a failure from the next one; see
 //! [`Producer::transact_isolating`](crate::Producer::transact_isolating).
 //!
-//! A *suspect* is a partition that was unavailable in an earlier transaction. The writer tries it first, and its first failure ends
-//! the transaction.
+//! A *suspect* is a partition that was unavailable in an earlier transaction. The writer tries it
+//! first, and its first failure ends the transaction.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,7 +102,8 @@ impl WriteMonitor {
         throttles.map(|(until, _)| until).max()
     }
 
-    /// Whether a request that the queue waits for has had no response for half of the transaction timeout.
+    /// Whether a request that the queue waits for has had no response for half of the transaction
+    /// timeout.
     fn is_silent(&self, writer: &Writer, queue: &Queue) -> bool {
         writer.brokers.iter().any(|(node, broker)| {
             let is_overdue = broker
@@ -116,7 +118,8 @@ impl WriteMonitor {
         })
     }
 
-    /// Whether partitions have failed for so long that the transaction should end without waiting for its timeout.
+    /// Whether partitions have failed for so long that the transaction should end without waiting
+    /// for its timeout.
     pub(super) fn should_end(&self, writer: &Writer) -> bool {
         let mut should_end = false;
         let longest = LONGEST_FAILURE.min(self.timeout / 5);
@@ -124,11 +127,13 @@ impl WriteMonitor {
         for queue in pending(writer) {
             let is_suspect = writer.suspects.contains_key(&queue.destination);
             should_end |= match &queue.failing {
-                // Only a request of an earlier transaction can be in flight before the writes have begun.
+                // Only a request of an earlier transaction can be in flight before the writes have
+                // begun.
                 _ if is_suspect && !is_writing && self.is_silent(writer, queue) => true,
                 // This suspect may have recovered, which another one's failure must not hide.
                 None if is_suspect && is_writing => return false,
-                // If the data can name any topic, each transaction could otherwise wait for another missing one.
+                // If the data can name any topic, each transaction could otherwise wait for another
+                // missing one.
                 Some(failing) if matches!(queue.state, QueueState::BackingOff(_)) => {
                     let is_unwritable = writer
                         .policy_of(queue)
@@ -143,8 +148,9 @@ impl WriteMonitor {
         should_end
     }
 
-    /// Reports the partitions that are failing or silent, and returns the first. The records for a topic fail if it has been
-    /// missing for longer than the delivery timeout, over all transactions, unless they wait for it.
+    /// Reports the partitions that are failing or silent, and returns the first. The records for a
+    /// topic fail if it has been missing for longer than the delivery timeout, over all
+    /// transactions, unless they wait for it.
     pub(super) fn blame(&mut self, writer: &mut Writer) -> Option<TransientCause> {
         let mut first = None;
         let limit = writer.config.delivery_timeout;

@@ -86,8 +86,8 @@ impl Transactions {
         self.fail(writer, error);
     }
 
-    /// Treats the partitions that AddPartitionsToTxn has denied as if Produce had. Returns the cause of the abort; `None` if none was
-    /// denied, or if the denial is fatal.
+    /// Treats the partitions that AddPartitionsToTxn has denied as if Produce had. Returns the
+    /// cause of the abort; `None` if none was denied, or if the denial is fatal.
     pub(super) fn partitions_denied(
         &mut self,
         writer: &mut Writer,
@@ -110,7 +110,8 @@ impl Transactions {
             return None;
         }
         for (id, error) in denied {
-            // A request of an earlier transaction still owns the queue, and its response will report the same.
+            // A request of an earlier transaction still owns the queue, and its response will
+            // report the same.
             if let Some(id) = id
                 && !writer.queues[id].pipeline.is_in_flight()
             {

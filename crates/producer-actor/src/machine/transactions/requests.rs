@@ -54,7 +54,8 @@ impl Request {
         }
     }
 
-    /// The partitions of this request that did not succeed. One that the response omits has failed too.
+    /// The partitions of this request that did not succeed. One that the response omits has failed
+    /// too.
     pub(super) fn rejected(
         &self,
         codes: &BTreeMap<TopicPartition, ErrorCode>,
@@ -74,8 +75,8 @@ impl Request {
     }
 }
 
-/// Divides offsets among TxnOffsetCommit requests. A request has either ids or names, so a single offset without a topic id would
-/// otherwise let all the others reach a recreated topic.
+/// Divides offsets among TxnOffsetCommit requests. A request has either ids or names, so a single
+/// offset without a topic id would otherwise let all the others reach a recreated topic.
 pub(super) fn by_identification(
     offsets: BTreeMap<TopicPartition, InputOffset>,
 ) -> Vec<Arc<BTreeMap<TopicPartition, InputOffset>>> {

@@ -17,7 +17,8 @@ use crate::machine::writer::Writer;
 use crate::machine::{CONCURRENT_BACKOFF, Effect, Protocol, Session, Wire};
 use crate::{AbortCause, FatalError, TransactionError, Verdict};
 
-/// CONCURRENT_TRANSACTIONS is logged after this many retries, which take a few seconds. Fewer are normal between two transactions.
+/// CONCURRENT_TRANSACTIONS is logged after this many retries, which take a few seconds. Fewer are
+/// normal between two transactions.
 const LASTING_CONCURRENCY: u32 = 200;
 
 impl Transactions {
@@ -52,7 +53,8 @@ impl Transactions {
                 None
             }
             Ok(Response::Done) => None,
-            // EndTxn would commit the records even if an offset was rejected, so every partition's code counts.
+            // EndTxn would commit the records even if an offset was rejected, so every partition's
+            // code counts.
             Ok(Response::Partitions(codes)) => {
                 let rejected = call.request.rejected(&codes);
                 if self.step == Step::CheckEpoch && rejected.values().copied().any(is_fenced) {
@@ -123,8 +125,8 @@ impl Transactions {
         }
     }
 
-    /// Halves a TxnOffsetCommit request that may be too large as a whole, and returns whether it did. The rejection has left the
-    /// transaction open, and the halves still commit together.
+    /// Halves a TxnOffsetCommit request that may be too large as a whole, and returns whether it
+    /// did. The rejection has left the transaction open, and the halves still commit together.
     fn split_offsets(
         &mut self,
         request: &Request,
@@ -226,7 +228,8 @@ impl Transactions {
                 self.session = self.session.map(Session::with_next_epoch);
                 self.start_init();
             }
-            // Version 1 keeps the epoch, so a delayed request would act on the next transaction (KAFKA-17754).
+            // Version 1 keeps the epoch, so a delayed request would act on the next transaction
+            // (KAFKA-17754).
             Step::Commit if is_v1 && active.evidence.lost_response => self.start_init(),
             Step::Commit => self.finish(writer),
             // The transaction has failed while the request was in flight. Its next step is the
@@ -261,7 +264,8 @@ impl Transactions {
 
     /// Fails every call, because the producer cannot obtain a session.
     fn stop(&mut self, writer: &mut Writer, error: TransactionError) {
-        // A transaction without an error has committed. An earlier fatal error is kept, because it may have caused this one.
+        // A transaction without an error has committed. An earlier fatal error is kept, because it
+        // may have caused this one.
         if let Some(active) = &mut self.active
             && let Some(first) = &mut active.error
             && !matches!(first, TransactionError::Fatal(_))
@@ -322,7 +326,8 @@ impl Evidence {
             (true, Response::Error(ErrorCode::INVALID_TXN_STATE)) => {
                 self.verdict = Verdict::Aborted
             }
-            // Since KAFKA-20785, that abort has the same code as a successor. But a successor fences our following abort too.
+            // Since KAFKA-20785, that abort has the same code as a successor. But a successor
+            // fences our following abort too.
             (true, Response::Error(code)) if is_fenced(*code) => self.is_commit_fenced = true,
             // The abort was not fenced, so the newer epoch was not a successor's.
             (false, Response::Session(_) | Response::Error(ErrorCode::INVALID_TXN_STATE))
@@ -335,7 +340,8 @@ impl Evidence {
     }
 }
 
-/// Whether the coordinator has certainly not applied the request. Even NOT_COORDINATOR can follow its write.
+/// Whether the coordinator has certainly not applied the request. Even NOT_COORDINATOR can follow
+/// its write.
 const fn had_no_effect(code: ErrorCode) -> bool {
     is_fenced(code)
         || matches!(

@@ -1,7 +1,7 @@
 //! Decides when a transaction has run out of time, and names the cause.
 //!
-//! Like Java, the producer repeats a commit until the coordinator reports a result, even beyond the transaction's
-//! timeout.
+//! Like Java, the producer repeats a commit until the coordinator reports a result, even beyond the
+//! transaction's timeout.
 //!
 //! An *isolating* transaction reports the records and partitions that have made it fail, which its
 //! *monitor* finds. In the step `Route`, a transaction waits for the partitions of its records, and
@@ -21,8 +21,9 @@ use crate::{AbortCause, FatalError, RetriedError, TransactionError, TransientCau
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
 impl Transactions {
-    /// When the running transaction is aborted, its drain ends, or the abort after a fatal error is abandoned. A missing topic has its
-    /// own deadline, whose error names it. A throttle that precedes the transaction does not count against it.
+    /// When the running transaction is aborted, its drain ends, or the abort after a fatal error is
+    /// abandoned. A missing topic has its own deadline, whose error names it. A throttle that
+    /// precedes the transaction does not count against it.
     pub(super) fn deadline(&self, writer: &Writer) -> Option<Instant> {
         if let Some((_, deadline)) = self.fatal() {
             return Some(*deadline);
@@ -66,8 +67,9 @@ impl Transactions {
         self.active.as_ref()?.fatal.as_ref()
     }
 
-    /// Limits the time that is left for settling the transaction, if `error` is its first fatal one. The cause of such an error may
-    /// also block the abort, as a downgrade of `transaction.version` does. The coordinator then aborts at its own timeout.
+    /// Limits the time that is left for settling the transaction, if `error` is its first fatal
+    /// one. The cause of such an error may also block the abort, as a downgrade of
+    /// `transaction.version` does. The coordinator then aborts at its own timeout.
     pub(super) fn limit_if_fatal(&mut self, writer: &mut Writer, error: &TransactionError) {
         if let (Some(active), TransactionError::Fatal(error)) = (&mut self.active, error)
             && active.fatal.is_none()
@@ -82,7 +84,8 @@ impl Transactions {
         }
     }
 
-    /// Ends what has reached its [`deadline`](Self::deadline), and an isolating transaction that should not wait for it.
+    /// Ends what has reached its [`deadline`](Self::deadline), and an isolating transaction that
+    /// should not wait for it.
     pub(super) fn expire(&mut self, writer: &mut Writer) {
         let throttled_until = self.throttled_until(writer);
         // The timeout begins only when a throttle that delays the transaction's start has ended.

@@ -1,6 +1,7 @@
 //! Appends each record to the open batch of its partition.
 //!
-//! An application's record needs [room](super::memory). A processor and the caller of a list bound their memory themselves.
+//! An application's record needs [room](super::memory). A processor and the caller of a list bound
+//! their memory themselves.
 //!
 //! A batch is *open* while it takes records. A *set* is the records that one caller waits for, and
 //! a *run* is the part of a set that is consecutive in one batch. A *list* is the records of one
@@ -28,8 +29,9 @@ use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Prospect, Tic
 /// decoded one at a time when their records move to their partitions.
 const UNPLACED_BATCH_BYTES: usize = 1 << 20;
 
-/// Once the partition count is known, a set needs a run in each partition that gets one of its records. The memory of this many
-/// runs is counted from the admission on, because the records cannot wait for it later.
+/// Once the partition count is known, a set needs a run in each partition that gets one of its
+/// records. The memory of this many runs is counted from the admission on, because the records
+/// cannot wait for it later.
 const ASSUMED_PARTITIONS: usize = 1_000;
 
 /// The allowance for jitter. A record may wait for one request and then for its own, and is late
@@ -289,7 +291,8 @@ impl Writer {
         )
     }
 
-    /// Ends the linger of an application's records so far, so that later ones form new sets. Returns the ids of the sets that this ends.
+    /// Ends the linger of an application's records so far, so that later ones form new sets.
+    /// Returns the ids of the sets that this ends.
     pub(crate) fn close_sets(&mut self) -> std::ops::Range<CallId> {
         let end = self.open_sets.end;
         std::mem::replace(&mut self.open_sets, end..end)

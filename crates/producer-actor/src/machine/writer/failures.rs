@@ -1,4 +1,5 @@
-//! Decides whether a partition backs off or fails, and applies [`UnwritableTopic`] to a topic that is missing or denied.
+//! Decides whether a partition backs off or fails, and applies [`UnwritableTopic`] to a topic that
+//! is missing or denied.
 //!
 //! An *isolating* transaction reports the records and partitions that have made it fail. A
 //! partition's *pipeline* has its batches that are in flight or *in doubt*, which means that the
@@ -35,7 +36,8 @@ impl Writer {
         self.policy_for(queue.last_error()?)
     }
 
-    /// Whether the error fails only the records that have met it, and not a whole isolating transaction.
+    /// Whether the error fails only the records that have met it, and not a whole isolating
+    /// transaction.
     pub(in crate::machine) fn is_rejection(&self, error: &ProduceError) -> bool {
         error.is_caused_by_record() || self.policy_for(error) == Some(UnwritableTopic::Reject)
     }

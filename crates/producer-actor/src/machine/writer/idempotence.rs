@@ -14,8 +14,8 @@ use crate::machine::pipeline::Lack;
 use crate::machine::queue::{Queue, QueueId};
 use crate::machine::{Effect, ProducerId, Refusal, Wire};
 
-/// How often InitProducerId may fail without a stated cause before the producer writes without idempotence. Some
-/// Kafka-compatible services never succeed.
+/// How often InitProducerId may fail without a stated cause before the producer writes without
+/// idempotence. Some Kafka-compatible services never succeed.
 const PRODUCER_ID_RETRIES: u32 = 10;
 
 /// The InitProducerId requests. Any broker can assign an id, so they go to the brokers in rotation.
@@ -25,7 +25,8 @@ pub(super) struct IdRequests {
     in_flight: BTreeSet<NodeId>,
     /// The broker of the latest request, and when another one is tried if it has not responded.
     latest: Option<(NodeId, Instant)>,
-    /// The broker that has denied the latest request. It gets the next one too, because it is known to respond.
+    /// The broker that has denied the latest request. It gets the next one too, because it is known
+    /// to respond.
     denier: Option<NodeId>,
     /// The failures without a stated cause since the last success.
     unexplained: u32,

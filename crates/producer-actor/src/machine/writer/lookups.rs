@@ -18,7 +18,8 @@ use crate::machine::queue::{Queue, QueueId, QueueState};
 use crate::machine::{Effect, Leaders, Metadata, RequestId, Wire};
 use crate::{Outcome, Placement, ProduceError, UnwritableTopic};
 
-/// After this time without a Metadata response, another broker is tried too. It doubles each time, for the sake of slow links.
+/// After this time without a Metadata response, another broker is tried too. It doubles each time,
+/// for the sake of slow links.
 const FAILOVER: Duration = Duration::from_secs(1);
 const MAX_FAILOVER_DOUBLINGS: u32 = 6;
 
@@ -41,11 +42,13 @@ pub(super) struct Lookups {
     refreshing: BTreeSet<Arc<str>>,
     /// When the latest lookup ended.
     ended: Option<Instant>,
-    /// The jitter of every backoff until the next lookup ends, so that partitions that fail together are retried together.
+    /// The jitter of every backoff until the next lookup ends, so that partitions that fail
+    /// together are retried together.
     pub(super) jitter: u64,
     /// When the next lookup may be sent, while one waits for that.
     pub(super) due: Option<Instant>,
-    /// Lookups and new connections provide the samples, so the shortest is an upper bound on the network's round trip.
+    /// Lookups and new connections provide the samples, so the shortest is an upper bound on the
+    /// network's round trip.
     pub(super) round_trip: RoundTrip,
 }
 
@@ -137,8 +140,9 @@ impl Writer {
         self.effects.push(Effect::RequestMetadata(id, peer, topics));
     }
 
-    /// When a lookup may be sent for this queue. As in Java, all backoffs count from the latest lookup, so that the number of
-    /// requests does not grow with the number of failing partitions. The first lookup of a topic does not wait.
+    /// When a lookup may be sent for this queue. As in Java, all backoffs count from the latest
+    /// lookup, so that the number of requests does not grow with the number of failing partitions.
+    /// The first lookup of a topic does not wait.
     fn lookup_due(&self, queue: &Queue) -> Instant {
         let is_new = queue.failures == 0 && self.cluster.count(&queue.destination.topic).is_none();
         match self.lookups.ended {
@@ -165,8 +169,8 @@ impl Writer {
         responsive.or_else(|| self.cluster.next_peer(bootstrap, |_| true))
     }
 
-    /// Whether a lookup that has failed `failures` times before has now tried every broker. One misconfigured broker must not
-    /// fail a call.
+    /// Whether a lookup that has failed `failures` times before has now tried every broker. One
+    /// misconfigured broker must not fail a call.
     pub(in crate::machine) fn tried_all_peers(&self, failures: u32) -> bool {
         failures as usize + 1 >= self.cluster.brokers.len() + self.config.bootstrap.len()
     }
@@ -185,7 +189,8 @@ impl Writer {
             |queue: &Queue| !queue.pipeline.is_in_flight() && self.leader(queue) == Some(node);
         for id in self.queues.select(needs_broker) {
             let queue = &self.queues[id];
-            // A queue that is backing off then joins the next lookup, instead of opening another connection at its own time.
+            // A queue that is backing off then joins the next lookup, instead of opening another
+            // connection at its own time.
             self.cluster.replace_leader(&queue.destination, None);
             if queue.is_ready() {
                 let error = ProduceError::from_wire(&queue.destination.topic, &source);
@@ -294,7 +299,8 @@ impl Writer {
         }
     }
 
-    /// Stores a topic's leaders, and places its records that have no partition yet, or whose partition does not exist.
+    /// Stores a topic's leaders, and places its records that have no partition yet, or whose
+    /// partition does not exist.
     fn topic_described(&mut self, topic: &Arc<str>, leaders: &Leaders) {
         self.missing_topics.remove(topic);
         let count = self.cluster.count(topic);
@@ -318,7 +324,8 @@ impl Writer {
         };
         // The records without a partition are the latest, so they come last.
         for id in strays(self).into_iter().rev() {
-            // Only a new topic id shows that a batch in doubt has gone with its partition, and cannot be written twice.
+            // Only a new topic id shows that a batch in doubt has gone with its partition, and
+            // cannot be written twice.
             if let Some(topic_id) = leaders.id {
                 self.queues[id].requeue(|pipeline| pipeline.release_unless_sent_to(topic_id));
             }
@@ -348,7 +355,8 @@ impl Writer {
         }
     }
 
-    /// Fails an application's records that would follow later ones if they moved to another partition.
+    /// Fails an application's records that would follow later ones if they moved to another
+    /// partition.
     fn fail_overtaken(&mut self, id: QueueId) {
         let to = &self.queues[id].destination;
         let is_placed = to.partition.is_some();

@@ -1,7 +1,8 @@
 //! Decides whether an application's record has room.
 //!
-//! A partition admits a record if it then holds no more than was free before, so a stalled one takes about half of the memory. A
-//! topic's records whose partitions are not known yet count as one partition.
+//! A partition admits a record if it then holds no more than was free before, so a stalled one
+//! takes about half of the memory. A topic's records whose partitions are not known yet count as
+//! one partition.
 //!
 //! Senders that find no room wait in one *line* per partition, and the intake *reserves* released
 //! memory for them. A queue is *stalled* if its records are not being written: it fails or lacks a
@@ -14,7 +15,8 @@ use super::Writer;
 use crate::machine::batch::Batch;
 use crate::machine::queue::{Destination, Queue};
 
-/// After this time without a response, no sender waits for the memory of the broker's batches at the cost of other senders.
+/// After this time without a response, no sender waits for the memory of the broker's batches at
+/// the cost of other senders.
 const SILENCE: Duration = Duration::from_secs(5);
 
 /// What is kept for waiting senders.
@@ -74,7 +76,8 @@ impl Writer {
             && reserved.share.is_none_or(|share| own + cost <= share)
     }
 
-    /// The room for a waiting sender's record of `size` bytes. One without a key goes to the `likely` partition, or else to the best.
+    /// The room for a waiting sender's record of `size` bytes. One without a key goes to the
+    /// `likely` partition, or else to the best.
     pub(crate) fn room(
         &mut self,
         to: &Destination,
@@ -101,7 +104,8 @@ impl Writer {
         // The record can wait only for memory that responses will release.
         let attainable = self.config.intake.memory.saturating_sub(self.stalled());
         match attainable.checked_sub(cost) {
-            // Half of an equal share lets the backlogs shrink, and still admits the small records of prompt partitions.
+            // Half of an equal share lets the backlogs shrink, and still admits the small records
+            // of prompt partitions.
             Some(rest) => Room::Coming(Limit {
                 share: rest / (2 * self.queues.len().max(1)),
                 // If the record would fit into an empty queue, only its topic's backlog is in the
@@ -124,7 +128,8 @@ impl Writer {
         queues().find(has_room).or_else(emptiest)
     }
 
-    /// Notes that a sender waits for room, which ends the linger of all records so far. Returns whether there were any.
+    /// Notes that a sender waits for room, which ends the linger of all records so far. Returns
+    /// whether there were any.
     pub(crate) fn note_shortage(&mut self) -> bool {
         self.is_full = true;
         !self.close_sets().is_empty()

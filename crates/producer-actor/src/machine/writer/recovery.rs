@@ -234,7 +234,8 @@ impl Writer {
     fn divide(&mut self, failed: &FailedBatch, first_records: usize, error: &ProduceError) {
         let pipeline = &mut self.queues[failed.queue].pipeline;
         if let Some(in_doubt) = pipeline.first() {
-            // A closed connection proves nothing about the records, so it is no reason to omit any from a batch in doubt.
+            // A closed connection proves nothing about the records, so it is no reason to omit any
+            // from a batch in doubt.
             let may_divide = error.is_caused_by_record() || !in_doubt.batch().has_gaps();
             if may_divide {
                 let divided = pipeline.divide_first(&mut self.pool, usize::MAX, first_records);
@@ -259,8 +260,9 @@ impl Writer {
         });
     }
 
-    /// Fails an application's records that a retry would put behind later ones. A broker that accepts a batch behind a rejected one
-    /// has lost the producer's state, so it would not recognize the retry of any other batch either.
+    /// Fails an application's records that a retry would put behind later ones. A broker that
+    /// accepts a batch behind a rejected one has lost the producer's state, so it would not
+    /// recognize the retry of any other batch either.
     fn fail_overtaken_batches(&mut self, id: QueueId, cause: &ProduceError) {
         let queue = &self.queues[id];
         let overtaken = queue.pipeline.iter().filter(|sent| sent.is_overtaken());
@@ -281,8 +283,9 @@ impl Writer {
         self.release_pipeline(id, cause);
     }
 
-    /// Fails the partition's unsent records that take at least the `size` of one that the broker has just rejected. Each would cost
-    /// a round of requests, in which the records after it are rejected too.
+    /// Fails the partition's unsent records that take at least the `size` of one that the broker
+    /// has just rejected. Each would cost a round of requests, in which the records after it are
+    /// rejected too.
     fn fail_larger_records(&mut self, id: QueueId, size: usize, error: &ProduceError) {
         self.queues[id].rebuild_above(&mut self.pool, size - 1);
         self.fail(id, &error.into(), |batch, outcome| {

@@ -112,7 +112,8 @@ impl Writer {
             && self.may_write(queue)
     }
 
-    /// When the broker should get the next batches of `queues`; `None` if they wait for a response, and fill meanwhile.
+    /// When the broker should get the next batches of `queues`; `None` if they wait for a response,
+    /// and fill meanwhile.
     pub(super) fn due<'a>(
         &self,
         node: NodeId,
@@ -165,7 +166,8 @@ impl Writer {
         Some(due.max(lingers_until?))
     }
 
-    /// Sends the broker a Produce request if one is due, or else requests what that needs first. Returns whether it has sent one.
+    /// Sends the broker a Produce request if one is due, or else requests what that needs first.
+    /// Returns whether it has sent one.
     fn serve(&mut self, node: NodeId, ids: &[QueueId], is_open: &dyn Fn(&Address) -> bool) -> bool {
         let due = self.due(node, ids.iter().map(|id| &self.queues[*id]));
         let lacks_id = ids
@@ -303,7 +305,8 @@ impl Writer {
             || batch.size() > request_limit
             || batch.len() > max_records;
         let limit = topic_limit.min(request_limit);
-        // A rebuild splits by the uncompressed size. It would return the same batch if only the compressed one is too large.
+        // A rebuild splits by the uncompressed size. It would return the same batch if only the
+        // compressed one is too large.
         let has_outgrown = batch.size() > request_limit && batch.uncompressed_size() <= limit;
         let first = if has_outgrown {
             max_records.min(batch.len().div_ceil(2))

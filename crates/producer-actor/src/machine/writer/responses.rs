@@ -48,7 +48,8 @@ impl Writer {
     fn responded(&mut self, node: NodeId, request: &InFlight, mut produced: Produced) {
         let broker = self.brokers.entry(node).or_default();
         broker.responded(self.now, request, produced.throttle);
-        // The senders that waited for this memory should first add their records to those that wait already.
+        // The senders that waited for this memory should first add their records to those that wait
+        // already.
         if std::mem::take(&mut self.is_full) {
             broker.refilled_from = Some(self.now);
         }
@@ -149,7 +150,8 @@ impl Writer {
         has_written
     }
 
-    /// Fails the records that the response names as invalid. The others wait for the end of the round.
+    /// Fails the records that the response names as invalid. The others wait for the end of the
+    /// round.
     fn attempt_failed(&mut self, id: QueueId, batch: BatchId, mut rejection: Box<Rejection>) {
         let queue = &mut self.queues[id];
         let to = &queue.destination;

@@ -44,7 +44,8 @@ pub(crate) struct Settled {
     /// The ticket of each record that is a processor's output.
     pub(crate) tickets: Vec<Ticket>,
     pub(crate) to: Destination,
-    /// The place of the batch's first record; or else the failure, with the batch if a receipt can still return a record.
+    /// The place of the batch's first record; or else the failure, with the batch if a receipt can
+    /// still return a record.
     pub(crate) result: Result<Written, FailedRuns>,
 }
 
@@ -132,7 +133,8 @@ impl Writer {
         self.queues.has_topic(topic)
     }
 
-    /// Fails the selected records at once. Those that have been transmitted stay in their batches, and may still be written.
+    /// Fails the selected records at once. Those that have been transmitted stay in their batches,
+    /// and may still be written.
     pub(crate) fn fail_where(&mut self, is_failed: impl Fn(&Run) -> bool, cause: &Cause) {
         for id in self.queues.select(|queue| queue.oldest().is_some()) {
             self.fail(id, cause, |batch, _| batch.take_where(&is_failed));

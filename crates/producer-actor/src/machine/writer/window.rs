@@ -1,7 +1,7 @@
 //! The time in which a processor's outputs may be sent.
 //!
-//! Once the member's session has ended, another member may have written later outputs of the same keys. The window has a fixed end,
-//! so that it also closes while the process is frozen.
+//! Once the member's session has ended, another member may have written later outputs of the same
+//! keys. The window has a fixed end, so that it also closes while the process is frozen.
 //!
 //! An *output* is a record that a processor writes for one of its input records. The processor
 //! moves the end forward while its membership of the group is confirmed.

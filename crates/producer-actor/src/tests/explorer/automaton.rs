@@ -1,7 +1,8 @@
 //! The client's states and transitions, computed on demand.
 //!
-//! The machine cannot be cloned, because its batches share their results with the receipts. A state is therefore restored by
-//! replaying the inputs that first led to it. Many states of the cluster share one of the client, so each transition is kept.
+//! The machine cannot be cloned, because its batches share their results with the receipts. A state
+//! is therefore restored by replaying the inputs that first led to it. Many states of the cluster
+//! share one of the client, so each transition is kept.
 
 use std::collections::HashMap;
 use std::rc::Rc;

@@ -1,6 +1,8 @@
-//! The real machine, in a shell that does what the actor and its handles do. No other module of the explorer calls the machine.
+//! The real machine, in a shell that does what the actor and its handles do. No other module of the
+//! explorer calls the machine.
 //!
-//! Connections, producer ids and FindCoordinator succeed at once. Everything else waits for an [`Input`].
+//! Connections, producer ids and FindCoordinator succeed at once. Everything else waits for an
+//! [`Input`].
 
 use std::collections::{BTreeSet, VecDeque};
 use std::pin::Pin;
@@ -29,7 +31,8 @@ const NEAR: Duration = Duration::from_millis(400);
 /// Records that are admitted this far apart have deadlines of their own.
 const ADMISSION_INTERVAL: Duration = Duration::from_millis(11);
 
-/// The most replies that the shell gives at once. More would mean that the machine repeats a request without a backoff.
+/// The most replies that the shell gives at once. More would mean that the machine repeats a
+/// request without a backoff.
 const MAX_REPLIES: usize = 100;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -37,7 +40,8 @@ pub(super) enum Input {
     /// On a caller's thread, which is possible during a compression too.
     Admit(Record),
     Withdraw(Record),
-    /// The actor advances the machine, because a caller has woken it or its compressions have ended.
+    /// The actor advances the machine, because a caller has woken it or its compressions have
+    /// ended.
     Wake,
     EndCompression,
     /// The clock advances to the machine's next timer.

@@ -1,7 +1,8 @@
-//! The model of the cluster: the partitions' leaders, and the coordinators of one transactional id and one group.
+//! The model of the cluster: the partitions' leaders, and the coordinators of one transactional id
+//! and one group.
 //!
-//! The checks run in Kafka's order, which decides the error code. No broker loses data or the producer's state, and a
-//! transaction's markers are written at the moment of its decision.
+//! The checks run in Kafka's order, which decides the error code. No broker loses data or the
+//! producer's state, and a transaction's markers are written at the moment of its decision.
 
 use kafka_types::ErrorCode;
 
@@ -88,7 +89,8 @@ impl Cluster {
         Ok(self.logs[batch.partition].append(batch, visibility)?)
     }
 
-    /// What a leader requests from the coordinator before a transaction's first write to its log (KIP-890).
+    /// What a leader requests from the coordinator before a transaction's first write to its log
+    /// (KIP-890).
     fn verify(&mut self, scenario: &Scenario, log: usize, epoch: i16) -> Result<(), ErrorCode> {
         let is_v2 = scenario.mode == Mode::TransactionsV2;
         if !(is_v2 || scenario.has_recent_brokers) || self.logs[log].has_open_transaction(epoch) {
@@ -167,7 +169,8 @@ impl Cluster {
             }
             _ if epoch != self.epoch => return Err(ErrorCode::PRODUCER_FENCED),
             State::Ongoing(_) => {}
-            // A producer cannot know whether a failed write has begun a transaction, so it may always abort.
+            // A producer cannot know whether a failed write has begun a transaction, so it may
+            // always abort.
             _ if is_v2 && marker == Marker::Abort => {}
             _ => return Err(ErrorCode::INVALID_TXN_STATE),
         }

@@ -58,7 +58,8 @@ pub(super) fn inputs(transaction: u8) -> (Member, BTreeMap<TopicPartition, Input
     (member, offsets)
 }
 
-/// Encodes a valid Snappy block that is half as large again as its contents. Incompressible records grow too, though less.
+/// Encodes a valid Snappy block that is half as large again as its contents. Incompressible records
+/// grow too, though less.
 pub(super) fn compress(parts: &[Bytes]) -> Vec<u8> {
     let contents = parts.concat();
     let mut block = Vec::new();
@@ -78,7 +79,8 @@ pub(super) fn compress(parts: &[Bytes]) -> Vec<u8> {
 /// Decodes a batch as a consumer would.
 ///
 /// # Panics
-/// If a record has changed, is in another partition, or does not follow the records that were admitted before it.
+/// If a record has changed, is in another partition, or does not follow the records that were
+/// admitted before it.
 pub(super) fn batch(scenario: &Scenario, (to, fields, parts): &Outgoing) -> Batch {
     let bytes = fields.encode(&parts.concat());
     let entry = entries(&bytes).next().expect("a batch").expect("a header");

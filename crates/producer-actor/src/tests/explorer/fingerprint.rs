@@ -1,7 +1,9 @@
-//! Hashes the `Debug` output of the machine, so that the search recognizes a state without knowing any of its types.
+//! Hashes the `Debug` output of the machine, so that the search recognizes a state without knowing
+//! any of its types.
 //!
-//! States that differ only in their history get the same hash: ids count by their order, times by their rough distance from
-//! the present, and the [`IGNORED_FIELDS`] not at all. A field or an id that these rules miss only adds states.
+//! States that differ only in their history get the same hash: ids count by their order, times by
+//! their rough distance from the present, and the [`IGNORED_FIELDS`] not at all. A field or an id
+//! that these rules miss only adds states.
 //!
 //! The rules match names, so renaming a part of the machine can change them. A new field that has
 //! one of the ignored names, or a new tuple struct whose name ends in `Id`, may merge states that
@@ -89,7 +91,8 @@ fn distance(nanos: i128) -> i64 {
     if nanos > 0 { class } else { -class }
 }
 
-/// Distinguishes a duration such as `12µs`, which pacing ignores, from one such as `11ms` and one such as `60s`.
+/// Distinguishes a duration such as `12µs`, which pacing ignores, from one such as `11ms` and one
+/// such as `60s`.
 fn duration_class(text: &str) -> u8 {
     match text.trim_start_matches(|it: char| it.is_ascii_digit() || it == '.') {
         "ns" | "µs" => 0,
@@ -116,7 +119,8 @@ impl<'a> Scanner<'a> {
         self.text.as_bytes()[at].is_ascii_digit()
     }
 
-    /// The next name, number or duration. This loop sees every byte, so it avoids the calls that a test build does not inline.
+    /// The next name, number or duration. This loop sees every byte, so it avoids the calls that a
+    /// test build does not inline.
     fn word(&mut self) -> Option<&'a str> {
         let (bytes, end) = (self.text.as_bytes(), self.text.len());
         let (mut start, mut at) = (self.at, self.at);

@@ -44,7 +44,8 @@ pub(super) struct Ledger {
     transmitted: RecordSet,
     written: RecordSet,
     offsets: [Option<u8>; MAX_RECORDS as usize],
-    /// The records that were refused, have failed as `NotWritten`, or were withdrawn before their first transmission.
+    /// The records that were refused, have failed as `NotWritten`, or were withdrawn before their
+    /// first transmission.
     excluded: RecordSet,
     /// The failed outputs that the processor has yet to withdraw.
     failed_outputs: RecordSet,
@@ -131,7 +132,8 @@ impl Ledger {
         outcome: Outcome,
         cause: &str,
     ) -> Checked {
-        // A leader rejects the retry of a batch that it no longer accepts, so no request returns that batch's offset.
+        // A leader rejects the retry of a batch that it no longer accepts, so no request returns
+        // that batch's offset.
         let is_hidden = log
             .batch_of(record)
             .iter()
@@ -228,7 +230,8 @@ impl Ledger {
                     continue;
                 }
                 logged.insert(record);
-                // Without idempotence, nothing keeps a late request from appending records that have failed.
+                // Without idempotence, nothing keeps a late request from appending records that
+                // have failed.
                 let is_ordered = match scenario.mode {
                     Mode::Plain => self.written.contains(record),
                     _ => entry.visibility == Visibility::Visible,
@@ -289,7 +292,8 @@ impl Ledger {
     }
 }
 
-/// A leader compares only the sequence numbers of a retry, so no number in its log may come again with another record.
+/// A leader compares only the sequence numbers of a retry, so no number in its log may come again
+/// with another record.
 pub(super) fn check_sequence_numbers(batch: Batch, log: &Log) -> Checked {
     for (record, sequence) in batch.numbered().filter(|(_, it)| it.is_some()) {
         let owner = log.entries().iter().find(|it| it.sequence == sequence);

@@ -48,13 +48,15 @@ impl Log {
         &self.entries
     }
 
-    /// The records of the first batch that has this one. It is empty if the record is not in the log.
+    /// The records of the first batch that has this one. It is empty if the record is not in the
+    /// log.
     pub(super) fn batch_of(&self, record: Record) -> RecordSet {
         let entry = self.entries.iter().find(|it| it.record == record);
         entry.map(|it| it.batch).unwrap_or_default()
     }
 
-    /// Whether the producer has written with this epoch since its last marker. The leader then skips the coordinator.
+    /// Whether the producer has written with this epoch since its last marker. The leader then
+    /// skips the coordinator.
     pub(super) fn has_open_transaction(&self, epoch: i16) -> bool {
         let last = self.entries.last();
         self.epoch == Some(epoch) && last.is_some_and(|it| it.visibility == Visibility::Undecided)
@@ -129,7 +131,8 @@ impl Log {
 
     fn check(&self, sequence: Sequence) -> Result<(), ErrorCode> {
         let expected = match self.epoch {
-            // The producer's earlier records may have been deleted, so any sequence number is accepted.
+            // The producer's earlier records may have been deleted, so any sequence number is
+            // accepted.
             None => return Ok(()),
             Some(epoch) if sequence.epoch < epoch => return Err(ErrorCode::INVALID_PRODUCER_EPOCH),
             Some(epoch) if sequence.epoch > epoch => 0,

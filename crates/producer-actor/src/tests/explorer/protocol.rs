@@ -1,4 +1,5 @@
-//! The requests and responses between the producer and the model of the cluster, reduced to what decides their effect.
+//! The requests and responses between the producer and the model of the cluster, reduced to what
+//! decides their effect.
 
 use kafka_types::ErrorCode;
 

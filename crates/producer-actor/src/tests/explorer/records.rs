@@ -12,7 +12,8 @@ pub(super) const MAX_TRANSACTIONS: u8 = 2;
 pub(super) struct Record(pub(super) u8);
 
 impl Record {
-    /// Stands for a transaction's input offsets, which the group coordinator writes to a log like a record.
+    /// Stands for a transaction's input offsets, which the group coordinator writes to a log like a
+    /// record.
     pub(super) const fn offsets_of(transaction: u8) -> Self {
         Self(MAX_RECORDS + transaction)
     }

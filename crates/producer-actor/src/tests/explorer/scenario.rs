@@ -11,7 +11,8 @@ use super::protocol::{Node, PARTITIONS};
 use super::records::{MAX_RECORDS, Record, RecordSet};
 use crate::{ProducerConfig, TransactionConfig};
 
-/// `retry.backoff.ms`. It is so short that no number of retries affects a deadline or the pacing of requests.
+/// `retry.backoff.ms`. It is so short that no number of retries affects a deadline or the pacing of
+/// requests.
 pub(super) const BACKOFF: Duration = Duration::from_micros(10);
 /// `delivery.timeout.ms`.
 pub(super) const DEADLINE: Duration = Duration::from_secs(120);
@@ -39,9 +40,11 @@ impl Mode {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Caller {
-    /// Its records have a deadline, and are never written twice. Its transactions take records over time.
+    /// Its records have a deadline, and are never written twice. Its transactions take records over
+    /// time.
     Application,
-    /// Its outputs can be withdrawn, and may be written twice. It passes each transaction as a whole.
+    /// Its outputs can be withdrawn, and may be written twice. It passes each transaction as a
+    /// whole.
     Processor,
 }
 
@@ -52,12 +55,15 @@ pub(super) enum Defect {
     Invalid,
 }
 
-/// A rule that the producer does not always keep. "Batches in doubt" in `docs/design/producer.md` describes both cases.
+/// A rule that the producer does not always keep. "Batches in doubt" in `docs/design/producer.md`
+/// describes both cases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Limit {
-    /// A valid record fails as `Unknown`, because no request can show whether its batch in doubt is in the log.
+    /// A valid record fails as `Unknown`, because no request can show whether its batch in doubt is
+    /// in the log.
     UndecidableBatch,
-    /// A part or a substitute of a batch in doubt is sent under that batch's first sequence number. The leader must still reject it.
+    /// A part or a substitute of a batch in doubt is sent under that batch's first sequence number.
+    /// The leader must still reject it.
     RenumberedPart,
 }
 
@@ -76,12 +82,14 @@ pub(super) struct Scenario {
     pub(super) name: &'static str,
     pub(super) mode: Mode,
     pub(super) caller: Caller,
-    /// One character for each record: `a` and `b` are valid ones for partitions 0 and 1, `O` is an oversized one for
-    /// partition 0, and `I` is an invalid one.
+    /// One character for each record: `a` and `b` are valid ones for partitions 0 and 1, `O` is an
+    /// oversized one for partition 0, and `I` is an invalid one.
     pub(super) records: &'static str,
-    /// Whether the brokers accept the oversized and invalid ones at first, as when a limit is lowered or a timestamp ages.
+    /// Whether the brokers accept the oversized and invalid ones at first, as when a limit is
+    /// lowered or a timestamp ages.
     pub(super) has_late_defects: bool,
-    /// This many of them are written before the search. Only a producer that a leader knows has several batches in flight.
+    /// This many of them are written before the search. Only a producer that a leader knows has
+    /// several batches in flight.
     pub(super) warm_records: u8,
     /// The first record of the second transaction.
     pub(super) second_transaction: Option<u8>,
@@ -93,7 +101,8 @@ pub(super) struct Scenario {
     pub(super) has_small_requests: bool,
     pub(super) is_compressed: bool,
     pub(super) leaders: [Node; PARTITIONS],
-    /// Recent brokers name invalid records (KIP-467) and the new leader (KIP-951), and verify a transaction's partitions (KIP-890).
+    /// Recent brokers name invalid records (KIP-467) and the new leader (KIP-951), and verify a
+    /// transaction's partitions (KIP-890).
     pub(super) has_recent_brokers: bool,
     /// Whether other events can precede the response to a Metadata request.
     pub(super) has_slow_lookups: bool,
@@ -102,7 +111,8 @@ pub(super) struct Scenario {
     pub(super) faults: u8,
     /// The most deadlines, timeouts, withdrawals, aborts and early commits in one run.
     pub(super) interruptions: u8,
-    /// The limits that the producer is known to reach here. One search for each must still find it, and another checks all other rules.
+    /// The limits that the producer is known to reach here. One search for each must still find it,
+    /// and another checks all other rules.
     pub(super) known_limits: &'static [Limit],
 }
 

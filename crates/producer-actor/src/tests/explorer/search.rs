@@ -1,7 +1,9 @@
-//! Visits every state of a scenario, breadth first, so that a violation comes with one of its shortest traces.
+//! Visits every state of a scenario, breadth first, so that a violation comes with one of its
+//! shortest traces.
 //!
-//! Each state's first ordinary event is its *continuation*. The states along a continuation are visited like any other, so
-//! the work ends without further faults if no chain of continuations forms a cycle, and every last state passes its check.
+//! Each state's first ordinary event is its *continuation*. The states along a continuation are
+//! visited like any other, so the work ends without further faults if no chain of continuations
+//! forms a cycle, and every last state passes its check.
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
@@ -14,7 +16,8 @@ use super::ledger::Checked;
 use super::scenario::Scenario;
 use super::world::{Context, Event, World};
 
-/// No scenario needs this many events. A loop that counts its rounds never returns to a visited state, and ends here instead.
+/// No scenario needs this many events. A loop that counts its rounds never returns to a visited
+/// state, and ends here instead.
 const MAX_DEPTH: usize = 100;
 
 #[derive(Debug, Default)]
@@ -165,7 +168,8 @@ impl Search<'_> {
         }
     }
 
-    /// The continuations that lead from `state` back to it. Any other cycle would have ended the search earlier.
+    /// The continuations that lead from `state` back to it. Any other cycle would have ended the
+    /// search earlier.
     fn cycle_through(&self, state: usize) -> Option<Vec<Event>> {
         let (mut current, mut events) = (state, Vec::new());
         loop {
@@ -192,7 +196,8 @@ impl Search<'_> {
         let replayed = guarded(|| (events.iter()).try_for_each(|it| world.step(&mut context, *it)));
         let mut lines = vec![violation.rule];
         lines.extend(context.trace.unwrap_or_default());
-        // If a rule of one state does not fail again here, the fingerprint has merged two states that differ.
+        // If a rule of one state does not fail again here, the fingerprint has merged two states
+        // that differ.
         lines.push(format!("these events end with {replayed:?}"));
         for (index, log) in world.cluster().logs().iter().enumerate() {
             let entries = log.entries().iter().map(|it| (it.record, it.visibility));

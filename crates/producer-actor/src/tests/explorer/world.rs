@@ -44,8 +44,8 @@ pub(super) enum Event {
     /// The producer receives the response to its oldest request to this broker.
     Respond(Node),
     RespondToCall,
-    /// The request takes effect, and its response is still in flight. Only the order of a transaction's requests to different
-    /// brokers makes this differ from a later response.
+    /// The request takes effect, and its response is still in flight. Only the order of a
+    /// transaction's requests to different brokers makes this differ from a later response.
     Serve(Node),
     ServeCall,
     /// The next request of a failed connection takes effect.
@@ -178,7 +178,8 @@ impl World {
         self.next_record.0 >= scenario.warm_records && self.ledger.pending().is_empty()
     }
 
-    /// The events of a healthy cluster and of callers that finish their work. The first is the state's *continuation*.
+    /// The events of a healthy cluster and of callers that finish their work. The first is the
+    /// state's *continuation*.
     pub(super) fn ordinary_events(&self, context: &Context<'_>) -> Vec<Event> {
         let (scenario, waits) = (context.scenario, context.automaton.waits(self.client));
         let mut events = Vec::new();
@@ -395,7 +396,8 @@ impl World {
                 }
                 Late::Call(call) => {
                     let _lost = self.cluster.coordinate(scenario, call);
-                    // The coordinator aborts whichever transaction it finds open, or takes the epoch from the next one.
+                    // The coordinator aborts whichever transaction it finds open, or takes the
+                    // epoch from the next one.
                     if matches!(call, Call::InitProducerId(_)) {
                         self.permit_all_failures(scenario);
                     }
@@ -418,7 +420,8 @@ impl World {
         }
     }
 
-    /// The producer cannot always distinguish a newer epoch from a successor's, and then fails all later transactions too.
+    /// The producer cannot always distinguish a newer epoch from a successor's, and then fails all
+    /// later transactions too.
     fn permit_all_failures(&mut self, scenario: &Scenario) {
         for transaction in self.transaction..scenario.transactions() {
             self.ledger.permit_failure(transaction);

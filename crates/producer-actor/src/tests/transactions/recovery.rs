@@ -37,7 +37,8 @@ fn t18_the_producer_recovers_if_it_never_learned_that_the_transaction_was_open()
             test.broker.clear_faults();
         });
         assert_transient(result);
-        // The timeout bumps the epoch once. In version 1 that epoch could have been a successor's, so two more bumps follow.
+        // The timeout bumps the epoch once. In version 1 that epoch could have been a successor's,
+        // so two more bumps follow.
         assert_eq!(
             test.state().producer_epoch,
             if test.level == V1 { 3 } else { 2 }

@@ -5,7 +5,8 @@ use memchr::memmem::Finder;
 
 use super::{MEMBER_START, skip_header};
 
-/// libdeflate leaves its fast loop once the buffer has no room for the longest match and a few words.
+/// libdeflate leaves its fast loop once the buffer has no room for the longest match and a few
+/// words.
 const SPARE_BYTES: usize = 320;
 
 pub(super) struct SingleMember {
@@ -21,8 +22,8 @@ impl SingleMember {
         }
     }
 
-    /// Replaces the contents of `output`, if `input` is one valid member that fits into its capacity and into `cap`.
-    /// After `None`, the contents are arbitrary.
+    /// Replaces the contents of `output`, if `input` is one valid member that fits into its
+    /// capacity and into `cap`. After `None`, the contents are arbitrary.
     pub(super) fn decompress(
         &mut self,
         input: &[u8],
@@ -33,7 +34,8 @@ impl SingleMember {
         // libdeflate ignores the header's checksum.
         skip_header(&mut body).ok()?;
         let size = u32::from_le_bytes(*body.last_chunk()?) as usize;
-        // `libdeflater` does not report where the first member ended, so it would silently drop a second one.
+        // `libdeflater` does not report where the first member ended, so it would silently drop a
+        // second one.
         if size > cap.min(output.capacity()) || self.member_start.find(body).is_some() {
             return None;
         }

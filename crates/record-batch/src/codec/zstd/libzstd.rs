@@ -19,8 +19,9 @@ impl Zstd {
 
     /// Decompresses all frames of `input`. `guess` is the estimated size of the output.
     ///
-    /// One call decompresses directly into `output`. The streaming API would need an extra copy, and a window as large
-    /// as the frame declares. If `output` is too small, it is doubled and the whole input is decoded again.
+    /// One call decompresses directly into `output`. The streaming API would need an extra copy,
+    /// and a window as large as the frame declares. If `output` is too small, it is doubled and the
+    /// whole input is decoded again.
     pub(in crate::codec) fn decompress(
         &mut self,
         input: &[u8],

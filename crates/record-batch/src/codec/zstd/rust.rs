@@ -20,8 +20,9 @@ const SINGLE_SEGMENT: u8 = 1 << 5;
 const RESERVED: u8 = 1 << 3;
 const HAS_CHECKSUM: u8 = 1 << 2;
 
-/// `ruzstd` allocates the window that a frame declares. It is given this window instead, the smallest that allows every block size,
-/// and keeps more than that only because we leave its output uncollected. Memory thus follows the actual output.
+/// `ruzstd` allocates the window that a frame declares. It is given this window instead, the
+/// smallest that allows every block size, and keeps more than that only because we leave its output
+/// uncollected. Memory thus follows the actual output.
 const BASE_WINDOW: usize = 128 << 10;
 const BASE_WINDOW_DESCRIPTOR: u8 = 0x38;
 /// The decoder's buffer never shrinks, so the decoder is dropped after a larger output.
@@ -38,7 +39,8 @@ impl Zstd {
         })
     }
 
-    /// Decompresses all frames of `input`. The decoder has a buffer of its own, so it needs no estimate of the output's size.
+    /// Decompresses all frames of `input`. The decoder has a buffer of its own, so it needs no
+    /// estimate of the output's size.
     pub(in crate::codec) fn decompress(
         &mut self,
         mut input: &[u8],
@@ -77,7 +79,8 @@ impl Zstd {
             return Err(TRUNCATED.into());
         }
         if cap < MAX_KEPT_BYTES {
-            // A reused decoder allocates its whole window in advance, which would exceed a small cap.
+            // A reused decoder allocates its whole window in advance, which would exceed a small
+            // cap.
             *self.decoder = FrameDecoder::new();
         }
         self.decoder
@@ -180,7 +183,8 @@ impl Header {
     }
 }
 
-/// The output size of the next block, if it is a raw or run-length block, whose header states that size.
+/// The output size of the next block, if it is a raw or run-length block, whose header states that
+/// size.
 fn plain_block_size(mut input: &[u8]) -> Option<usize> {
     const COMPRESSED_OR_RESERVED: usize = 1 << 2;
     let header = number(&mut input, 3).ok()?;

@@ -63,7 +63,8 @@ fn frames() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
     )
 }
 
-/// Where a valid frame states the lengths of a block's four Huffman streams (RFC 8878, section 3.1.1.3.1.6).
+/// Where a valid frame states the lengths of a block's four Huffman streams (RFC 8878, section
+/// 3.1.1.3.1.6).
 fn jump_tables(frame: &[u8]) -> Vec<Range<usize>> {
     let byte = |at: usize| usize::from(frame[at]);
     let single_segment = byte(4) >> 5 & 1;
@@ -110,9 +111,11 @@ proptest! {
         for (index, byte) in damage {
             let mut damaged = frame.clone();
             *index.get_mut(&mut damaged) = byte;
-            // The decoders need not reject the same frames, since neither checks every rule of the format.
+            // The decoders need not reject the same frames, since neither checks every rule of the
+            // format.
             if let (Ok(ours), Ok(theirs)) = (decode(&damaged, CAP), zstd::bulk::decompress(&damaged, CAP)) {
-                // Neither checks that each Huffman stream holds its share of the literals, and the format defines no content if one does not.
+                // Neither checks that each Huffman stream holds its share of the literals, and the
+                // format defines no content if one does not.
                 let moves_a_stream = jump_tables.iter().any(|table| table.contains(&index.index(frame.len())));
                 prop_assert!(moves_a_stream || ours == theirs, "{damaged:?}");
             }

@@ -40,7 +40,8 @@ pub(crate) fn consume_with(records: &[u8], position: i64, options: DecodeOptions
     run(records, position, options, filter)
 }
 
-/// Reads as a read_committed consumer does. `aborted` has the response's `(producer id, first offset)` pairs.
+/// Reads as a read_committed consumer does. `aborted` has the response's
+/// `(producer id, first offset)` pairs.
 pub(crate) fn consume_committed(records: &[u8], position: i64, aborted: &[(i64, i64)]) -> Consumed {
     let aborted = aborted
         .iter()

@@ -1,5 +1,5 @@
-//! A plain encoder of batches and messages, written from the description of the formats. It shares no code with the
-//! reader, not even the checksums.
+//! A plain encoder of batches and messages, written from the description of the formats. It shares
+//! no code with the reader, not even the checksums.
 
 use std::io::Write;
 

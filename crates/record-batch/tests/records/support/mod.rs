@@ -1,4 +1,5 @@
-//! Test support: an encoder, the test vectors, and a reader that processes a `records` field as a consumer does.
+//! Test support: an encoder, the test vectors, and a reader that processes a `records` field as a
+//! consumer does.
 
 pub(crate) mod consume;
 pub(crate) mod encoder;

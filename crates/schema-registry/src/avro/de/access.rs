@@ -1,6 +1,7 @@
 //! Presents records, arrays, maps and the branches of unions to a visitor.
 //!
-//! The visitor allocates, so the memory limit is charged with an estimate from the size of the Rust types.
+//! The visitor allocates, so the memory limit is charged with an estimate from the size of the Rust
+//! types.
 
 use serde::Deserializer;
 use serde::de::{
@@ -40,7 +41,8 @@ fn value_before_key() -> Fault {
     Fault::custom("a value was requested before its key")
 }
 
-/// With `AS_MAP`, the visitor stores the names too. A struct stores only the values, in memory that its owner counts.
+/// With `AS_MAP`, the visitor stores the names too. A struct stores only the values, in memory that
+/// its owner counts.
 #[inline]
 pub(super) fn visit_record<'de, 'a, V: Visitor<'de>, const AS_MAP: bool>(
     decoder: &mut Decoder<'a>,
@@ -265,7 +267,8 @@ pub(super) fn visit_byte_items<'de, V: Visitor<'de>>(
 struct ByteItems<'d, 'a> {
     cursor: &'d mut Cursor<'a>,
     rest: std::slice::Iter<'d, u8>,
-    /// The capacity that a doubling `Vec` reaches. It is counted at the first item, whose size is unknown until then.
+    /// The capacity that a doubling `Vec` reaches. It is counted at the first item, whose size is
+    /// unknown until then.
     unpaid: usize,
 }
 

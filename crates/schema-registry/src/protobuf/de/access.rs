@@ -16,7 +16,8 @@ use crate::protobuf::unset::Recipient;
 use crate::protobuf::value::{Context, Node, Value};
 use crate::protobuf::well_known::{self, Any, Content, WellKnown};
 
-/// What each member costs of the budget, since unset fields are delivered without taking space in the record.
+/// What each member costs of the budget, since unset fields are delivered without taking space in
+/// the record.
 const MEMBER_BYTES: usize = 4;
 
 #[derive(Clone, Copy)]
@@ -39,7 +40,8 @@ pub(super) struct Object<'a> {
     fields: Option<Fields<'a>>,
     declared: &'a [Field],
     remaining: slice::Iter<'a, Field>,
-    /// The fields that may still need a default. Defaults come last, so that a duplicate is reported at the default.
+    /// The fields that may still need a default. Defaults come last, so that a duplicate is
+    /// reported at the default.
     deferred: Range<usize>,
     /// The members of an `Any` that precede the fields, the last one first.
     extra: Vec<(&'static Name, Value<'a>)>,
@@ -221,7 +223,8 @@ impl<'de> MapAccess<'de> for Object<'_> {
     }
 }
 
-/// Counts the memory of the members that a map stores. A struct's fields are in memory that its owner counts.
+/// Counts the memory of the members that a map stores. A struct's fields are in memory that its
+/// owner counts.
 pub(super) struct CountedMap<'a, A> {
     context: &'a Context<'a>,
     members: A,
@@ -388,7 +391,8 @@ impl<'de> MapAccess<'de> for Map<'_> {
     }
 }
 
-/// Delivers a message or map with one member, such as a message that is only a oneof, as the variant of that name.
+/// Delivers a message or map with one member, such as a message that is only a oneof, as the
+/// variant of that name.
 pub(super) fn only_member<'de, V: Visitor<'de>>(
     mut members: impl MapAccess<'de, Error = Fault>,
     visitor: V,

@@ -1,4 +1,5 @@
-//! Delivers a map's key. As in JSON, every key is a string, which is parsed if the type requests a number or boolean.
+//! Delivers a map's key. As in JSON, every key is a string, which is parsed if the type requests a
+//! number or boolean.
 
 use serde::de::value::StrDeserializer;
 use serde::de::{Deserializer, Visitor};

@@ -56,7 +56,8 @@ fn heartbeat(partitions: i32) -> Input {
     }))
 }
 
-/// Acquires one record of the first partition, and returns the number of partitions that the request named.
+/// Acquires one record of the first partition, and returns the number of partitions that the
+/// request named.
 fn acquire(machine: &mut ShareMachine, now: Instant, offset: i64) -> usize {
     let mut limits = FetchLimits::default();
     (limits.max_records, limits.max_bytes) = (1, 1000);
@@ -77,7 +78,8 @@ fn acquire(machine: &mut ShareMachine, now: Instant, offset: i64) -> usize {
     named.expect("a ShareFetch")
 }
 
-/// The routes visited and the partitions named for 20 records, with a heartbeat and a change of exclusions before each.
+/// The routes visited and the partitions named for 20 records, with a heartbeat and a change of
+/// exclusions before each.
 fn cost(partitions: i32) -> (usize, usize) {
     let now = actor_kit::now();
     let config = ShareConfig::new("group".into(), "member".into());

@@ -108,7 +108,8 @@ fn a_partition_with_large_batches_is_fetched_alone_between_the_priority_fetches_
     assert_eq!(fetch(None), [0, 1, 2]);
 }
 
-/// The partitions of each request to a distant broker, which fills a response from the first one with a backlog.
+/// The partitions of each request to a distant broker, which fills a response from the first one
+/// with a backlog.
 fn distant_requests(partitions: i32, backlogs: i32) -> Vec<Vec<i32>> {
     let round_trip = Duration::from_millis(200);
     let (mut selection, mut now) = (Selection::default(), actor_kit::now());

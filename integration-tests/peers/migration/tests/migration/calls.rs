@@ -1,4 +1,5 @@
-//! Checks the rows of `docs/equivalent-calls.md` that do not concern offsets, and that no other test covers.
+//! Checks the rows of `docs/equivalent-calls.md` that do not concern offsets, and that no other
+//! test covers.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -53,8 +53,8 @@ fn committed(kafka: &Cluster) -> Result<BTreeMap<i32, i64>> {
         .collect())
 }
 
-/// The port takes the group over, and hands it back. A repeated or skipped order, or a key in another partition, would
-/// change the number of invoices in a partition.
+/// The port takes the group over, and hands it back. A repeated or skipped order, or a key in
+/// another partition, would change the number of invoices in a partition.
 #[tokio::test]
 async fn the_port_resumes_where_rdkafka_stopped_and_keeps_the_partitions_of_keys() -> Result<()> {
     let kafka = Cluster::builder().start()?;

@@ -1,7 +1,8 @@
-//! Sends the same requests to an axum service and to its port, and compares the responses and the topics.
+//! Sends the same requests to an axum service and to its port, and compares the responses and the
+//! topics.
 //!
-//! `POST /orders` waits for its record's result, and `POST /audit` only enqueues. A consumer copies each order to
-//! another topic, in upper case.
+//! `POST /orders` waits for its record's result, and `POST /audit` only enqueues. A consumer copies
+//! each order to another topic, in upper case.
 
 mod original;
 mod ported;

@@ -1,5 +1,5 @@
-//! Makes the calls of each row about offsets in `docs/equivalent-calls.md` on both clients. Java's admin client
-//! reads what they have committed.
+//! Makes the calls of each row about offsets in `docs/equivalent-calls.md` on both clients. Java's
+//! admin client reads what they have committed.
 
 mod commits;
 mod positions;
@@ -183,7 +183,8 @@ impl Pair {
     }
 }
 
-/// rdkafka's `Drop` polls and discards records, whose offsets it may store and commit. A pause prevents that race.
+/// rdkafka's `Drop` polls and discards records, whose offsets it may store and commit. A pause
+/// prevents that race.
 fn stop<C: ConsumerContext + 'static>(old: StreamConsumer<C>) -> Result<()> {
     Ok(old.pause(&old.assignment()?)?)
 }

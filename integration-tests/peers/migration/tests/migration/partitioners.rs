@@ -1,5 +1,5 @@
-//! Writes the same keys with librdkafka's producer and with a processor. Null and empty keys are where the partitioners
-//! differ (librdkafka's issue 4510).
+//! Writes the same keys with librdkafka's producer and with a processor. Null and empty keys are
+//! where the partitioners differ (librdkafka's issue 4510).
 
 use std::collections::{BTreeMap, BTreeSet};
 

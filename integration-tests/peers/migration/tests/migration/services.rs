@@ -98,7 +98,8 @@ fn committed(kafka: &Cluster, group: &str) -> Result<BTreeMap<i32, i64>> {
         .collect())
 }
 
-/// Runs both versions three times, each after further writes, and compares what they deliver and commit.
+/// Runs both versions three times, each after further writes, and compares what they deliver and
+/// commit.
 async fn compare(
     keys: &[(&str, &str)],
     old: impl AsyncFn(&Settings, Ledger) -> Result<()>,

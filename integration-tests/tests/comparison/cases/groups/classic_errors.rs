@@ -16,8 +16,8 @@ use crate::requests::{
 
 const TOPIC: &str = "classic-errors";
 const UNKNOWN_ID: &str = "unknown";
-/// The first version of SyncGroup that names the protocol. The next four constants are the first versions with an
-/// instance id.
+/// The first version of SyncGroup that names the protocol. The next four constants are the first
+/// versions with an instance id.
 const NAMES_PROTOCOL: i16 = 5;
 const HEARTBEAT_INSTANCE: i16 = 3;
 const SYNC_INSTANCE: i16 = 3;

@@ -41,7 +41,8 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// Joins without a member id. In version 0 the broker generates one; later versions reject the request (KIP-1082).
+/// Joins without a member id. In version 0 the broker generates one; later versions reject the
+/// request (KIP-1082).
 async fn generated_member_id(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumers-ids", TOPIC, version).await?;
     let responses = pair
@@ -204,7 +205,8 @@ async fn after(pair: &mut Pair, group: &Consumers) -> Result<()> {
     group.describe(pair, "the next one").await
 }
 
-/// Commits and fetches the offsets of an active group, with valid and invalid member ids and epochs, in every version.
+/// Commits and fetches the offsets of an active group, with valid and invalid member ids and
+/// epochs, in every version.
 async fn offsets(pair: &mut Pair, group: &str, epoch: i32) -> Result<()> {
     for version in versions::<OffsetCommitRequest>() {
         for (case, member, epoch) in [

@@ -1,4 +1,5 @@
-//! Partitions that move between members (KIP-848), and which member may commit them meanwhile (KIP-1251).
+//! Partitions that move between members (KIP-848), and which member may commit them meanwhile
+//! (KIP-1251).
 
 use anyhow::Result;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;

@@ -171,7 +171,8 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
     group.describe(pair, "left for good at once").await
 }
 
-/// The partitions of a static member that has left temporarily are not assigned to the other member.
+/// The partitions of a static member that has left temporarily are not assigned to the other
+/// member.
 async fn beside_another(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumer-static", TOPIC, version).await?;
     let (a, b) = (("a", INSTANCE), ("b", OTHER));

@@ -152,8 +152,8 @@ async fn ranges(pair: &mut Pair, version: i16) -> Result<()> {
     group.describe(pair, "range, a static one joins").await
 }
 
-/// Subscribes by patterns, which must match whole topic names. Kafka resolves them in the background, so the result is
-/// compared once it is ready.
+/// Subscribes by patterns, which must match whole topic names. Kafka resolves them in the
+/// background, so the result is compared once it is ready.
 async fn patterns(pair: &mut Pair) -> Result<()> {
     for (case, pattern) in [
         ("a pattern of nothing", "consumer-no-subscriptions.*"),
@@ -181,7 +181,8 @@ async fn patterns(pair: &mut Pair) -> Result<()> {
     looked_up(pair).await
 }
 
-/// Sends an invalid pattern in requests that have a second error, to compare which error takes precedence.
+/// Sends an invalid pattern in requests that have a second error, to compare which error takes
+/// precedence.
 async fn error_precedence(pair: &mut Pair) -> Result<()> {
     let group = Consumers::new(pair, "consumer-patterns", TOPIC, PATTERNS).await?;
     let bad = |member: &str, epoch| {

@@ -17,7 +17,8 @@ const SUBSCRIPTIONS: [&[&str]; 5] = [&[TOPIC], &[TOPIC, OTHER], &[OTHER], &[TOPI
 const MEMBERS: [(&str, Option<&str>); 4] =
     [("a", None), ("b", None), ("c", Some("i")), ("d", Some("j"))];
 const VERSION: i16 = 1;
-/// The `uniform` assignor cannot be compared, because its result depends on the order of a hash table in Kafka.
+/// The `uniform` assignor cannot be compared, because its result depends on the order of a hash
+/// table in Kafka.
 const ASSIGNOR: &str = "range";
 const WALKS: u64 = 24;
 const STEPS: usize = 60;
@@ -141,7 +142,8 @@ impl Member {
         request.with_instance_id(self.instance.map(text))
     }
 
-    /// Applies a response. After an error the member rejoins, unless it sent an old epoch on purpose.
+    /// Applies a response. After an error the member rejoins, unless it sent an old epoch on
+    /// purpose.
     fn learn(&mut self, action: Action, response: &ConsumerGroupHeartbeatResponse, names: &Names) {
         if response.error_code != 0 {
             if !matches!(action, Action::OldEpoch) {
@@ -172,8 +174,8 @@ impl Member {
     fn reset(&mut self) {
         self.epoch = 0;
         if self.topics.is_empty() {
-            // Kafka may assign partitions to a member that joins without topics, as if it shared the others'
-            // subscription, so the walk avoids that.
+            // Kafka may assign partitions to a member that joins without topics, as if it shared
+            // the others' subscription, so the walk avoids that.
             self.topics = &[TOPIC];
         }
         self.assigned = [Vec::new(), Vec::new()];

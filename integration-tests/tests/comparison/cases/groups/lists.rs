@@ -9,7 +9,8 @@ use crate::engine::Pair;
 use crate::requests::{commit, text};
 
 const TOPIC: &str = "lists";
-/// The first version with a state filter (KIP-518). `TYPES` is the first with a type filter (KIP-848).
+/// The first version with a state filter (KIP-518). `TYPES` is the first with a type filter
+/// (KIP-848).
 const STATES: i16 = 4;
 const TYPES: i16 = 5;
 const OTHER_NODE: i32 = 2;

@@ -34,7 +34,8 @@ fn join_as(group: &Classic, names: &Names, member: &str, instance: &str) -> Join
         .with_group_instance_id(Some(text(instance)))
 }
 
-/// Sends Heartbeat, SyncGroup and, where it has the field, OffsetCommit with a member id and an instance id.
+/// Sends Heartbeat, SyncGroup and, where it has the field, OffsetCommit with a member id and an
+/// instance id.
 async fn all_apis(
     pair: &mut Pair,
     group: &Classic,

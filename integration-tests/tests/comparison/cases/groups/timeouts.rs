@@ -10,7 +10,8 @@ use crate::requests::full_beat;
 const TOPIC: &str = "group-timeouts";
 /// JoinGroup versions without and with a required member id. Version 0 has no rebalance timeout.
 const STEPS: [i16; 3] = [1, MEMBER_ID_REQUIRED, 9];
-/// The test broker's timer runs while a case waits for Kafka, so this must exceed the slowest response on a busy machine.
+/// The test broker's timer runs while a case waits for Kafka, so this must exceed the slowest
+/// response on a busy machine.
 const REBALANCE_MS: i32 = 5_000;
 /// The default of `group.min.session.timeout.ms`.
 const SESSION_MS: i32 = 6_000;
@@ -31,7 +32,8 @@ fn join(group: &Classic, names: &Names, member: &str) -> JoinGroupRequest {
     request.with_rebalance_timeout_ms(REBALANCE_MS)
 }
 
-/// Joins a new member, with a second request in the versions that require a member id. Returns the generation.
+/// Joins a new member, with a second request in the versions that require a member id. Returns the
+/// generation.
 async fn enter(pair: &mut Pair, group: &Classic, member: &str) -> Result<i32> {
     let new = |names: &Names| join(group, names, "");
     let generation = pair.join("a new member", group.step, member, new).await?;

@@ -1,4 +1,5 @@
-//! TxnOffsetCommit: which members it fences under both group protocols, what a rejection leaves behind, and recreated topics.
+//! TxnOffsetCommit: which members it fences under both group protocols, what a rejection leaves
+//! behind, and recreated topics.
 
 use anyhow::Result;
 use kafka_protocol::messages::{DeleteTopicsRequest, TxnOffsetCommitRequest};
@@ -33,7 +34,8 @@ async fn begin(pair: &mut Pair, name: &str) -> Result<TransactionalProducer> {
     Ok(producer)
 }
 
-/// Commits as several senders around the member `a` and its generation, each in a transaction of its own.
+/// Commits as several senders around the member `a` and its generation, each in a transaction of
+/// its own.
 async fn senders(
     pair: &mut Pair,
     producer: &mut TransactionalProducer,
@@ -187,7 +189,8 @@ async fn partitions(pair: &mut Pair) -> Result<()> {
     producer.run(pair, &[Commit(Current)]).await
 }
 
-/// The id of a deleted topic is rejected, also after its name has been reused, and its pending offsets are dropped.
+/// The id of a deleted topic is rejected, also after its name has been reused, and its pending
+/// offsets are dropped.
 async fn recreated_topic(pair: &mut Pair) -> Result<()> {
     const KEPT: &str = "offsets-by-id-kept";
     const FORMER: &str = "offsets-by-id-former";

@@ -83,8 +83,9 @@ async fn waiting(pair: &mut Pair) -> Result<()> {
     for partition in [0, 1].repeat(6) {
         group.append(partition).await?;
     }
-    // After a response with records of both partitions, the order in which Kafka reads them varies from run to run. A case
-    // whose result depends on that order therefore follows a response with only one.
+    // After a response with records of both partitions, the order in which Kafka reads them varies
+    // from run to run. A case whose result depends on that order therefore follows a response with
+    // only one.
     group
         .run([
             ("rotation 1", fetch().records(10)),

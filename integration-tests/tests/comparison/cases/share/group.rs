@@ -15,7 +15,8 @@ use crate::requests::share::{Share, heartbeat};
 
 pub(super) const SHORT_LOCK: Duration = Duration::from_secs(3);
 
-/// A deviation from Kafka's defaults, except that groups start at the earliest offset unless `Latest` is set.
+/// A deviation from Kafka's defaults, except that groups start at the earliest offset unless
+/// `Latest` is set.
 #[derive(Clone, Copy)]
 pub(super) enum Setting {
     Latest,
@@ -37,7 +38,8 @@ pub(super) struct Group<'a> {
 }
 
 impl<'a> Group<'a> {
-    /// A group whose topic has two partitions on node 1, with batches of ten records in partition 0.
+    /// A group whose topic has two partitions on node 1, with batches of ten records in
+    /// partition 0.
     pub(super) async fn with_batches(
         pair: &'a mut Pair,
         name: &str,
@@ -119,7 +121,8 @@ impl<'a> Group<'a> {
         })
     }
 
-    /// Joins as member `a` and waits for the assignment, which Kafka makes once it has initialized the partitions' state.
+    /// Joins as member `a` and waits for the assignment, which Kafka makes once it has initialized
+    /// the partitions' state.
     pub(super) async fn join(&mut self, partitions: usize) -> Result<()> {
         let request = heartbeat(&self.id, "a", 0, Some(&[&self.topic]));
         for side in [&mut self.pair.real, &mut self.pair.ours] {

@@ -65,7 +65,8 @@ async fn partitions(pair: &mut Pair) -> Result<()> {
                 "unknown partition",
                 acknowledge().batch(9, (0, 0), &[ACCEPT]),
             ),
-            // The wait lets Kafka load the new partition's state, so that the next response has no entry for it.
+            // The wait lets Kafka load the new partition's state, so that the next response has no
+            // entry for it.
             (
                 "add beside an acknowledgement",
                 idle().wait(3000).ack(3..=3, ACCEPT).partition(1).forget(9),

@@ -1,5 +1,5 @@
-//! Converts the responses of the group APIs into fields. Members, topics and partitions are sorted, because their order
-//! is unspecified.
+//! Converts the responses of the group APIs into fields. Members, topics and partitions are sorted,
+//! because their order is unspecified.
 
 use kafka_protocol::messages::consumer_group_describe_response::Assignment;
 use kafka_protocol::messages::{
@@ -29,7 +29,8 @@ impl Compared for JoinGroupRequest {
             .members
             .sort_by_cached_key(|member| sort_key(&member.member_id, names));
         let mut fields = Fields::of(&sorted);
-        // The ids of new members are normalized to the same text, so leadership needs a separate field.
+        // The ids of new members are normalized to the same text, so leadership needs a separate
+        // field.
         let leads = response.leader == response.member_id;
         fields.push("(leads)", leads.to_string());
         fields
@@ -51,7 +52,8 @@ impl Compared for LeaveGroupRequest {
 impl Compared for OffsetCommitRequest {
     const API: ApiKey = ApiKey::OffsetCommit;
 
-    /// Flattens and sorts the partitions, because Kafka merges the entries of a topic that was named twice.
+    /// Flattens and sorts the partitions, because Kafka merges the entries of a topic that was
+    /// named twice.
     fn fields(response: &OffsetCommitResponse, _names: &Names) -> Fields {
         let mut without = response.clone();
         let mut partitions = Vec::new();

@@ -42,7 +42,8 @@ impl Compared for ShareAcknowledgeRequest {
 impl Compared for ShareFetchRequest {
     const API: ApiKey = ApiKey::ShareFetch;
 
-    /// Partitions by index. Adjacent ranges with the same delivery count are merged; Kafka splits them as it stores them.
+    /// Partitions by index. Adjacent ranges with the same delivery count are merged; Kafka splits
+    /// them as it stores them.
     fn fields(response: &ShareFetchResponse, _names: &Names) -> Fields {
         let mut rest = response.clone();
         let mut fields = Fields::default();

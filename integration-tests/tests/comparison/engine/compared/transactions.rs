@@ -1,4 +1,5 @@
-//! Converts the responses of the transaction APIs into fields. Partitions are sorted, because their order is unspecified.
+//! Converts the responses of the transaction APIs into fields. Partitions are sorted, because their
+//! order is unspecified.
 
 use kafka_protocol::messages::{
     AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, ApiKey,

@@ -1,7 +1,8 @@
 //! The application as a supervised actor that restarts regularly.
 //!
-//! A restart drops the replies for the records that the actor has accepted and not yet passed to the store. Writes that have begun
-//! continue in their own tasks, so the checkers need to excuse no repeat.
+//! A restart drops the replies for the records that the actor has accepted and not yet passed to
+//! the store. Writes that have begun continue in their own tasks, so the checkers need to excuse no
+//! repeat.
 
 #![expect(
     clippy::disallowed_types,
@@ -98,8 +99,8 @@ impl MessageResponse<Store, Delivery> for Write {
                 result = store => drop(reply.unwrap().send(result)),
             }
         };
-        // A restart interrupts no retry, so the handler's trouble alone decides which records are given up, and when the last
-        // long backoff begins.
+        // A restart interrupts no retry, so the handler's trouble alone decides which records are
+        // given up, and when the last long backoff begins.
         if is_retry {
             spawn_local(write);
         } else {
@@ -108,7 +109,8 @@ impl MessageResponse<Store, Delivery> for Write {
     }
 }
 
-/// Returns whether any process has received the record before. The attempt does not show that in an outage or after a handover.
+/// Returns whether any process has received the record before. The attempt does not show that in an
+/// outage or after a handover.
 fn note_receipt(process: &Process, record: &Delivery) -> bool {
     let (id, now) = (id_of(record.value()), process.world.now());
     let processes = &mut process.world.history().processes;

@@ -1,4 +1,5 @@
-//! The application without a processor: a poll loop, a `recv` loop, a task per partition stream, and a share consumer.
+//! The application without a processor: a poll loop, a `recv` loop, a task per partition stream,
+//! and a share consumer.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,7 +42,8 @@ async fn subscribed(process: &Process, builder: ConsumerBuilder) -> Result<Consu
     Ok(consumer)
 }
 
-/// Returns whether the records are stored. A shutdown abandons a call that takes longer than a processor's drain.
+/// Returns whether the records are stored. A shutdown abandons a call that takes longer than a
+/// processor's drain.
 async fn store(process: &Arc<Process>, records: Vec<RecordId>) -> bool {
     tokio::select! {
         biased;
@@ -110,7 +112,8 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
             )
             .await
             {
-                // Each fails only for a partition that the member has lost, and can no longer commit.
+                // Each fails only for a partition that the member has lost, and can no longer
+                // commit.
                 drop(consumer.pause([part.topic_partition()]).await);
                 drop(consumer.seek(part.topic_partition(), first).await);
                 process.moves_to(part.topic_partition(), first);
@@ -149,7 +152,8 @@ async fn close(process: &Process, mut consumer: Consumer) -> Result<()> {
         .inspect(|()| process.closed())
 }
 
-/// Waits for one message, and adds those that are ready. The actors share this thread, so no rebalance can begin after the first.
+/// Waits for one message, and adds those that are ready. The actors share this thread, so no
+/// rebalance can begin after the first.
 async fn gather(consumer: &mut Consumer, messages: &mut Vec<Message>, most: usize) -> Result<()> {
     let Ok(first) = timeout(RETRY_DELAY, consumer.recv()).await else {
         return Ok(());
@@ -163,7 +167,8 @@ async fn gather(consumer: &mut Consumer, messages: &mut Vec<Message>, most: usiz
     Ok(())
 }
 
-/// Stores the position, which must therefore not have passed a record that `recv` has yet to return.
+/// Stores the position, which must therefore not have passed a record that `recv` has yet to
+/// return.
 fn store_position(consumer: &Consumer, partition: &TopicPartition) {
     if let Some(position) = consumer.position(partition) {
         // This fails once the partition has another owner.
@@ -195,7 +200,8 @@ pub(super) async fn recv(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
         for run in messages.chunk_by(|one, next| one.topic_partition() == next.topic_partition()) {
             let partition = run[0].topic_partition();
             if !store(process, run.iter().map(|it| id_of(it.value())).collect()).await {
-                // Each fails only for a partition that the member has lost, and can no longer commit.
+                // Each fails only for a partition that the member has lost, and can no longer
+                // commit.
                 drop(consumer.pause([partition]).await);
                 drop(consumer.seek(partition, run[0].offset()).await);
                 retries.push_back((Instant::now() + RETRY_DELAY, partition.clone()));

@@ -27,12 +27,14 @@ macro_rules! with_faults {
                 /// Null values, and records above the topic's limit and above `max.request.size`.
                 Mixed,
                 Large,
-                /// Every fourth record has over 100 kB, and is the largest so far. The limits allow that.
+                /// Every fourth record has over 100 kB, and is the largest so far. The limits allow
+                /// that.
                 Growing,
             }
             validity: Validity {
                 Valid,
-                /// A fifth of the records have a timestamp that the broker rejects, and it names them (KIP-467).
+                /// A fifth of the records have a timestamp that the broker rejects, and it names
+                /// them (KIP-467).
                 ManyInvalid,
             }
             neighbour: Neighbour {
@@ -49,7 +51,8 @@ macro_rules! with_faults {
             cluster: Cluster {
                 Current,
                 OldTransactions,
-                /// Kafka 2.7, which has no topic ids, and whose leaders do not verify a transaction's partitions.
+                /// Kafka 2.7, which has no topic ids, and whose leaders do not verify a
+                /// transaction's partitions.
                 Old,
             }
             refusal: Refusal {
@@ -64,7 +67,8 @@ macro_rules! with_faults {
                 Stable,
                 /// Three Produce requests in a row lose their connection.
                 Reset,
-                /// One connection stops passing data, and `request.timeout.ms` is far above the deadline.
+                /// One connection stops passing data, and `request.timeout.ms` is far above the
+                /// deadline.
                 Dropped,
             }
             first: Fault { $($(#[$doc])* $fault,)+ }
@@ -81,7 +85,8 @@ macro_rules! with_faults {
                 Close,
                 Drop,
                 CloseDuringFaults,
-                /// The close begins at a random point of a commit, often directly after its first poll.
+                /// The close begins at a random point of a commit, often directly after its first
+                /// poll.
                 CloseDuringCommit,
             }
         }
@@ -98,7 +103,8 @@ with_faults! {
     Silence,
     /// The broker applies a request after its timeout.
     LateRequest,
-    /// The broker applies a request within its timeout, but after later requests on other connections.
+    /// The broker applies a request within its timeout, but after later requests on other
+    /// connections.
     SlowRequest,
     Throttle,
     Freeze,

@@ -1,4 +1,5 @@
-//! The faults. They concern the topic [`MAIN`], or the broker that leads its last partition and nothing else.
+//! The faults. They concern the topic [`MAIN`], or the broker that leads its last partition and
+//! nothing else.
 
 use test_broker::{ApiKey, Fault as Injected, ResponseError};
 use tokio::time::{sleep, timeout};
@@ -30,7 +31,8 @@ pub(super) async fn inflict(run: &Run, fault: Fault) {
     let on_writes = |fault: Injected| inject(fault.on(ApiKey::Produce).node(TROUBLED_NODE));
     let late = Injected::delay(REQUEST_TIMEOUT + millis(10..1_500));
     sleep(millis(0..1_500)).await;
-    // A node that the other fault has killed rejects some of these changes, which then have nothing to add.
+    // A node that the other fault has killed rejects some of these changes, which then have nothing
+    // to add.
     match fault {
         Fault::None => {}
         Fault::RetriableCode if scenario.stage == Stage::BeforeAppend && fastrand::bool() => {

@@ -50,11 +50,13 @@ impl History {
         ))
     }
 
-    /// Whether sends or commits have been failing for longer than the health may wait, and none has succeeded meanwhile.
+    /// Whether sends or commits have been failing for longer than the health may wait, and none has
+    /// succeeded meanwhile.
     pub(super) fn all_sends_fail_at(&self, time: Duration) -> bool {
         /// The health reports a failure that has lasted this long.
         const GRACE: Duration = Duration::from_secs(5);
-        /// After a longer gap, the application has stopped sending. A sender that awaits the short deadline stays within it.
+        /// After a longer gap, the application has stopped sending. A sender that awaits the short
+        /// deadline stays within it.
         const GAP: Duration = Duration::from_secs(7);
         let sends = self.sends.iter().filter(|send| send.admitted.is_some());
         let sends = sends.filter_map(|send| {
@@ -205,7 +207,8 @@ fn isolates(history: &History) -> Option<String> {
         Some(_) => {
             send.topic == CALM || is_undisturbed && fits(send) && !send.has_invalid_timestamp
         }
-        // The first record needs a lookup, which may try a silent broker first, a connection and a producer id.
+        // The first record needs a lookup, which may try a silent broker first, a connection and a
+        // producer id.
         None => {
             send.topic == CALM
                 && history.wait(send).is_some_and(|wait| {
@@ -290,7 +293,8 @@ fn recovers(history: &History) -> Option<String> {
             "the health names no problem at {at:?}, while all sends fail"
         ));
     }
-    // One backoff with its jitter, and the round trips of a lookup, a connection and a search for the topic's limit.
+    // One backoff with its jitter, and the round trips of a lookup, a connection and a search for
+    // the topic's limit.
     let limit = 3 * SECOND;
     let waits = Vec::from_iter(
         history

@@ -1,4 +1,5 @@
-//! Sends numbered records through a scenario's faults, and notes what the application and the broker have seen.
+//! Sends numbered records through a scenario's faults, and notes what the application and the
+//! broker have seen.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -386,7 +387,8 @@ impl Run {
         }
     }
 
-    /// Most records meet the start of the faults in quick succession, and the others are spread over their length.
+    /// Most records meet the start of the faults in quick succession, and the others are spread
+    /// over their length.
     async fn task(self: &Rc<Self>, producer: &Producer, tasks: usize) {
         let (scenario, count) = (self.scenario, RECORDS / tasks);
         match scenario.caller {

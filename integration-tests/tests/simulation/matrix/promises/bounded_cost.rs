@@ -1,6 +1,6 @@
-//! Promise 6: held bytes stay within the budget plus the calls that are running. Written bytes stay within 3 times the outputs, and
-//! fetched bytes within 1.5 times the delivered. A run leaves nothing behind on the broker. The twin has half of the rate
-//! that its settings allow.
+//! Promise 6: held bytes stay within the budget plus the calls that are running. Written bytes stay
+//! within 3 times the outputs, and fetched bytes within 1.5 times the delivered. A run leaves
+//! nothing behind on the broker. The twin has half of the rate that its settings allow.
 
 use consumer_app::health::RebalanceKind;
 
@@ -49,7 +49,8 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         }
     }
 
-    // Each process that a record stops has had to find out for itself that the outputs cannot be written.
+    // Each process that a record stops has had to find out for itself that the outputs cannot be
+    // written.
     let outputs: usize = (history.records_of(Input::Troubled))
         .map(|record| record.effects.len().max(stops_at(history, record)).max(1) * record.outputs)
         .sum();

@@ -1,4 +1,5 @@
-//! Promise 8, second half: the health names no cause that is not true. Each trouble lists the problems that it can cause.
+//! Promise 8, second half: the health names no cause that is not true. Each trouble lists the
+//! problems that it can cause.
 
 use std::time::Duration;
 
@@ -158,7 +159,8 @@ fn quotes_true_error(history: &History, sample: &Sample, view: &View, cause: Cau
     }
 }
 
-/// A restart fails several calls at once, which opens the process's breaker until a probe has succeeded.
+/// A restart fails several calls at once, which opens the process's breaker until a probe has
+/// succeeded.
 pub(super) fn is_of_actor_restart(
     history: &History,
     sample: &Sample,

@@ -1,5 +1,6 @@
-//! Promise 4: if all members of a job return `Ok`, or a member is ready, every record that was committed to its topics before the
-//! start is processed. Lag is never below the unprocessed records, and reaches 0.
+//! Promise 4: if all members of a job return `Ok`, or a member is ready, every record that was
+//! committed to its topics before the start is processed. Lag is never below the unprocessed
+//! records, and reaches 0.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -195,8 +196,8 @@ fn lag_reaches_zero(history: &History, findings: &mut Findings) {
     }
 }
 
-/// The lag in seconds is at least the age of the next unprocessed record, once the member has delivered that, and at most the age of
-/// the first uncommitted one.
+/// The lag in seconds is at least the age of the next unprocessed record, once the member has
+/// delivered that, and at most the age of the first uncommitted one.
 fn age_matches_the_timestamps(history: &History, findings: &mut Findings) {
     let input = Input::Troubled;
     let records: Vec<_> = history.records_of(input).collect();
@@ -256,7 +257,8 @@ fn age_matches_the_timestamps(history: &History, findings: &mut Findings) {
     }
 }
 
-/// Whether a member's traffic was interrupted lately, so that no response may have shown it a change.
+/// Whether a member's traffic was interrupted lately, so that no response may have shown it a
+/// change.
 fn is_cut_off(history: &History, now: Duration) -> bool {
     history.scenario.damage == Damage::Cuts
         && history.requests_lost_in(now.saturating_sub(SECOND)..now) > 0

@@ -1,4 +1,5 @@
-//! Promise 8: after 30 s without progress, the health names the true cause, and `skip`, `dead_letter` and a shutdown work.
+//! Promise 8: after 30 s without progress, the health names the true cause, and `skip`,
+//! `dead_letter` and a shutdown work.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -21,7 +22,8 @@ pub(in crate::matrix) const STALL: Duration = Duration::from_secs(30);
 /// The history knows the start and the end of a stall only to the second.
 const DETECTION: Duration = Duration::from_secs(2);
 
-/// What the guide allows a shutdown beyond `drain_timeout`, and a millisecond for each of its timers.
+/// What the guide allows a shutdown beyond `drain_timeout`, and a millisecond for each of its
+/// timers.
 const SHUTDOWN_MARGIN: Duration = Duration::from_millis(10_010);
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
@@ -107,8 +109,8 @@ fn awaits_lost_request(history: &History, view: &View, input: Input, now: Durati
         && history.requests_lost_in(now - REQUEST_TIMEOUT..now) > 0
 }
 
-/// A sink that has recovered writes one batch at a time, so some partition is the last. Promise 7 requires the member to be healthy
-/// meanwhile, and judges that partition's rate.
+/// A sink that has recovered writes one batch at a time, so some partition is the last. Promise 7
+/// requires the member to be healthy meanwhile, and judges that partition's rate.
 fn queues_after_trouble(
     history: &History,
     view: &View,
@@ -136,7 +138,8 @@ fn queues_after_trouble(
         && view.of(input).is_some_and(|own| is_queued(own.status))
 }
 
-/// The history does not say which member has given a record up, so this judges the times at which there is only one.
+/// The history does not say which member has given a record up, so this judges the times at which
+/// there is only one.
 fn reports_given_up_records(history: &History, findings: &mut Findings) {
     for sample in history.samples_in(STALL..Duration::MAX) {
         let recently = sample.at - STALL / 2..sample.at;
@@ -149,7 +152,8 @@ fn reports_given_up_records(history: &History, findings: &mut Findings) {
             && history.finished_in(recently.clone()).count() >= 10
             // The member counts a dead letter only when it has the response.
             && history.requests_lost_in(recently) == 0
-            // Promise 7 demands that the report ends within a backoff, and the health samples twice in that time.
+            // Promise 7 demands that the report ends within a backoff, and the health samples twice
+            // in that time.
             && history.finished_in(sample.at - MAX_BACKOFF / 2..sample.at).count() > 0
         {
             findings.add(
@@ -188,7 +192,8 @@ fn is_stalled(history: &History, input: Input, since: Duration, now: Duration) -
         && !has_skipped(history, input, since..now + SECOND)
 }
 
-/// A skip has no effect but its commit, which can be late or lost. It follows a failed call, and raises the member's count.
+/// A skip has no effect but its commit, which can be late or lost. It follows a failed call, and
+/// raises the member's count.
 fn has_skipped(history: &History, input: Input, during: Range<Duration>) -> bool {
     let mut failed = history.calls.iter().filter(|call| {
         call.failed
@@ -215,7 +220,8 @@ fn has_skipped(history: &History, input: Input, during: Range<Duration>) -> bool
         })
 }
 
-/// Whether the owner has received the oldest unfinished record more recently. Its wait before that has had another cause.
+/// Whether the owner has received the oldest unfinished record more recently. Its wait before that
+/// has had another cause.
 fn has_begun_since(history: &History, input: Input, since: Duration, now: Duration) -> bool {
     let Some(oldest) = history
         .records_of(input)
@@ -329,7 +335,8 @@ fn remedies_work(history: &History, findings: &mut Findings) {
             {
                 Some(Limit::LetterWaits)
             }
-            // The record was in a write or a transaction whose outcome was unknown, and which has succeeded.
+            // The record was in a write or a transaction whose outcome was unknown, and which has
+            // succeeded.
             Some(Err(ControlError::NotUnfinished { .. }))
                 if scenario.api.has_outputs()
                     && !history.records[dismissal.record].effects.is_empty() =>

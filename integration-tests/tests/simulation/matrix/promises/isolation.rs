@@ -1,5 +1,5 @@
-//! Promise 5: trouble delays only the work that is ordered after it or needs the same thing. The bystander keeps half its rate in the
-//! twin. Good records become no dead letters.
+//! Promise 5: trouble delays only the work that is ordered after it or needs the same thing. The
+//! bystander keeps half its rate in the twin. Good records become no dead letters.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -18,8 +18,9 @@ use crate::matrix::traffic::INTERVAL;
 use crate::matrix::twin::jitter;
 use crate::matrix::world::{DRAIN_TIMEOUT, MAX_BACKOFF, SECOND, SESSION_TIMEOUT};
 
-/// The time over which a rate is measured. A broker fills each ShareFetch response from the next partition in turn, and a sink that
-/// takes whole batches from a slow one needs 15 s to visit all partitions.
+/// The time over which a rate is measured. A broker fills each ShareFetch response from the next
+/// partition in turn, and a sink that takes whole batches from a slow one needs 15 s to visit all
+/// partitions.
 fn window_length(scenario: Scenario) -> Duration {
     let has_slow_turns = scenario.api == Api::ShareSink && scenario.broker == Broker::Slow;
     Duration::from_secs(if has_slow_turns { 24 } else { 12 })
@@ -65,8 +66,8 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
 }
 
-/// A route or a member with few partitions and light traffic may have no third record that would open its breaker. Nor has a
-/// share member while it holds two last deliveries.
+/// A route or a member with few partitions and light traffic may have no third record that would
+/// open its breaker. Nor has a share member while it holds two last deliveries.
 pub(super) fn lacks_evidence(history: &History) -> bool {
     let scenario = history.scenario;
     let is_divided = scenario.first_members() > 1
@@ -88,7 +89,8 @@ pub(super) fn lacks_evidence(history: &History) -> bool {
             || Input::ALL.into_iter().any(has_last_deliveries))
 }
 
-/// Whether the trouble concerns single keys of its partition, and nothing orders the other keys after them.
+/// Whether the trouble concerns single keys of its partition, and nothing orders the other keys
+/// after them.
 fn has_independent_keys(scenario: Scenario) -> bool {
     matches!(scenario.api, Api::Run | Api::Stream | Api::Transform | Api::ExactlyOnce) && matches!(scenario.handler, Handler::Poison | Handler::RetryAfter | Handler::Hang | Handler::Slow | Handler::RareTimeouts | Handler::FifthDown)
 && scenario.order != Order::Partition && !scenario.topic.blocks_outputs()
@@ -217,7 +219,8 @@ pub(super) fn exception(
             let owner = sample.of(input).owner.and_then(|owner| sample.view(owner));
             !sample.is_group_stable && owner.is_some_and(|view| view.of(input).is_none())
         });
-    // Only a single poll of each partition shows that its last deliveries are over, so their effect outlasts them.
+    // Only a single poll of each partition shows that its last deliveries are over, so their effect
+    // outlasts them.
     let lately = history.samples_in(window.start.saturating_sub(MAX_BACKOFF)..window.end);
     let last_deliveries = lately.iter().filter(|sample| {
         sample
@@ -241,7 +244,8 @@ pub(super) fn exception(
         calls(window.clone()).count() as u64 >= length.as_secs()
             && calls(turn).any(|call| history.records[call.records[0]].input == input)
     };
-    // A bound of this client is an exception only if the health reports it, which may take as long as for a stall.
+    // A bound of this client is an exception only if the health reports it, which may take as long
+    // as for a stall.
     let is_reported = |kind| {
         let views = history
             .samples_in(window.start..window.end + STALL)
@@ -288,7 +292,8 @@ pub(super) fn exception(
     }
 }
 
-/// Whether the partition is between two owners, for no longer than a session and a drain after the event that moves it.
+/// Whether the partition is between two owners, for no longer than a session and a drain after the
+/// event that moves it.
 fn is_handed_over(history: &History, input: Input, window: &Range<Duration>) -> bool {
     let during = window.start.saturating_sub(2 * SECOND)..window.end;
     let is_received = |sample: &Sample| {

@@ -1,6 +1,7 @@
 //! Promise 1: no commit passes a record that is neither handled nor given up by the user's policy.
 //!
-//! An offset that expires while the group is in use breaks it too: the next start is then left to `auto.offset.reset`.
+//! An offset that expires while the group is in use breaks it too: the next start is then left to
+//! `auto.offset.reset`.
 
 use std::time::Duration;
 
@@ -54,13 +55,15 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
 }
 
-/// The application has had the record five times, or acquisitions were lost with their processes or their responses.
+/// The application has had the record five times, or acquisitions were lost with their processes or
+/// their responses.
 fn has_spent_its_deliveries(history: &History, record: &Record, at: Duration) -> bool {
     let during = record.written..at;
     let ends = history.processes.iter().flat_map(|process| {
         [
             process.cut_off(),
-            // A long poll that is in flight at the signal can acquire a record that is written after it.
+            // A long poll that is in flight at the signal can acquire a record that is written
+            // after it.
             process
                 .signalled
                 .filter(|at| *at >= during.start)

@@ -1,4 +1,5 @@
-//! Promise 2: a graceful stop or rebalance repeats nothing if calls are shorter than the drain timeout. Exactly-once repeats no output.
+//! Promise 2: a graceful stop or rebalance repeats nothing if calls are shorter than the drain
+//! timeout. Exactly-once repeats no output.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -96,13 +97,15 @@ fn commits_do_not_go_back(history: &History, findings: &mut Findings) {
     }
 }
 
-/// Whether an owner, between the record's first finish and its repeat, left more ranges before it than the broker's metadata holds.
+/// Whether an owner, between the record's first finish and its repeat, left more ranges before it
+/// than the broker's metadata holds.
 fn is_beyond_metadata(history: &History, record: &Record) -> bool {
     let scenario = history.scenario;
     let (most_bytes, most_keys) = match scenario.cluster {
         _ if scenario.metadata == Metadata::Wait => return false,
         Cluster::ShortMetadata => (4, 0),
-        // The broker does not report its limit, and a client that finds it by halving is sure of only half of it.
+        // The broker does not report its limit, and a client that finds it by halving is sure of
+        // only half of it.
         Cluster::KeyMetadata => (24, usize::from(scenario.order == Order::Key)),
         _ => return false,
     };
@@ -125,8 +128,8 @@ fn is_beyond_metadata(history: &History, record: &Record) -> bool {
         })
 }
 
-/// When the record's partition got each new assignment, until the record was repeated. The first call of another process shows one,
-/// and so does the first call that repeats any record.
+/// When the record's partition got each new assignment, until the record was repeated. The first
+/// call of another process shows one, and so does the first call that repeats any record.
 fn handovers(history: &History, record: &Record, finished: Duration) -> Vec<Duration> {
     let is_of_partition = |id: &usize| history.records[*id].input == record.input;
     let calls = (history.calls.iter()).filter(|call| call.records.iter().any(is_of_partition));
@@ -148,7 +151,8 @@ fn handovers(history: &History, record: &Record, finished: Duration) -> Vec<Dura
     times
 }
 
-/// The size of the ranges between these holes and up to `end`. Each run of holes, and each range, is a varint with its length.
+/// The size of the ranges between these holes and up to `end`. Each run of holes, and each range,
+/// is a varint with its length.
 fn range_bytes(holes: &[&Record], end: i64) -> u32 {
     let runs = holes.chunk_by(|one, next| one.offset + 1 == next.offset);
     let bounds = runs.flat_map(|run| [run[0].offset, run[0].offset + run.len() as i64]);
@@ -157,19 +161,22 @@ fn range_bytes(holes: &[&Record], end: i64) -> u32 {
     bounds.windows(2).map(varint_bytes).sum()
 }
 
-/// Whether a sink's store has last taken the record ahead of a rejected one that it is ordered after. It is then still unfinished.
+/// Whether a sink's store has last taken the record ahead of a rejected one that it is ordered
+/// after. It is then still unfinished.
 fn awaits_rewrite(history: &History, record: &Record, at: Duration) -> bool {
     let precedes = |id: &usize| history.is_ordered(&history.records[*id], record);
     let mut calls = (record.effects.iter()).map(|effect| &history.calls[effect.call]);
     (calls.rfind(|call| call.started < at)).is_some_and(|call| call.failed.iter().any(precedes))
 }
 
-/// Whether a sink has stored each of the record's repeated letters while an earlier record kept it from being committed.
+/// Whether a sink has stored each of the record's repeated letters while an earlier record kept it
+/// from being committed.
 fn has_overtaking_letter(history: &History, record: &Record) -> bool {
     let [.., repeated, _] = record.letters[..] else {
         return false;
     };
-    // The history has only a record's first finish. If that was not committed, the record is unfinished again for the next owner.
+    // The history has only a record's first finish. If that was not committed, the record is
+    // unfinished again for the next owner.
     let is_unfinished = |earlier: &Record| {
         earlier.is_open_at(repeated) || earlier.letters.last().is_some_and(|at| *at > repeated)
     };
@@ -188,7 +195,8 @@ fn precedes_lost_record(history: &History, record: &Record) -> bool {
     })
 }
 
-/// Whether a share group's partition has lost its leader or its session between the record's acquisition and its acknowledgement.
+/// Whether a share group's partition has lost its leader or its session between the record's
+/// acquisition and its acknowledgement.
 fn has_lost_its_lock(history: &History, record: &Record) -> bool {
     let scenario = history.scenario;
     let Some((finished, _)) = record.finish.filter(|_| scenario.api.is_share()) else {
@@ -196,7 +204,8 @@ fn has_lost_its_lock(history: &History, record: &Record) -> bool {
     };
     // A sink renews the locks of the records that wait for its writes.
     let held = LOCK_DURATION * (1 + u32::from(scenario.api.is_sink()));
-    // A processor also holds a record through its retries, and a poll loop through the earlier calls of the same poll.
+    // A processor also holds a record through its retries, and a poll loop through the earlier
+    // calls of the same poll.
     let first = history
         .calls
         .iter()
@@ -220,7 +229,8 @@ fn has_lost_its_lock(history: &History, record: &Record) -> bool {
             && is_struck(history.broker_trouble)
 }
 
-/// Whether the record's owner was cut off or lost a request, before it had one undisturbed commit interval.
+/// Whether the record's owner was cut off or lost a request, before it had one undisturbed commit
+/// interval.
 fn has_lost_its_commit(history: &History, record: &Record) -> bool {
     let scenario = history.scenario;
     let calls = || {
@@ -284,13 +294,15 @@ fn has_lost_its_commit(history: &History, record: &Record) -> bool {
 
 fn is_needed(history: &History, record: &Record, first: Effect, second: Effect) -> bool {
     let is_earlier = |id: &usize| history.is_ordered(&history.records[*id], record);
-    // A sink's store has taken the record ahead of one that it rejected, so the order may need it again.
+    // A sink's store has taken the record ahead of one that it rejected, so the order may need it
+    // again.
     history.calls[first.call].failed.iter().any(is_earlier)
         || history.calls[first.call].is_long
         || history.calls[second.call].is_long
 }
 
-/// Whether the record's only needless repeat follows a call that also had a record which the operator has given up.
+/// Whether the record's only needless repeat follows a call that also had a record which the
+/// operator has given up.
 fn shared_a_cancelled_call(history: &History, record: &Record) -> bool {
     let pairs = record.effects.windows(2);
     let [[first, _]] =

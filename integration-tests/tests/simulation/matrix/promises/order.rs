@@ -49,7 +49,8 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
 }
 
-/// Whether the call has outlasted its process's ownership, or began before the process could know of its removal.
+/// Whether the call has outlasted its process's ownership, or began before the process could know
+/// of its removal.
 fn is_of_former_owner(history: &History, call: &Call) -> bool {
     let process = &history.processes[call.process];
     let unaware = match history.scenario.broker {

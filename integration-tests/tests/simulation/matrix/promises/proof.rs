@@ -1,4 +1,5 @@
-//! A run proves nothing unless the product has met each of its troubles, and the bystanders have had traffic.
+//! A run proves nothing unless the product has met each of its troubles, and the bystanders have
+//! had traffic.
 
 use super::{Breach, Findings};
 use crate::matrix::axes::{Broker, Handler, Member, Topic};

@@ -1,5 +1,5 @@
-//! Promise 7: one maximum backoff after the trouble has ended, the rate is back at 90 % and the health is `healthy`. A transient error
-//! never ends the processor.
+//! Promise 7: one maximum backoff after the trouble has ended, the rate is back at 90 % and the
+//! health is `healthy`. A transient error never ends the processor.
 
 use std::time::Duration;
 
@@ -22,7 +22,8 @@ use crate::matrix::traffic::BURST;
 use crate::matrix::twin::jitter;
 use crate::matrix::world::{DRAIN_TIMEOUT, LETTERS, MAX_BACKOFF, SECOND, TROUBLED_OUTPUTS};
 
-/// Without trouble, the slowest scenario needs nearly this long for the burst: one record at a time, each written to a slow broker.
+/// Without trouble, the slowest scenario needs nearly this long for the burst: one record at a
+/// time, each written to a slow broker.
 pub(in crate::matrix) const BURST_TIME: Duration = Duration::from_secs(24);
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
@@ -43,7 +44,8 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         .iter()
         .find(|record| stops_for_good(history, record))
     {
-        // The trouble never ends, so there is no recovery to judge, and a job's other members must keep waiting.
+        // The trouble never ends, so there is no recovery to judge, and a job's other members must
+        // keep waiting.
         findings.add(
             Breach::Hangs,
             Some(Limit::TransactionTimesOut),
@@ -86,7 +88,8 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
 }
 
-/// Whether no transaction can commit the record, and the application has chosen that it stops each process.
+/// Whether no transaction can commit the record, and the application has chosen that it stops each
+/// process.
 fn stops_for_good(history: &History, record: &Record) -> bool {
     is_owed(history, record) && stops_at(history, record) > 0
 }
@@ -226,7 +229,8 @@ fn is_throttled_shutdown(history: &History, process: &Process, error: &str) -> b
             .is_some_and(|at| history.broker_trouble.is_active_at(at + DRAIN_TIMEOUT))
 }
 
-/// Whether the application has chosen to stop for the unwritable topic, and the error names it, its cause and a record that needs it.
+/// Whether the application has chosen to stop for the unwritable topic, and the error names it, its
+/// cause and a record that needs it.
 pub(super) fn is_chosen_stop(history: &History, error: &ProcessorError) -> bool {
     let (scenario, text) = (history.scenario, error.to_string());
     let is_output = scenario.topic.blocks_outputs();
@@ -266,7 +270,8 @@ fn is_replaced(history: &History, error: &str) -> bool {
     is_unreleased || is_fenced
 }
 
-/// Judges the APIs in which a key's calls are independent of other keys, while nothing else disturbs them.
+/// Judges the APIs in which a key's calls are independent of other keys, while nothing else
+/// disturbs them.
 fn recovered_keys_continue(history: &History, findings: &mut Findings) {
     let scenario = history.scenario;
     let Some(began) = history.handler_trouble.began.filter(|_| {
@@ -304,8 +309,9 @@ fn recovered_keys_continue(history: &History, findings: &mut Findings) {
     }
 }
 
-/// The time in which the handler has returned for as many records as the burst has. Records that the trouble has left count too,
-/// once for each of their outputs. If a record of the load takes several times as long in the twin, it counts as that many.
+/// The time in which the handler has returned for as many records as the burst has. Records that
+/// the trouble has left count too, once for each of their outputs. If a record of the load takes
+/// several times as long in the twin, it counts as that many.
 fn burst_time(run: &History) -> Duration {
     let burst = &run.records[run.backlogs.burst.clone()];
     let load_weight = run.twin.as_deref().and_then(|twin| {
@@ -416,7 +422,8 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
                     {
                         Some(Limit::SinkSearch)
                     }
-                    // Each write then has one record of a partition, so the partitions queue for many.
+                    // Each write then has one record of a partition, so the partitions queue for
+                    // many.
                     ProblemKind::PartitionsStalled
                         if scenario.api.is_sink()
                             && (scenario.metadata, scenario.cluster)
@@ -440,7 +447,8 @@ fn has_recovered(history: &History, findings: &mut Findings, burst: Duration) {
     }
 }
 
-/// A record that is still bad after an outage can be distinguished from it only then, and a sink needs several writes to find it.
+/// A record that is still bad after an outage can be distinguished from it only then, and a sink
+/// needs several writes to find it.
 fn is_searching(history: &History, process: ProcessId, now: Duration) -> bool {
     let scenario = history.scenario;
     let is_still_bad = |record: &Record| {

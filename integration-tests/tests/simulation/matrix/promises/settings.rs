@@ -1,4 +1,5 @@
-//! The promises would be easy to keep by ignoring the settings, so this checks that each process obeys its own.
+//! The promises would be easy to keep by ignoring the settings, so this checks that each process
+//! obeys its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -167,7 +168,8 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
     }
 }
 
-/// A stop starts a share group's last deliveries despite a pause or a limit, because the broker would drop them.
+/// A stop starts a share group's last deliveries despite a pause or a limit, because the broker
+/// would drop them.
 fn is_exempt(history: &History, call: &Call) -> bool {
     let lately = call.started.saturating_sub(SECOND)..call.started;
     let is_last =
@@ -176,13 +178,15 @@ fn is_exempt(history: &History, call: &Call) -> bool {
         && call.records.iter().all(is_last)
 }
 
-/// Whether the open records of the record's partition may take most of its commit metadata or of its memory.
+/// Whether the open records of the record's partition may take most of its commit metadata or of
+/// its memory.
 fn is_crowded_at(history: &History, record: &Record, at: Duration) -> bool {
     let scenario = history.scenario;
     let open = (history.records_of(record.input)).filter(|other| other.is_open_at(at));
     // The prefix, the checksum and the header take 40 characters, and a hole at most four.
     let holes = (scenario.cluster.metadata_bytes() * 3 / 4).saturating_sub(40) / 4;
-    // The shares are at least an eighth of the budget. Half of one is gone before a record is given up.
+    // The shares are at least an eighth of the budget. Half of one is gone before a record is given
+    // up.
     let partitions = match scenario.load {
         Load::Wide => 1_000,
         _ => Input::ALL.len(),
@@ -201,8 +205,9 @@ const fn most_memory(record: &Record) -> usize {
     }
 }
 
-/// Whether the processor has only waited for a missing or denied topic, although it was set to stop or to fail the record. Other
-/// troubles and restarts can use up the time after which a topic counts as missing.
+/// Whether the processor has only waited for a missing or denied topic, although it was set to stop
+/// or to fail the record. Other troubles and restarts can use up the time after which a topic
+/// counts as missing.
 fn ignores_unwritable_topic(history: &History) -> bool {
     let scenario = history.scenario;
     let is_undisturbed = (scenario.handler, scenario.broker, scenario.member)

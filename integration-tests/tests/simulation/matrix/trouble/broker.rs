@@ -179,7 +179,8 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
             .into_iter()
             .for_each(|fault| world.broker.remove_fault(fault));
         match scenario.broker {
-            // A ShareFetch that arrives late breaks the session, which the member learns from a later response.
+            // A ShareFetch that arrives late breaks the session, which the member learns from a
+            // later response.
             Broker::FailingRequests if scenario.api.is_share() => {
                 sleep(REQUEST_TIMEOUT + 4 * SECOND + 2 * POLL_TIMEOUT).await
             }
@@ -266,7 +267,8 @@ fn failure(scenario: Scenario, api: ApiKey) -> Fault {
         NotEnoughReplicasAfterAppend, NotLeaderOrFollower, RequestTimedOut, ShareSessionNotFound,
         TransactionAbortable,
     };
-    // A broker can return the first code after it has applied the request, and the second only before.
+    // A broker can return the first code after it has applied the request, and the second only
+    // before.
     let (ambiguous, rejection) = match api {
         ApiKey::Fetch => (FetchSessionIdNotFound, FetchSessionIdNotFound),
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {

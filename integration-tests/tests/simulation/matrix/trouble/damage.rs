@@ -9,7 +9,8 @@ use crate::matrix::history::Input;
 use crate::matrix::network::{Interruption, Loss};
 use crate::matrix::world::{REQUEST_TIMEOUT, SECOND, SESSION_TIMEOUT, World, millis, one_of};
 
-/// Does some damage. Returns a fault for the caller to inject, or else waits until the damage is over.
+/// Does some damage. Returns a fault for the caller to inject, or else waits until the damage is
+/// over.
 pub(super) async fn once(stage: &Stage) -> Option<Fault> {
     let world = &stage.world;
     match world.scenario.damage {
@@ -21,7 +22,8 @@ pub(super) async fn once(stage: &Stage) -> Option<Fault> {
     None
 }
 
-/// A response is cut short, has another correlation id, or never comes because the connection closes.
+/// A response is cut short, has another correlation id, or never comes because the connection
+/// closes.
 pub(super) fn of_response() -> Fault {
     match fastrand::u8(..4) {
         0 => Fault::truncate(fastrand::usize(1..12)),

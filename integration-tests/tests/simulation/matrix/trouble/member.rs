@@ -20,7 +20,8 @@ const fn trouble(history: &mut History) -> &mut Trouble {
 }
 
 impl Scenario {
-    /// A service has a second member if the trouble removes one. Otherwise one member has both the trouble and the bystanders.
+    /// A service has a second member if the trouble removes one. Otherwise one member has both the
+    /// trouble and the bystanders.
     pub(in crate::matrix) const fn first_members(&self) -> usize {
         match (self.life, self.member) {
             (Life::JobOfThree, _) => 3,
@@ -84,7 +85,8 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
                 .get()
                 .map(|consumer| consumer.assignment())
                 .unwrap_or_default();
-            // A partition that is being revoked has left the assignment, and is still in the transaction.
+            // A partition that is being revoked has left the assignment, and is still in the
+            // transaction.
             let mut requests = world
                 .broker
                 .requests_of(ApiKey::TxnOffsetCommit)
@@ -216,7 +218,8 @@ async fn in_transaction(stage: &Stage) -> Option<Arc<Process>> {
         {
             return Some(process);
         }
-        // A process whose transaction has expired must be able to end it before it can open another.
+        // A process whose transaction has expired must be able to end it before it can open
+        // another.
         if api == ApiKey::EndTxn {
             let is_open = || {
                 broker

@@ -84,7 +84,8 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
             .filter(|record| record.age >= STALL)
             .filter_map(|stuck| {
                 let input = Input::named(stuck.partition.topic(), stuck.partition.partition())?;
-                // A recreated topic has each offset again. Only a share group still reports the deleted topic's records.
+                // A recreated topic has each offset again. Only a share group still reports the
+                // deleted topic's records.
                 let history = world.history();
                 let same = history
                     .records_of(input)
@@ -153,8 +154,8 @@ pub(in crate::matrix) async fn remedy(stage: &Stage) {
     }
 }
 
-/// A processor keeps retrying the records that it has received from a deleted topic, so one offset can name two records. Returns the
-/// other one, if the letter was written for it alone.
+/// A processor keeps retrying the records that it has received from a deleted topic, so one offset
+/// can name two records. Returns the other one, if the letter was written for it alone.
 fn lettered_namesake(history: &History, id: RecordId, since: Duration) -> Option<RecordId> {
     let own = &history.records[id];
     let mut same = (history.records_of(own.input)).filter(|record| record.offset == own.offset);

@@ -25,7 +25,8 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         stage.read_logs().await;
         condemn_unwritten(world);
     }
-    // The handler notes when it returns an output or an error that needs the topic. Every member needs the inputs.
+    // The handler notes when it returns an output or an error that needs the topic. Every member
+    // needs the inputs.
     let lasts = || async {
         if topic == EXTRA && value != Topic::RejectedOutputs {
             stage.strike(trouble);
@@ -57,7 +58,8 @@ pub(in crate::matrix) async fn run(stage: &Stage) {
         Topic::RejectedOutputs => lasts().await,
         Topic::DeletedRecords => {
             stage.triggered().await;
-            // Under `latest`, an earlier deletion would leave the handler's trouble no record to meet.
+            // Under `latest`, an earlier deletion would leave the handler's trouble no record to
+            // meet.
             world
                 .until(TROUBLE, SECOND / 10, || {
                     world
@@ -97,7 +99,8 @@ async fn until_replicas_fit(world: &World) {
     }
 }
 
-/// Stops the members, removes the batches after the committed one, and restarts them. The producers follow, as the guide advises.
+/// Stops the members, removes the batches after the committed one, and restarts them. The producers
+/// follow, as the guide advises.
 async fn fail_over(stage: &Stage) {
     let (world, members, input) = (&stage.world, &stage.members, Input::Troubled);
     stage.triggered().await;
@@ -153,7 +156,8 @@ async fn fail_over(stage: &Stage) {
     world.history().without_producers = None;
 }
 
-/// The outputs that the handler has already returned meet the trouble too, unless they have been written.
+/// The outputs that the handler has already returned meet the trouble too, unless they have been
+/// written.
 fn condemn_unwritten(world: &World) {
     for record in &mut world.history().records {
         if record.input == Input::Troubled && record.calls > 0 && record.finish.is_none() {

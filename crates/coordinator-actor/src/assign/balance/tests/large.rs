@@ -1,5 +1,5 @@
-//! Tests the sticky algorithm on groups that are too large for an exhaustive search: that its result is the best, how
-//! its work grows, and what it returns at its limit of work.
+//! Tests the sticky algorithm on groups that are too large for an exhaustive search: that its
+//! result is the best, how its work grows, and what it returns at its limit of work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,8 +22,8 @@ struct Group {
 }
 
 impl Group {
-    /// Creates a group in which a member subscribes to a topic if `reads(member, topic)`. With `racks`, the members
-    /// are in three racks, and each partition has replicas in two of them.
+    /// Creates a group in which a member subscribes to a topic if `reads(member, topic)`. With
+    /// `racks`, the members are in three racks, and each partition has replicas in two of them.
     fn new(
         members: usize,
         partitions: &[usize],
@@ -116,8 +116,9 @@ impl Group {
         rack.is_some_and(|rack| racks.iter().all(|on| **on != *rack))
     }
 
-    /// Whether passing partitions around a ring of members, or along a chain, gives a better assignment. That is a
-    /// negative cycle, which Bellman-Ford finds. The last node closes the chains, and charges for the changed loads.
+    /// Whether passing partitions around a ring of members, or along a chain, gives a better
+    /// assignment. That is a negative cycle, which Bellman-Ford finds. The last node closes the
+    /// chains, and charges for the changed loads.
     fn can_improve(&self, assigned: &Assigned) -> bool {
         const FAR: i64 = 1_000;
         const LOAD: i64 = FAR * FAR;
@@ -177,7 +178,8 @@ fn at_its_limit_of_work_the_assignment_is_valid_and_as_balanced() {
     assert!(worse > 30, "the limit had an effect only {worse} times");
 }
 
-/// Each revocation causes another rebalance, so the one that assigns the revoked partitions must revoke none.
+/// Each revocation causes another rebalance, so the one that assigns the revoked partitions must
+/// revoke none.
 #[test]
 fn at_its_limit_of_work_a_cooperative_group_still_settles() {
     for seed in 0..150 {

@@ -24,7 +24,8 @@ fn the_mark_never_exceeds_the_bytes_certain_to_arrive() {
 }
 
 sockopt_impl!(
-    /// `TCP_WINDOW_CLAMP`: the most bytes that the sender may have in flight, regardless of the buffer's size.
+    /// `TCP_WINDOW_CLAMP`: the most bytes that the sender may have in flight, regardless of the
+    /// buffer's size.
     WindowClamp,
     GetOnly,
     libc::IPPROTO_TCP,
@@ -32,8 +33,8 @@ sockopt_impl!(
     i32
 );
 
-/// With a higher mark, a sender that waits for room for a whole segment could deadlock with a reader that waits for
-/// that segment.
+/// With a higher mark, a sender that waits for room for a whole segment could deadlock with a
+/// reader that waits for that segment.
 #[tokio::test]
 async fn the_mark_is_at_most_half_the_receive_window() {
     for receive_buffer in [None, Some(65_536)] {
@@ -122,7 +123,8 @@ async fn a_large_read_is_not_woken_for_each_segment() {
     assert_eq!(buf.filled().len(), written);
 }
 
-/// Alternates lengths and bodies of boundary sizes, also with a receive buffer smaller than `MAX_MARK`.
+/// Alternates lengths and bodies of boundary sizes, also with a receive buffer smaller than
+/// `MAX_MARK`.
 #[tokio::test]
 async fn bodies_of_all_sizes_are_read_completely() {
     for receive_buffer in [None, Some(65_536)] {

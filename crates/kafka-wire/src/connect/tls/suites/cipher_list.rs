@@ -6,7 +6,8 @@ use super::iana_name;
 
 /// Applies `list` to the available suites. Fails with the part that cannot be met.
 ///
-/// As in OpenSSL, unknown words match nothing. All TLS 1.3 suites stay enabled unless the list names some.
+/// As in OpenSSL, unknown words match nothing. All TLS 1.3 suites stay enabled unless the list
+/// names some.
 pub(super) fn select(
     list: &str,
     available: &[SupportedCipherSuite],
@@ -84,8 +85,8 @@ mod tests {
 
     use super::*;
 
-    /// The expected values are the ECDHE suites with AES-GCM or ChaCha20 in the output of `openssl ciphers LIST` (3.0),
-    /// sorted and shortened.
+    /// The expected values are the ECDHE suites with AES-GCM or ChaCha20 in the output of
+    /// `openssl ciphers LIST` (3.0), sorted and shortened.
     #[test]
     fn lists_select_what_openssl_selects() {
         for (list, expected) in [

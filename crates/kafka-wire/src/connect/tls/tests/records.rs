@@ -9,7 +9,8 @@ const VERSIONS: [TlsVersion; 2] = [TlsVersion::Tls12, TlsVersion::Tls13];
 
 type Server = server::TlsStream<DuplexStream>;
 
-/// Connects through a pipe of `capacity` bytes, to a server whose records have at most `fragment` bytes.
+/// Connects through a pipe of `capacity` bytes, to a server whose records have at most `fragment`
+/// bytes.
 async fn pair(version: TlsVersion, capacity: usize, fragment: Option<usize>) -> (Stream, Server) {
     let authority = authority();
     let certificate = authority.issue(&["b"], Validity::Now).unwrap();

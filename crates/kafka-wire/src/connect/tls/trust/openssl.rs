@@ -1,7 +1,8 @@
-//! Path validation by OpenSSL. The handshake, hostname verification and encryption stay with rustls.
+//! Path validation by OpenSSL. The handshake, hostname verification and encryption stay with
+//! rustls.
 //!
-//! Using OpenSSL for the whole connection would duplicate key selection, cipher settings and errors, and enabling the
-//! feature would change connections that already work.
+//! Using OpenSSL for the whole connection would duplicate key selection, cipher settings and
+//! errors, and enabling the feature would change connections that already work.
 
 use std::ffi::c_int;
 
@@ -25,7 +26,8 @@ impl TrustedCertificates {
         chain: &Presented<'_>,
         leaf: &Certificate,
     ) -> Result<Path, CertificateError> {
-        // OpenSSL settles for keyEncipherment, but the broker signs the handshake in every supported cipher suite.
+        // OpenSSL settles for keyEncipherment, but the broker signs the handshake in every
+        // supported cipher suite.
         if !leaf.allows(KeyUsages::DigitalSignature) {
             return Err(invalid("its keyUsage lacks digitalSignature"));
         }

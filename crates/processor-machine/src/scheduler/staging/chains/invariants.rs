@@ -3,7 +3,8 @@
 use super::{Chains, OrderKey, Write};
 
 impl Chains {
-    /// Checks the chains against each unfinished write of the partition, with its key and its record's number.
+    /// Checks the chains against each unfinished write of the partition, with its key and its
+    /// record's number.
     pub(in crate::scheduler) fn check(&self, writes: &[(Option<OrderKey>, u64, Write, bool)]) {
         for (key, chain) in &self.by_key {
             let own = writes.iter().filter(|(own, ..)| *own == Some(*key));

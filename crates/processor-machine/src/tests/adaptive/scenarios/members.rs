@@ -21,7 +21,8 @@ fn late_member_gets_its_share() {
     }
 }
 
-/// One member's limit has little effect on the queue, so each could take the others' load for the unloaded call time.
+/// One member's limit has little effect on the queue, so each could take the others' load for the
+/// unloaded call time.
 #[test]
 #[ignore = "simulates many calls"]
 fn many_members_do_not_drive_a_queue_up() {

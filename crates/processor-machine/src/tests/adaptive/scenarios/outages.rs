@@ -100,7 +100,8 @@ fn timeouts_of_all_calls_are_reported() {
     }
 }
 
-/// The matrix's timeline: light traffic, 46 s of trouble with a backlog halfway, 12 s of rest, and a burst.
+/// The matrix's timeline: light traffic, 46 s of trouble with a backlog halfway, 12 s of rest, and
+/// a burst.
 #[test]
 fn burst_after_trouble_is_about_as_fast_as_with_all_slots() {
     let calm = Setup {

@@ -8,8 +8,8 @@ use rdkafka::producer::{BaseProducer, Producer as _};
 
 use super::*;
 
-/// A committed transaction has the offsets 0 to 9 and an aborted one 11 to 20, each followed by its marker. An open
-/// one begins at 22.
+/// A committed transaction has the offsets 0 to 9 and an aborted one 11 to 20, each followed by its
+/// marker. An open one begins at 22.
 fn transactional() -> Result<Topic> {
     let topic = Topic::empty()?;
     topic.kafka.produce(ProduceSpec {
@@ -60,7 +60,8 @@ impl Pair {
         Ok(transaction)
     }
 
-    /// Waits until the markers of the transactions are written, since both clients request stable offsets.
+    /// Waits until the markers of the transactions are written, since both clients request stable
+    /// offsets.
     async fn stable_offsets(&self) -> Result<[Commits; 2]> {
         self.old.committed(PATIENCE)?;
         self.new.committed(&self.new.assignment()).await?;
