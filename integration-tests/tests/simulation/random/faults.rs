@@ -14,6 +14,9 @@ use tokio::time::sleep;
 
 use super::Workload;
 use super::draw::{self, Rate, one_in, one_of};
+use super::inputs::TOPIC;
+use super::retention;
+use super::states::RareState;
 use super::world::{Clock, GROUP, World};
 
 /// A rebalance may take `max.poll.interval.ms`, so a member waits that long and 5 s more for a JoinGroup response, as in Java. That is
@@ -55,6 +58,10 @@ pub(super) enum Event {
     /// The coordinator removes a member from the group.
     Expulsion,
     UncleanElection,
+    /// A process stops gracefully while another starts.
+    Replacement,
+    /// The brokers check the [`retention`] of the inputs.
+    Retention,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +97,15 @@ impl Kind {
         }
     }
 
+    /// A kind that the workload draws more often, because few such faults lead to a rare state.
+    const fn favoured_in(workload: Workload) -> Option<Self> {
+        match workload {
+            Workload::Loops => Some(Self::Event(Event::UncleanElection)),
+            Workload::Processor => Some(Self::Request(RequestFault::ErrorAfterApplying)),
+            Workload::Producer | Workload::Transactions | Workload::Copies => None,
+        }
+    }
+
     /// Whether the fault tends to cost a timeout, during which the clients keep sending heartbeats and fetches.
     const fn is_expensive(self) -> bool {
         matches!(
@@ -109,11 +125,26 @@ pub(super) struct Plan {
     is_aimed: bool,
     /// The faults stop when they have used this up. An expensive one counts several times.
     budget: usize,
+    /// The number of [`Takeovers`], which do not count against the budget.
+    takeovers: usize,
+    /// How often a request sets off a check of the retention.
+    retention: Rate,
 }
 
 impl Plan {
     pub(super) fn has(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
+    }
+
+    pub(super) const fn has_takeovers(&self) -> bool {
+        self.takeovers > 0
+    }
+
+    /// Whether a broker may apply a request after the client has given up on it.
+    pub(super) fn has_late_requests(&self) -> bool {
+        self.has(Kind::Request(RequestFault::Late))
+            || self.has(Kind::Cluster(ClusterFault::BrokerFreeze))
+            || self.has_takeovers()
     }
 
     /// Whether the run has no other faults than these.
@@ -122,18 +153,59 @@ impl Plan {
     }
 }
 
+/// Independent faults would rarely meet the few round trips in which a member takes partitions
+/// over. So a member is replaced or expelled, and the next request for the group's offsets sets
+/// off elections.
+#[derive(Clone, Copy)]
+enum Takeovers {
+    /// The first request after `due` begins a takeover, and `left` more follow it.
+    Planned {
+        left: usize,
+        due: Duration,
+    },
+    Begun {
+        left: usize,
+    },
+    Ended,
+}
+
+impl Takeovers {
+    /// The wait lets the current owners finish some records first.
+    fn plan(count: usize, clock: Clock, now: Duration) -> Self {
+        let Some(left) = count.checked_sub(1) else {
+            return Self::Ended;
+        };
+        let wait = draw::millis(clock.choose(500..=5_000, 50..=500));
+        Self::Planned {
+            left,
+            due: now + wait,
+        }
+    }
+}
+
 struct State {
     budget: usize,
     /// The longest delay of a request so far.
     longest_delay: Duration,
     silent_joins: u32,
+    takeovers: Takeovers,
     /// `None` once the faults have stopped.
     changes: Option<mpsc::UnboundedSender<Change>>,
+}
+
+impl State {
+    /// Does nothing once the faults have stopped.
+    fn send(&self, change: Change) {
+        if let Some(changes) = &self.changes {
+            drop(changes.send(change));
+        }
+    }
 }
 
 /// What [`Faults::inflict`] does on behalf of a connection, which cannot wait.
 enum Change {
     Cluster(ClusterFault),
+    Election,
     Event(Event),
 }
 
@@ -145,10 +217,31 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    pub(super) fn draw(workload: Workload) -> Self {
+    pub(super) fn draw(workload: Workload, clock: Clock) -> Self {
         let count = one_of([0, 1, 1, 1, 2, 2, 2, 3, 3, 5]);
+        let mut kinds = Vec::from_iter((0..count).map(|_| Kind::draw(workload)));
+        if let Some(kind) = Kind::favoured_in(workload)
+            && one_in(4)
+        {
+            kinds.push(kind);
+        }
+        let is_processor = workload == Workload::Processor;
+        // A late commit can replace the one on which a deletion has relied, and a truncation can
+        // remove the records that it lists.
+        let may_delete = !kinds.contains(&Kind::Request(RequestFault::Late))
+            && !kinds.contains(&Kind::Event(Event::UncleanElection));
+        let has_takeovers = is_processor && one_in(3);
+        let has_retention = may_delete && (has_takeovers || is_processor && one_in(3));
         let plan = Plan {
-            kinds: Vec::from_iter((0..count).map(|_| Kind::draw(workload))),
+            kinds,
+            takeovers: match has_takeovers {
+                true => draw::size(1..=3),
+                false => 0,
+            },
+            retention: match has_retention {
+                true => Rate::OneIn(draw::size(1..=5)),
+                false => Rate::Never,
+            },
             rate: Rate::OneIn(draw::size(2..=30)),
             is_aimed: !one_in(3),
             budget: draw::size(3..=60),
@@ -159,6 +252,7 @@ impl Faults {
                 budget: plan.budget,
                 longest_delay: Duration::ZERO,
                 silent_joins: 0,
+                takeovers: Takeovers::plan(plan.takeovers, clock, Duration::ZERO),
                 changes: Some(sender),
             }),
             plan,
@@ -172,15 +266,12 @@ impl Faults {
     }
 
     pub(super) fn on_request(&self, world: &World, node: i32, api: ApiKey) {
-        let is_work = matches!(
-            api,
-            ApiKey::Produce
-                | ApiKey::Fetch
-                | ApiKey::OffsetCommit
-                | ApiKey::TxnOffsetCommit
-                | ApiKey::EndTxn
-        );
-        if self.plan.is_aimed && !is_work || !self.plan.rate.occurs() {
+        if self.plan.retention.occurs() {
+            let state = self.state.lock().unwrap();
+            state.send(Change::Event(Event::Retention));
+        }
+        self.advance_takeovers(world, api);
+        if self.plan.is_aimed && !is_work(api) || !self.plan.rate.occurs() {
             return;
         }
         let mut state = self.state.lock().unwrap();
@@ -213,6 +304,27 @@ impl Faults {
             false => 1,
         };
         state.budget = state.budget.saturating_sub(cost);
+    }
+
+    fn advance_takeovers(&self, world: &World, api: ApiKey) {
+        let mut state = self.state.lock().unwrap();
+        match state.takeovers {
+            Takeovers::Planned { left, due } if world.now() >= due => {
+                let event = match one_in(2) {
+                    true => Event::Expulsion,
+                    false => Event::Replacement,
+                };
+                state.send(Change::Event(event));
+                state.takeovers = Takeovers::Begun { left };
+            }
+            Takeovers::Begun { left } if api == ApiKey::OffsetFetch => {
+                for _ in 0..fastrand::usize(1..=3) {
+                    state.send(Change::Election);
+                }
+                state.takeovers = Takeovers::plan(left, world.clock, world.now());
+            }
+            Takeovers::Planned { .. } | Takeovers::Begun { .. } | Takeovers::Ended => {}
+        }
     }
 
     /// For how long lost JoinGroup requests can stop the run, in addition to the other timeouts.
@@ -249,13 +361,29 @@ impl Faults {
                 biased;
                 Some(()) = lasting.next() => {}
                 Some(change) = changes.recv() => match change {
-                    Change::Cluster(fault) => lasting.push(change_cluster(world, fault)),
+                    Change::Cluster(fault) => {
+                        lasting.push(change_cluster(world, Disruption::draw(world, fault)));
+                    }
+                    Change::Election => {
+                        lasting.push(change_cluster(world, Disruption::draw_election(world)));
+                    }
                     Change::Event(event) => on_event(event),
                 },
                 else => return,
             }
         }
     }
+}
+
+const fn is_work(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::Produce
+            | ApiKey::Fetch
+            | ApiKey::OffsetCommit
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::EndTxn
+    )
 }
 
 /// Returns `None` if Kafka has no such fault for the API.
@@ -355,20 +483,76 @@ const fn errors_after_applying(api: ApiKey) -> &'static [ResponseError] {
     }
 }
 
+/// A fault of the cluster, with its place and its length. Each fault uses the fields that it needs.
+#[derive(Debug)]
+struct Disruption {
+    fault: ClusterFault,
+    node: i32,
+    topic: String,
+    partition: i32,
+    time: Duration,
+}
+
+impl Disruption {
+    fn draw(world: &World, fault: ClusterFault) -> Self {
+        let node = world.any_node();
+        let (topic, partition) = world.any_partition();
+        // A few outages outlast the deadline of the records.
+        let longest = match one_in(8) {
+            true => world.settings.delivery_timeout() * 3 / 2,
+            false => world.settings.request_timeout() / 4,
+        };
+        let longest = longest.as_millis() as usize;
+        Self {
+            fault,
+            node,
+            topic,
+            partition,
+            time: draw::millis(longest / 50..=longest),
+        }
+    }
+
+    /// Leaves a partition of the inputs without a leader, or with a silent one. The controller's
+    /// timeouts decide for how long, and not those of the clients.
+    fn draw_election(world: &World) -> Self {
+        let partition = world.any_partition_of(TOPIC);
+        let (leader, _) = world.broker.leader(TOPIC, partition).unwrap();
+        let (fault, node, state) = match leader {
+            Some(leader) if one_in(2) => (
+                ClusterFault::BrokerFreeze,
+                leader,
+                RareState::DeletedCommitWithSilentLeader,
+            ),
+            _ => (
+                ClusterFault::NoLeader,
+                world.any_node(),
+                RareState::DeletedCommitWithoutLeader,
+            ),
+        };
+        if retention::has_passed_commit(world, partition) {
+            world.reach(state);
+        }
+        Self {
+            fault,
+            node,
+            topic: TOPIC.to_owned(),
+            partition,
+            time: draw::millis(world.clock.choose(4_000..=20_000, 50..=1_000)),
+        }
+    }
+}
+
 /// The broker rejects a change that involves a node which another fault has killed. That change then has nothing to add.
-async fn change_cluster(world: &World, fault: ClusterFault) {
-    let (broker, node) = (&world.broker, world.any_node());
-    let (topic, partition) = world.any_partition();
-    // A few outages outlast the deadline of the records.
-    let longest = match one_in(8) {
-        true => world.settings.delivery_timeout() * 3 / 2,
-        false => world.settings.request_timeout() / 4,
-    };
-    let longest = longest.as_millis() as usize;
-    let time = draw::millis(longest / 50..=longest);
-    world.note(format_args!(
-        "{fault:?} with node {node}, {topic}-{partition} or {time:?}"
-    ));
+async fn change_cluster(world: &World, disruption: Disruption) {
+    world.note(format_args!("{disruption:?}"));
+    let Disruption {
+        fault,
+        node,
+        topic,
+        partition,
+        time,
+    } = disruption;
+    let broker = &world.broker;
     world.excuse_stall(time);
     match fault {
         ClusterFault::LeaderMove => drop(broker.move_leader(&topic, partition, node)),

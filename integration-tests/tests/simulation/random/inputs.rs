@@ -3,17 +3,21 @@
 //! - A record is handled only after the one that it must follow.
 //! - No commit passes a record before it is handled.
 //! - In the end, the commits have passed all records.
+//!
+//! A record that a truncation or the retention has removed need not be handled.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use test_broker::{BatchBuilder, Compression, ProducerRecord};
 
 use super::draw::{self, Pace, Rate, one_of};
-use super::faults::{ClusterFault, Event, Kind, RequestFault};
+use super::faults::Event;
 use super::members::Members;
 use super::outputs::DEFAULT_TOPIC_LIMIT;
+use super::retention;
 use super::states::RareState;
 use super::world::{GROUP, World};
 use crate::matrix::traffic::id_of;
@@ -48,11 +52,13 @@ pub(super) struct Input {
     pub(super) is_expendable: bool,
     /// An unclean election has removed it.
     pub(super) is_truncated: bool,
+    /// Retention has deleted it before a commit had passed it.
+    pub(super) is_deleted: bool,
 }
 
 impl Input {
     const fn is_finished(&self) -> bool {
-        self.handled > 0 || self.skips > 0 || self.is_expendable
+        self.handled > 0 || self.skips > 0 || self.is_expendable || self.is_deleted
     }
 }
 
@@ -109,6 +115,10 @@ impl Inputs {
         self.inputs.lock().unwrap()
     }
 
+    pub(super) const fn partitions(&self) -> Range<i32> {
+        0..self.plan.partitions
+    }
+
     fn end_of(&self, partition: i32) -> i64 {
         let offsets = self.world.broker.offsets(TOPIC, partition).unwrap();
         offsets.log_end_offset
@@ -140,6 +150,7 @@ impl Inputs {
                 skips: 0,
                 is_expendable: false,
                 is_truncated: false,
+                is_deleted: false,
             });
             log.records.push(id);
             batch = batch.record(self.record(id).key(key.to_string()));
@@ -208,6 +219,38 @@ impl Inputs {
         for _ in 0..draw::size(1..=4) {
             self.append(partition, fastrand::usize(1..=self.plan.batch_records));
         }
+    }
+
+    fn enforce_retention(&self) {
+        for partition in self.partitions() {
+            if let Some(start) = retention::draw_log_start(&self.world, partition) {
+                self.delete_before(partition, start);
+            }
+        }
+    }
+
+    fn delete_before(&self, partition: i32, start: i64) {
+        let world = &self.world;
+        let logs = self.logs.lock().unwrap();
+        let mut inputs = self.all();
+        for &id in &logs[partition as usize].records {
+            let input = &mut inputs[id];
+            if input.offset >= start {
+                break;
+            }
+            if self.is_committed(input) {
+                continue;
+            }
+            if !input.is_finished() {
+                world.reach(RareState::DeletedUnfinishedRecord);
+            }
+            input.is_deleted = true;
+        }
+        world.note(format_args!("{TOPIC}-{partition} now starts at {start}"));
+        world
+            .broker
+            .delete_records(TOPIC, partition, start)
+            .unwrap();
     }
 
     /// Checks a record that the application has received, and returns its id.
@@ -286,6 +329,7 @@ impl Inputs {
         let (world, faults) = (&self.world, &self.world.faults);
         let on_event = |event| match event {
             Event::UncleanElection => self.elect_uncleanly(),
+            Event::Retention => self.enforce_retention(),
             event => members.on_event(event),
         };
         let work = async {
@@ -296,9 +340,7 @@ impl Inputs {
         };
         faults.during(world, on_event, work).await;
         // A commit that has timed out can overwrite a later one, with any client. Only another record repairs that.
-        if faults.plan.has(Kind::Request(RequestFault::Late))
-            || faults.plan.has(Kind::Cluster(ClusterFault::BrokerFreeze))
-        {
+        if faults.plan.has_late_requests() {
             (0..self.plan.partitions).for_each(|partition| self.append(partition, 1));
         }
         world.note("waiting for the commits");

@@ -1,25 +1,29 @@
-//! The members of a group read in plain loops, while other tasks seek, pause and commit. Besides the rules of
-//! [`inputs`](super::inputs), no error needs an operator, and graceful rebalances repeat no record.
+//! The members of a group read in plain loops, which seek back to the records that fail, while
+//! other tasks seek, pause and commit. Besides the rules of [`inputs`](super::inputs), no error
+//! needs an operator, and graceful rebalances repeat no record.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
 use consumer_app::{
-    Consumer, ConsumerHandle, Error, GroupError, Message, PartitionStream, Record, TopicPartition,
+    Consumer, ConsumerHandle, Error, GroupError, Message, PartitionStream, Record, Records,
+    TopicPartition,
 };
 use futures_util::StreamExt;
 use futures_util::future::try_join_all;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::draw::{self, Pace, one_in, one_of};
+use super::draw::{self, Pace, Rate, one_in, one_of};
 use super::faults::{Event, Kind};
-use super::inputs::{Inputs, Order, TOPIC};
+use super::inputs::{InputId, Inputs, Order, TOPIC};
 use super::members::{self, Members, Process};
 use super::states::RareState;
 use super::world::{Clock, World};
+use crate::matrix::traffic::id_of;
 
 const WORKERS: usize = 3;
 
@@ -64,6 +68,10 @@ struct Plan {
     /// `None` lets each process draw its own.
     style: Option<Style>,
     work: Pace,
+    /// How often a delivery fails, so that the loop seeks back to its record.
+    failures: Rate,
+    /// The longest time between a failure and its seek.
+    longest_backoff: Duration,
     /// How often another task than the loop seeks, pauses or commits in the whole run.
     interventions: usize,
 }
@@ -80,6 +88,12 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     let plan = Plan {
         style: one_in(2).then(Style::draw),
         work: Pace::draw(count, world.scale.time),
+        failures: match one_in(3) {
+            true => Rate::Never,
+            // Each seek fetches records again, so a larger run must not have more of them.
+            false => Rate::OneIn(2 + count / draw::size(2..=40)),
+        },
+        longest_backoff: draw::millis(1..=world.clock.choose(1_000, 20)),
         interventions: match one_in(2) {
             true => draw::size(world.clock.choose(3..=60, 30..=1_000)),
             false => 0,
@@ -161,6 +175,67 @@ impl Run {
         (self.handle(message.partition(), message.offset(), message.value())).await
     }
 
+    async fn back_off(&self) {
+        if one_in(2) {
+            sleep(self.plan.longest_backoff.mul_f64(fastrand::f64())).await;
+        }
+    }
+
+    /// Seeks back to a record that was delivered but not handled. Returns false if the seek fails.
+    async fn seek_back(&self, consumer: &ConsumerHandle, id: InputId) -> Result<bool> {
+        let input = self.inputs.all()[id].clone();
+        let offset = input.offset;
+        let partition = TopicPartition::new(TOPIC, input.partition);
+        let position = consumer.position(&partition);
+        let result = consumer.seek(&partition, offset).await;
+        self.world.note(format_args!(
+            "retry of {partition}@{offset} from {position:?}: {result:?}"
+        ));
+        match result {
+            Ok(()) => {}
+            Err(Error::NoPosition(_) | Error::Closed) => return Ok(false),
+            Err(error) => return Err(error.into()),
+        }
+        if input.is_truncated {
+            self.world.reach(RareState::RetryOfRemovedRecord);
+        }
+        let (leader, _) = self.world.broker.leader(TOPIC, input.partition)?;
+        if leader.is_none() {
+            self.world.reach(RareState::RetryWithoutLeader);
+        }
+        Ok(true)
+    }
+
+    /// Seeks each partition of a poll to its first record after the `handled` ones, as the guide
+    /// advises. Returns whether all seeks have succeeded.
+    async fn retry_rest(
+        &self,
+        consumer: &ConsumerHandle,
+        records: &Records,
+        handled: usize,
+    ) -> Result<bool> {
+        self.back_off().await;
+        let mut partitions = BTreeSet::new();
+        let mut have_succeeded = true;
+        for record in records.iter().skip(handled) {
+            let is_first = partitions.insert(record.partition());
+            if is_first {
+                have_succeeded &= self.seek_back(consumer, id_of(record.value())).await?;
+            }
+        }
+        Ok(have_succeeded)
+    }
+
+    /// Draws whether a message fails, and seeks back to it if so.
+    async fn retries(&self, consumer: &ConsumerHandle, message: &Message) -> Result<bool> {
+        if !self.plan.failures.occurs() {
+            return Ok(false);
+        }
+        self.back_off().await;
+        self.seek_back(consumer, id_of(message.value())).await?;
+        Ok(true)
+    }
+
     fn check_store(&self, result: Result<(), Error>) -> Result<()> {
         match result {
             Ok(()) | Err(Error::Closed) => {}
@@ -179,7 +254,12 @@ impl Run {
             let Some(records) = tolerate(polled)? else {
                 continue;
             };
-            for record in &records {
+            for (handled, record) in records.iter().enumerate() {
+                if self.plan.failures.occurs() {
+                    self.retry_rest(&consumer.handle(), &records, handled)
+                        .await?;
+                    break;
+                }
                 self.handle_record(&record).await?;
                 if style == Style::PollAndStore {
                     self.check_store(consumer.store_offset(&record))?;
@@ -198,6 +278,7 @@ impl Run {
             let received = timeout(draw::millis(1..=longest_wait), consumer.recv()).await;
             if let Ok(received) = received
                 && let Some(message) = tolerate(received)?
+                && !self.retries(&consumer.handle(), &message).await?
             {
                 self.handle_message(&message).await?;
             }
@@ -220,7 +301,9 @@ impl Run {
             }));
         }
         while let Some(received) = process.unless_signalled(consumer.recv()).await {
-            if let Some(message) = tolerate(received)? {
+            if let Some(message) = tolerate(received)?
+                && !self.retries(&consumer.handle(), &message).await?
+            {
                 let queue = &queues[message.partition() as usize % WORKERS];
                 queue.send(message).await?;
             }
@@ -258,8 +341,9 @@ impl Run {
             while let Some(stream) = streams.next().await {
                 if let Some(stream) = tolerate(stream)? {
                     let run = Arc::clone(self);
+                    let consumer = handle.clone();
                     (self.world).spawn(async move {
-                        run.world.check(run.read(stream, style).await);
+                        run.world.check(run.read(stream, &consumer, style).await);
                     });
                 }
             }
@@ -268,16 +352,44 @@ impl Run {
         tokio::try_join!(biased; close, read).map(drop)
     }
 
-    async fn read(&self, mut stream: PartitionStream, style: Style) -> Result<()> {
+    async fn read(
+        &self,
+        mut stream: PartitionStream,
+        consumer: &ConsumerHandle,
+        style: Style,
+    ) -> Result<()> {
         while let Some(records) = stream.next().await {
-            for record in &records {
+            for (handled, record) in records.iter().enumerate() {
+                if self.plan.failures.occurs() {
+                    match self.retry_rest(consumer, &records, handled).await? {
+                        true => break,
+                        // A request for the next item would mark this one as processed.
+                        false => return Ok(()),
+                    }
+                }
                 self.handle_record(&record).await?;
                 if style == Style::StreamsAndStore {
-                    self.check_store(stream.store_next_offset(record.offset() + 1))?;
+                    self.check_store(self.store(&stream, consumer, &record))?;
                 }
             }
         }
         Ok(())
+    }
+
+    fn store(
+        &self,
+        stream: &PartitionStream,
+        consumer: &ConsumerHandle,
+        record: &Record<'_>,
+    ) -> Result<(), Error> {
+        let faults = &self.world.faults.plan;
+        let has_elections = faults.has(Kind::Event(Event::UncleanElection));
+        // A retry leaves removed records unstored. The consumer cannot tell their offsets from
+        // those of the new records, so it would commit only the divergence offset.
+        if has_elections && self.plan.failures != Rate::Never {
+            return consumer.store_offset(record);
+        }
+        stream.store_next_offset(record.offset() + 1)
     }
 
     /// Each call can fail for a partition that the member does not own, which the rules need not know.
@@ -288,7 +400,8 @@ impl Run {
         style: Style,
     ) {
         let (world, most) = (&self.world, self.plan.interventions);
-        // A seek has no leader epoch, so its target may be in a log that an election has replaced.
+        // This task chooses its target apart from the deliveries, so the consumer could not know
+        // whether the offset belongs to a log that an election has replaced.
         let may_seek = !(world.faults.plan).has(Kind::Event(Event::UncleanElection));
         let longest_pause = 2 * world.scale.time.as_millis() as usize / most.max(1);
         let pause = || sleep(draw::millis(1..=longest_pause));

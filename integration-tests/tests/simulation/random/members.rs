@@ -134,14 +134,21 @@ impl Members {
         running.swap_remove(index)
     }
 
+    fn signal_any(&self) {
+        let process = self.remove_any();
+        let id = process.id;
+        self.world.note(format_args!("process {id} is signalled"));
+        process.signal();
+    }
+
     pub(super) fn on_event(&self, event: Event) {
         let count = self.running.borrow().len();
         match event {
             Event::Churn if count < self.most && !one_in(3) => self.launch(),
-            Event::Churn => {
-                let process = self.remove_any();
-                (self.world).note(format_args!("process {} is signalled", process.id));
-                process.signal();
+            Event::Churn => self.signal_any(),
+            Event::Replacement => {
+                self.signal_any();
+                self.launch();
             }
             Event::Crash => {
                 let process = self.remove_any();
@@ -156,7 +163,9 @@ impl Members {
                     self.world.broker.expel_member(GROUP, &member.member_id);
                 }
             }
-            Event::UncleanElection => unreachable!("an election concerns the inputs"),
+            Event::UncleanElection | Event::Retention => {
+                unreachable!("{event:?} concerns the inputs")
+            }
         }
         if self.running.borrow().is_empty() {
             self.launch();

@@ -1,5 +1,5 @@
 //! Processors handle records, some of which fail, while an operator skips others. Besides the rules of
-//! [`inputs`](super::inputs), these hold for each input that was not skipped:
+//! [`inputs`](super::inputs), these hold for each input that was neither skipped nor deleted:
 //!
 //! - It has all its outputs, or it is bad and has a dead letter. With `give_up_when_full`, one that keeps failing may have one too.
 //! - Its outputs follow those of the inputs that it must follow.
@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use consumer_app::OwnedRecord;
 use consumer_app::health::ProblemKind;
 use consumer_app::processor::{
     self, BoxError, Delivery, FullMetadata, Output, Permanent, Processor, ProcessorHandle,
 };
+use consumer_app::{OffsetReset, OwnedRecord};
 use fastrand::Rng;
 use tokio::sync::SetOnce;
 use tokio::time::sleep;
@@ -26,7 +26,7 @@ use super::inputs::{InputId, Inputs, Order, TOPIC};
 use super::members::{Members, Process};
 use super::outputs::{DEFAULT_TOPIC_LIMIT, Logged, OutputId, Outputs};
 use super::states::RareState;
-use super::world::{Clock, World};
+use super::world::{Clock, GROUP, World};
 use crate::matrix::traffic::id_of;
 use crate::matrix::world::SECOND;
 
@@ -46,6 +46,15 @@ impl Mode {
     const fn is_exactly_once(self) -> bool {
         matches!(self, Self::ExactlyOnce | Self::ExactlyOnceInOrder)
     }
+}
+
+/// What a member does with an offset that is out of range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Reset {
+    Earliest,
+    Latest,
+    /// `latest` with `auto.offset.reset.safe`, which is the default of a processor.
+    Safe,
 }
 
 /// What the handler does with a record.
@@ -75,6 +84,7 @@ struct Plan {
     longest_call: Duration,
     skips: Rate,
     gives_up_when_full: bool,
+    reset: Reset,
     /// `None` stands for the defaults.
     tuning: Option<Tuning>,
 }
@@ -88,7 +98,28 @@ struct Tuning {
 }
 
 impl Plan {
+    /// A takeover has most to lose if the previous owner leaves gaps and a reset skips records. So
+    /// most runs with takeovers draw until they have such a plan.
     fn draw(world: &World) -> Self {
+        let must_be_risky = world.faults.plan.has_takeovers() && !one_in(4);
+        loop {
+            let plan = Self::draw_any(world);
+            let is_risky = plan.leaves_gaps() && plan.reset == Reset::Latest;
+            if is_risky || !must_be_risky {
+                return plan;
+            }
+        }
+    }
+
+    /// Whether a commit can list finished records after one that outlasts the drain.
+    fn leaves_gaps(&self) -> bool {
+        self.trouble == Nature::Failing
+            && self.troubled != Rate::Never
+            && self.order != Order::Partition
+            && self.mode != Mode::ExactlyOnceInOrder
+    }
+
+    fn draw_any(world: &World) -> Self {
         let clock = world.clock;
         // After an unclean election, an offset can name two records, and a reset can repeat outputs.
         let has_elections = (world.faults.plan).has(Kind::Event(Event::UncleanElection));
@@ -121,6 +152,7 @@ impl Plan {
                 false => Rate::in_one_run_of(2, 2..=30),
             },
             gives_up_when_full: one_in(3),
+            reset: one_of([Reset::Earliest, Reset::Latest, Reset::Safe]),
             tuning: world.settings.timeouts.is_some().then(|| Tuning {
                 concurrency: draw::size(2..=200),
                 commit_interval: draw::millis(clock.choose(50..=2_000, 5..=200)),
@@ -167,6 +199,12 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
         plan,
         recovery: SetOnce::new(),
     });
+    // A new group would start at the log end, and rightly skip the first records.
+    if run.plan.reset != Reset::Earliest {
+        for partition in run.inputs.partitions() {
+            world.broker.set_committed(GROUP, TOPIC, partition, 0)?;
+        }
+    }
     let own = Arc::clone(&run);
     let members = Members::start(world, 3, move |process| Arc::clone(&own).serve(process));
     let outage = async {
@@ -205,6 +243,13 @@ impl Run {
     fn configure(&self, process: &Process) -> Processor {
         let (world, plan) = (&self.world, &self.plan);
         let builder = world.settings.member(process.wire.builder());
+        let builder = match plan.reset {
+            Reset::Earliest => builder.auto_offset_reset(OffsetReset::Earliest),
+            Reset::Latest => builder.auto_offset_reset(OffsetReset::Latest),
+            Reset::Safe => builder
+                .auto_offset_reset(OffsetReset::Latest)
+                .set("auto.offset.reset.safe", "true"),
+        };
         let mut processor = (world.settings.writer(builder).processor([TOPIC]))
             .order(match plan.order {
                 Order::Partition => processor::Order::Partition,
@@ -389,7 +434,11 @@ impl Run {
                 && self.plan.nature_of(id) != Nature::Poison
                 && !copies.contains(&0);
             ensure!(
-                is_complete || letters > 0 || input.skips > 0 || input.is_truncated,
+                is_complete
+                    || letters > 0
+                    || input.skips > 0
+                    || input.is_truncated
+                    || input.is_deleted,
                 "a result is lost: {}",
                 found()
             );
@@ -419,6 +468,7 @@ impl Run {
             // The outputs of a record that was given up can be missing at first, and appear after a redelivery.
             let is_given_up = input.skips > 0
                 || input.is_truncated
+                || input.is_deleted
                 || input.is_expendable
                 || (self.plan.outputs_of(id)).any(|id| self.outputs.may_be_rejected(id));
             if copies[&logged.id] > 1 || is_given_up {

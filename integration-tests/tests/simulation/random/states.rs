@@ -26,6 +26,10 @@ pub(super) enum RareState {
     StoreAfterRevocation,
     /// The application stores the offset of a record after a seek has moved the position before it.
     StoreAfterSeek,
+    /// A loop seeks back to a failed record that a truncation has removed.
+    RetryOfRemovedRecord,
+    /// A loop seeks back to a failed record while its partition has no leader.
+    RetryWithoutLeader,
     /// The health reports that the commit metadata is full.
     FullMetadata,
     /// The operator skips a record whose handler has already returned its outputs.
@@ -35,6 +39,12 @@ pub(super) enum RareState {
     DeadLetter,
     /// `give_up_when_full` ends the retries of a record.
     EarlyLetter,
+    /// Retention deletes a record that no handler has finished.
+    DeletedUnfinishedRecord,
+    /// A takeover meets a partition without a leader, whose committed offset retention has passed.
+    DeletedCommitWithoutLeader,
+    /// The same, with a leader that does not respond.
+    DeletedCommitWithSilentLeader,
 }
 
 impl RareState {
@@ -63,6 +73,8 @@ impl RareState {
                 Self::RepeatedRecord,
                 Self::StoreAfterRevocation,
                 Self::StoreAfterSeek,
+                Self::RetryOfRemovedRecord,
+                Self::RetryWithoutLeader,
             ],
             Workload::Processor => &[
                 Self::FiveBatchesInFlight,
@@ -74,6 +86,9 @@ impl RareState {
                 Self::CancelledCall,
                 Self::DeadLetter,
                 Self::EarlyLetter,
+                Self::DeletedUnfinishedRecord,
+                Self::DeletedCommitWithoutLeader,
+                Self::DeletedCommitWithSilentLeader,
             ],
         }
     }

@@ -154,7 +154,7 @@ impl World {
             clock,
             scale,
             broker: cluster.start(&settings),
-            faults: Faults::draw(workload),
+            faults: Faults::draw(workload, clock),
             cluster,
             settings,
             start: Instant::now(),
@@ -230,6 +230,12 @@ impl World {
     pub(super) fn any_partition(&self) -> (String, i32) {
         let partitions = self.partitions.lock().unwrap();
         fastrand::choice(&*partitions).unwrap().clone()
+    }
+
+    pub(super) fn any_partition_of(&self, topic: &str) -> i32 {
+        let partitions = self.partitions.lock().unwrap();
+        let count = partitions.iter().filter(|(name, _)| name == topic).count();
+        fastrand::i32(0..count as i32)
     }
 
     pub(super) fn any_node(&self) -> i32 {
