@@ -36,6 +36,7 @@ public final class Helper {
         Leaders leaders = new Leaders(clients);
         Producing producing = new Producing(clients);
         Consuming consuming = new Consuming(clients);
+        Polling polling = new Polling(clients);
         Groups groups = new Groups(clients);
         Administration administration = new Administration(clients);
         Metrics metrics = new Metrics();
@@ -63,6 +64,10 @@ public final class Helper {
             Map.entry("offsets", consuming::offsets),
             Map.entry("texts", consuming::texts),
             Map.entry("records", consuming::records),
+            Map.entry("open_consumer", polling::open),
+            Map.entry("poll", polling::poll),
+            Map.entry("seek", polling::seek),
+            Map.entry("end_offset", polling::endOffset),
             Map.entry("metrics", metrics::read));
 
         ExecutorService threads = Executors.newCachedThreadPool();

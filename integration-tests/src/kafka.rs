@@ -44,6 +44,7 @@ mod metrics;
 mod mock;
 mod node;
 mod older;
+mod polling;
 mod ports;
 mod probe;
 mod process;
@@ -64,6 +65,7 @@ pub use identity::IdentityProvider;
 pub use jars::Jars;
 pub use mock::{MockCluster, MockRecord};
 pub use older::OlderRelease;
+pub use polling::JavaConsumer;
 pub use process::Process;
 pub use produce::{
     Codec, ExplicitRecord, Key, Outcome, Partitioning, Place, ProduceSpec, Produced,

@@ -21,6 +21,7 @@ mod chaos {
     pub(crate) mod pipeline_faults;
     pub(crate) mod producer;
     pub(crate) mod reader;
+    pub(crate) mod retry;
     pub(crate) mod run;
     pub(crate) mod setup;
     pub(crate) mod share;
