@@ -27,4 +27,6 @@ mod chaos {
     pub(crate) mod share;
     #[cfg(target_os = "linux")]
     pub(crate) mod silent_join;
+    pub(crate) mod takeover;
+    pub(crate) mod wait;
 }

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use consumer_app::processor::{BoxError, Delivery};
 use consumer_app::producer::{FatalError, Output, Producer, Transaction, TransactionError};
 use consumer_app::{Consumer, ConsumerBuilder, TopicPartition};
@@ -15,6 +15,7 @@ use integration_tests::{Line, Writes};
 use test_broker::ApiKey;
 
 use super::markers::await_markers;
+use super::wait::until;
 
 const INPUTS: &str = "inputs";
 const TRANSACTIONS: &str = "__transaction_state";
@@ -121,15 +122,6 @@ fn set_commits(world: &World, writes: Writes) {
     for line in world.lines() {
         line.set_requests(ApiKey::EndTxn, writes);
     }
-}
-
-fn until(event: &str, has_happened: impl Fn() -> bool) -> Result<()> {
-    let deadline = Instant::now() + 120 * SECOND;
-    while !has_happened() {
-        ensure!(Instant::now() < deadline, "timed out waiting for {event}");
-        sleep(SECOND / 50);
-    }
-    Ok(())
 }
 
 fn member(world: &World, group: &str) -> ConsumerBuilder {
