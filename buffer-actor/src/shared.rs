@@ -26,7 +26,6 @@ mod moved_ends;
 mod next_commit;
 mod notices;
 mod progress;
-mod removed_offsets;
 mod rewinds;
 mod settled;
 mod topic_id;
@@ -398,6 +397,8 @@ impl SharedState {
             None => JumpCause::NewTopic,
         };
         progress.report_jump(cause);
+        // The leader epochs of the old topic cannot validate a seek in the new one.
+        progress.delivered_end = None;
         // The next commit must read the partition, even if its offset is the same.
         progress.entry.change();
         if cause == JumpCause::NewTopic {

@@ -64,24 +64,15 @@ impl<D> BufferMachine<D> {
     ) -> Result<(), NotAssigned> {
         let not_assigned = || NotAssigned(name.clone());
         let id = self.partitions.find(name).ok_or_else(not_assigned)?;
-        let validity = self.partitions.get(id).ok_or_else(not_assigned)?.validity;
-        match validity {
-            // The current leader has the delivered records, so only a later one needs a validation.
-            Validity::Valid => {
-                self.jump_partition(now, id, Position::At(to.offset), to.leader_epoch, effects);
-            }
-            // The new leader has other records from the divergence offset on. A fetch at a later
-            // target would skip them.
-            Validity::Diverged(Some(end)) if self.config.reset != ResetPolicy::None => {
-                let position = Position::At(to.offset.min(end.offset));
-                self.jump_partition(now, id, position, Some(end.leader_epoch), effects);
-            }
-            // The jump makes a validation in flight stale, and discards a queued `LogTruncated`.
-            // A new validation shows whether the log was truncated below the target.
-            Validity::Asked { .. } | Validity::Diverged(_) => {
-                self.jump_partition(now, id, Position::At(to.offset), to.leader_epoch, effects);
-                self.validate(id, effects);
-            }
+        let partition = self.partitions.get(id).ok_or_else(not_assigned)?;
+        // The leader that wrote the delivered records still has them. A later leader may have other
+        // records at their offsets, which a fetch at the target would skip. The jump also ends a
+        // validation in flight and discards a known truncation, so that must be found again.
+        let is_same_log = partition.validity == Validity::Valid
+            && to.leader_epoch >= Some(partition.leader_epoch);
+        self.jump_partition(now, id, Position::At(to.offset), to.leader_epoch, effects);
+        if !is_same_log {
+            self.validate(id, effects);
         }
         self.notice_withdrawal(effects);
         self.settle(effects);

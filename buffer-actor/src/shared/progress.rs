@@ -38,7 +38,6 @@ use super::age::RecordTimestamps;
 use super::epochs::Epochs;
 use super::group_offset::GroupOffset;
 use super::next_commit::NextCommit;
-use super::removed_offsets::RemovedOffsets;
 use super::rewinds::Rewinds;
 use super::settled::Entry;
 use super::topic_id::TopicIds;
@@ -65,8 +64,9 @@ pub(super) struct Progress {
     pub(super) is_truncated: bool,
     /// Recognizes a store of a record that a truncation has removed.
     truncated_deliveries: TruncatedDeliveries,
-    /// Recognizes a seek to a record that a truncation has removed.
-    removed_offsets: RemovedOffsets,
+    /// Where the latest delivery of records ended, if the position has jumped since. The
+    /// application may still retry those records with a seek.
+    pub(super) delivered_end: Option<CommittedOffset>,
     is_revoked: bool,
     /// Delivered records that no acknowledged commit covers. The end is 0 until a record is
     /// delivered, and stays in place when a commit empties the range.
@@ -137,7 +137,7 @@ impl Progress {
             leader_epochs: Epochs::new(),
             is_truncated: false,
             truncated_deliveries: TruncatedDeliveries::new(),
-            removed_offsets: RemovedOffsets::NONE,
+            delivered_end: None,
             is_revoked: false,
             uncommitted: 0..0,
             store: Store::Automatic,
@@ -186,13 +186,13 @@ impl Progress {
             // skip the new ones.
             self.truncated_deliveries
                 .truncate(divergence.offset, from, self.unstored.records());
-            if self.has_delivered_epochs() {
-                // A later seek to a removed record would look like a forward seek, and skip the new
-                // records too.
-                self.removed_offsets.add(divergence, from.offset);
-            }
         }
-        self.removed_offsets.jump(offset);
+        if self.is_truncated {
+            // The application has received `LogTruncated`, and chooses the position itself.
+            self.delivered_end = None;
+        } else if self.delivered_end.is_none() && self.has_delivered_epochs() {
+            self.delivered_end = self.position();
+        }
         self.unstored.jump(self.offsets.given, offset);
         // A seek back leads to records whose age is known. After any other jump, no timestamp
         // applies.
@@ -261,22 +261,25 @@ impl Progress {
         self.leader_epochs = Epochs::new();
     }
 
-    /// Where a seek to `offset` resumes if the reader has reached that offset before. Returns
-    /// `None` for any other seek, and if the delivered records have no leader epoch.
+    /// Pairs the target of a seek with the leader epoch of the records that were delivered up to
+    /// there. Returns `None` for a target beyond them, and if they have no leader epoch.
     pub(super) fn seek_back_target(&self, offset: i64) -> Option<CommittedOffset> {
-        // A truncation has removed the record before `offset`. Resuming at `offset` would skip the
-        // new leader's records from the divergence offset on.
-        if !self.has_foreign_epochs
-            && let Some(divergence) = self.removed_offsets.divergence_before(offset)
-        {
-            return Some(divergence);
-        }
-        let position = self.offsets.given?;
-        if offset > position || !self.has_delivered_epochs() {
+        if self.is_truncated {
             return None;
         }
-        let target = self.with_epoch(offset);
-        target.leader_epoch.is_some().then_some(target)
+        let leader_epoch = match self.delivered_end {
+            // The position does not show what was delivered. After a truncation or an earlier seek
+            // back, a retry would look like a forward seek.
+            Some(end) if offset <= end.offset => end.leader_epoch,
+            _ if Some(offset) <= self.offsets.given && self.has_delivered_epochs() => {
+                self.with_epoch(offset).leader_epoch
+            }
+            _ => None,
+        };
+        leader_epoch.is_some().then_some(CommittedOffset {
+            offset,
+            leader_epoch,
+        })
     }
 
     /// Notes that the coming jump is the application's seek. Call it before the position moves.
@@ -416,8 +419,7 @@ impl PartitionState {
             }
             progress.uncommitted.end = end;
             progress.unstored.deliver(end);
-            // The application's offsets may now name records that were written after a truncation.
-            progress.removed_offsets.deliver(end);
+            progress.delivered_end = None;
         }
         // A later commit of an offset up to the old position needs the old epoch.
         if leader_epoch != progress.offsets.leader_epoch
@@ -526,7 +528,7 @@ impl PartitionState {
         self.lock().group_offset.last_commit()
     }
 
-    /// Where a seek to `offset` resumes if the reader has reached that offset before.
+    /// See [`Progress::seek_back_target`].
     pub(crate) fn seek_back_target(&self, offset: i64) -> Option<CommittedOffset> {
         self.lock().seek_back_target(offset)
     }
@@ -540,7 +542,7 @@ impl PartitionState {
     /// Notes that the reader has reached a batch that it cannot deliver. The application skips such
     /// a batch with a seek, which must not lead back to it.
     pub(crate) fn note_unreadable_batch(&self) {
-        self.lock().removed_offsets = RemovedOffsets::NONE;
+        self.lock().delivered_end = None;
     }
 
     /// Notes that a reset has chosen the position, which must be committed before it is fetched.

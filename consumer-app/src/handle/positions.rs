@@ -111,10 +111,10 @@ impl ConsumerHandle {
     /// # Ok(()) }
     /// ```
     ///
-    /// If an unclean leader election has removed the delivered record before `offset`, polls
-    /// continue from the divergence offset instead, so that none of the new leader's records is
-    /// skipped. A task that polls ahead of the retry must use
-    /// [`seek_with_epoch`](Self::seek_with_epoch) for that.
+    /// A target up to the end of the latest poll's records is validated against a new leader's log.
+    /// If an unclean election has removed the record before it, polls continue from the divergence
+    /// offset instead, so that no new record is skipped. To have any other target validated, use
+    /// [`seek_with_epoch`](Self::seek_with_epoch).
     ///
     /// # Errors
     /// [`Error::NegativeOffset`]; [`Error::NoPosition`] if the partition is not assigned.

@@ -55,8 +55,8 @@ impl Read {
         self.claim.first()
     }
 
-    /// Seeks to the first input. A plain seek may resume at a divergence offset instead, and the
-    /// rewind would then stay pending. With a leader epoch, it reaches its target first (KIP-320).
+    /// Seeks to the first input. With the last record's leader epoch, the target is validated even
+    /// after `LogTruncated`, when a plain seek would be trusted (KIP-320).
     fn seek_back(&self) -> impl Future<Output = crate::Result<()>> + use<> {
         let consumer = &self.consumer;
         let name = self.state.name();

@@ -10,7 +10,9 @@ use tokio::time::sleep;
 
 use super::{ENDS, elect_uncleanly, partition_error, truncated};
 use crate::support::traffic::{count, wait_for_fetch_at};
-use crate::support::{broker_of, poll, poll_error, produce_many, read, reader_of, run, tp};
+use crate::support::{
+    broker_of, builder, offsets, poll, poll_error, produce_many, read, reader_of, run, tp,
+};
 
 const DIVERGENCE: i64 = 3;
 const END: i64 = 13;
@@ -54,9 +56,7 @@ fn a_seek_back_resumes_no_later_than_a_known_divergence_offset() {
                 sleep(NOTICE).await;
                 read(&mut consumer, 8).await;
                 consumer.seek(&tp(0), target).await.unwrap();
-                let resumed = target.min(DIVERGENCE);
-                assert_eq!(consumer.position(&tp(0)), Some(resumed));
-                assert_reads_from(&mut consumer, resumed).await;
+                assert_reads_from(&mut consumer, target.min(DIVERGENCE)).await;
             });
         }
     }
@@ -70,6 +70,60 @@ fn a_seek_back_before_the_election_is_noticed_is_validated() {
         truncate_and_append(&broker);
         consumer.seek(&tp(0), 7).await.unwrap();
         assert_reads_from(&mut consumer, DIVERGENCE).await;
+    });
+}
+
+#[test]
+fn a_seek_back_after_another_seek_is_validated() {
+    for earlier_target in [1, 6, 9, 10] {
+        for is_noticed in [false, true] {
+            run(async {
+                let (broker, mut consumer) = with_ten_buffered("earliest").await;
+                read(&mut consumer, 8).await;
+                consumer.seek(&tp(0), earlier_target).await.unwrap();
+                truncate_and_append(&broker);
+                if is_noticed {
+                    sleep(NOTICE).await;
+                }
+                consumer.seek(&tp(0), 7).await.unwrap();
+                assert_reads_from(&mut consumer, DIVERGENCE).await;
+            });
+        }
+    }
+}
+
+/// After the forward seek, the position has no leader epoch that the rewind could pass.
+#[test]
+fn the_rewind_of_an_abort_follows_a_truncation_after_a_forward_seek() {
+    run(async {
+        let broker = broker_of(2, 1);
+        produce_many(&broker, 0, 10, 1);
+        let keys = [
+            ("group.id", "g"),
+            ("enable.auto.commit", "false"),
+            ("max.poll.records", "1"),
+        ];
+        let mut consumer = reader_of(&broker, 1, &keys).await;
+        let settings = builder(&broker).set("transactional.id", "x");
+        let producer = settings.spawn_producer_local().unwrap();
+        read(&mut consumer, 5).await;
+        let records = poll(&mut consumer).await;
+        let mut transaction = producer.begin().await.unwrap();
+        transaction.add_inputs(&consumer, &records);
+        consumer.seek(&tp(0), 7).await.unwrap();
+        truncate_and_append(&broker);
+        sleep(NOTICE).await;
+        transaction.abort().await.unwrap();
+
+        for offset in DIVERGENCE..END {
+            let records = poll(&mut consumer).await;
+            assert_eq!(offsets(&records), [offset]);
+            let mut transaction = producer.begin().await.unwrap();
+            transaction.add_inputs(&consumer, &records);
+            transaction.commit().await.unwrap();
+        }
+        let committed = consumer.committed([&tp(0)]).await.unwrap();
+        assert_eq!(committed[&tp(0)].as_ref().unwrap().offset, END);
     });
 }
 
