@@ -40,11 +40,13 @@ impl<D> BufferMachine<D> {
             if partition.epoch != epoch || !matches!(partition.position, Position::Wanted(_)) {
                 continue;
             }
-            if let Some(lookup) = partition.log_start_lookup.take()
-                && lookup.rejected_offset >= offset
-            {
-                self.reset_instead_of_log_start(id, effects);
-                continue;
+            if let Some(lookup) = partition.log_start_lookup.take() {
+                if lookup.rejected_offset >= offset {
+                    self.reset_instead_of_log_start(id, effects);
+                    continue;
+                }
+                // Retention can pass this offset too before it is fetched.
+                partition.read_ahead.include(offset);
             }
             partition.position = Position::At(offset);
             partition.eager = true;

@@ -24,6 +24,15 @@ pub(super) enum ReadAhead {
     Until(i64),
 }
 
+impl ReadAhead {
+    /// Makes the partition resume at the log start also if `offset` proves to be out of range.
+    pub(super) fn include(&mut self, offset: i64) {
+        if let Self::Until(end) = self {
+            *end = offset.saturating_add(1).max(*end);
+        }
+    }
+}
+
 /// The lookup of the log start for a partition whose position was out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct LogStartLookup {

@@ -211,6 +211,22 @@ fn a_takeover_resumes_at_a_log_start_beyond_all_that_was_read() {
     });
 }
 
+#[test]
+fn a_takeover_follows_a_log_start_that_moves_after_its_lookup() {
+    run(async {
+        let broker = with_unfinished_records().await;
+        append(&broker, 0, 20..26, 1);
+        broker.delete_records("t", 0, 22).unwrap();
+        let late = Fault::delay(SECOND * 10).on(ApiKey::ListOffsets);
+        broker.inject(late.after_applying().times(1));
+        let service = Service::start(from_latest(&broker), succeed);
+        sleep(SECOND * 8).await;
+        broker.delete_records("t", 0, 24).unwrap();
+        until(|| committed(&broker, 0) == 26).await;
+        assert_eq!(service.journal.offsets(0), [24, 25]);
+    });
+}
+
 /// The commit has no leader epoch, as after its translation for a mirror.
 #[test]
 fn a_commit_beyond_the_log_end_follows_the_reset_policy_although_its_owner_had_read_ahead() {
