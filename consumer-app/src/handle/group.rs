@@ -300,7 +300,8 @@ impl ConsumerHandle {
     }
 
     /// Returns the group's committed offset, if any, for each partition. The lookup waits until the
-    /// earlier commits of these partitions have succeeded or failed.
+    /// earlier commits of these partitions have succeeded or failed, so it can time out behind a
+    /// commit that keeps being retried.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
