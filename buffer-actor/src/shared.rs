@@ -19,6 +19,7 @@ mod by_partition;
 mod claims;
 mod end;
 mod epochs;
+mod former_deliveries;
 mod group_offset;
 mod jump;
 mod lease;
@@ -321,6 +322,8 @@ struct Inner {
     partitions: ByPartition<Arc<PartitionState>>,
     /// Revoked partitions whose offsets the member may still commit.
     revoked: ByPartition<Arc<PartitionState>>,
+    /// The latest delivery of each partition that was unassigned since the last poll.
+    former_deliveries: ByPartition<former_deliveries::FormerDelivery>,
     /// The assigned partitions, and which of them a commit must read.
     index: Arc<Mutex<settled::Index>>,
     /// Whether `enable.auto.offset.store` is false. Each new partition inherits it.
@@ -554,6 +557,7 @@ impl SharedState {
             .remove_if(&state.name, |current| Arc::ptr_eq(current, state));
         state.lock().entry.unlist();
         state.retire();
+        self.remember_delivery(state);
     }
 }
 

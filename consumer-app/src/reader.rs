@@ -375,6 +375,7 @@ impl Reader {
     /// records and errors.
     async fn apply_changes(&mut self) -> Result<()> {
         let changes = self.shared.changes();
+        self.shared.forget_former_deliveries();
         // A response in flight is part of the lease, and may be stale too.
         self.receive_all().await?;
         // Decoding failures come first, so that no records after a corrupt batch are returned to

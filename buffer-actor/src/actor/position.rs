@@ -97,10 +97,11 @@ impl Handler<Seek> for BufferActor {
         if let Some(state) = &state {
             state.begin_seek(message.to);
         }
+        let shared = self.shared.clone();
         let sought = Self::handle(self, ctx, |machine, now, effects| match message.to {
             SeekTo::Offset(offset) => {
                 if let Some(state) = &state
-                    && let Some(to) = state.seek_back_target(offset)
+                    && let Some(to) = shared.seek_back_target(state, offset)
                 {
                     return machine.seek_back(now, &name, to, effects);
                 }

@@ -44,6 +44,10 @@ impl<V: Clone> ByPartition<V> {
         self.0.remove(name);
     }
 
+    pub(super) fn clear(&self) {
+        self.0.clear();
+    }
+
     pub(super) fn remove_if(&self, name: &TopicPartition, is_removed: impl FnOnce(&V) -> bool) {
         self.0.remove_if(name, |_, value| is_removed(value));
     }

@@ -187,12 +187,7 @@ impl Progress {
             self.truncated_deliveries
                 .truncate(divergence.offset, from, self.unstored.records());
         }
-        if self.is_truncated {
-            // The application has received `LogTruncated`, and chooses the position itself.
-            self.delivered_end = None;
-        } else if self.delivered_end.is_none() && self.has_delivered_epochs() {
-            self.delivered_end = self.position();
-        }
+        self.delivered_end = self.latest_delivery_end();
         self.unstored.jump(self.offsets.given, offset);
         // A seek back leads to records whose age is known. After any other jump, no timestamp
         // applies.
@@ -240,6 +235,18 @@ impl Progress {
     /// validated by a leader.
     const fn has_delivered_epochs(&self) -> bool {
         self.uncommitted.end > 0 && !self.has_foreign_epochs && !self.is_truncated
+    }
+
+    /// Where the latest delivery ended, if a seek to its records must keep their leader epoch.
+    pub(super) fn latest_delivery_end(&self) -> Option<CommittedOffset> {
+        if self.is_truncated {
+            // The application has received `LogTruncated`, and chooses the position itself.
+            None
+        } else if self.delivered_end.is_none() && self.has_delivered_epochs() {
+            self.position()
+        } else {
+            self.delivered_end
+        }
     }
 
     /// Keeps the epochs of the delivered records through a jump that stays in their log, because
@@ -526,11 +533,6 @@ impl PartitionState {
     /// The offset of the last acknowledged commit under this assignment.
     pub fn last_committed(&self) -> Option<i64> {
         self.lock().group_offset.last_commit()
-    }
-
-    /// See [`Progress::seek_back_target`].
-    pub(crate) fn seek_back_target(&self, offset: i64) -> Option<CommittedOffset> {
-        self.lock().seek_back_target(offset)
     }
 
     /// Notes that the reader receives `LogTruncated`, after which the application chooses the

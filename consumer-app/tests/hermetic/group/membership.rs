@@ -6,8 +6,10 @@ use std::time::Duration;
 use consumer_app::{Consumer, ConsumerBuilder};
 use test_broker::TestBroker;
 
-use super::support::{Protocol, each, each_of, manual, members, owns, read};
-use crate::support::{broker, produce, produce_each, run, tp};
+use super::support::{
+    Protocol, automatic, each, each_of, joined, manual, member_id, members, owns, read,
+};
+use crate::support::{broker, broker_of, produce, produce_each, run, tp};
 
 #[test]
 fn the_next_member_resumes_at_the_committed_offsets() {
@@ -157,5 +159,52 @@ fn a_pause_lasts_as_long_as_the_assignment() {
         assert_eq!(one.paused(), std::slice::from_ref(&kept));
         one.resume([&kept]).await.unwrap();
         assert_eq!(read(&mut one, 5).await.len(), 5);
+    });
+}
+
+/// Removes the member from its group, and lets it receive the partition again without a poll.
+async fn rejoin_unnoticed(broker: &TestBroker) {
+    assert!(broker.expel_member("g", &member_id(broker)));
+    tokio::time::sleep(Duration::from_secs(15)).await;
+}
+
+#[test]
+fn a_retry_after_an_unnoticed_rejoin_does_not_hide_a_truncation() {
+    for commit_mode in [manual, automatic] {
+        each(|protocol| async move {
+            let broker = broker_of(2, 1);
+            produce(&broker, 0, 5);
+            let mut consumer = joined(commit_mode(&broker, protocol), 1).await;
+            read(&mut consumer, 3).await;
+            broker.truncate("t", 0, 0).unwrap();
+            broker.move_leader("t", 0, 2).unwrap();
+            produce(&broker, 0, 5);
+            rejoin_unnoticed(&broker).await;
+            assert_eq!(consumer.position(&tp(0)), Some(0));
+
+            consumer.seek(&tp(0), 2).await.unwrap();
+            assert_eq!(read(&mut consumer, 1).await[0], (tp(0), 0));
+            // After a poll, the same offset is an ordinary target.
+            consumer.seek(&tp(0), 2).await.unwrap();
+            assert_eq!(read(&mut consumer, 1).await[0], (tp(0), 2));
+        });
+    }
+}
+
+/// The group has no offset, so the new assignment starts at the log end.
+#[test]
+fn a_retry_after_an_unnoticed_rejoin_delivers_its_record() {
+    each(|protocol| async move {
+        let broker = broker(1);
+        let settings = manual(&broker, protocol).set("auto.offset.reset", "latest");
+        let mut consumer = joined(settings, 1).await;
+        consumer.await_position(&tp(0)).await.unwrap();
+        produce(&broker, 0, 5);
+        read(&mut consumer, 3).await;
+        rejoin_unnoticed(&broker).await;
+        assert_eq!(consumer.position(&tp(0)), Some(5));
+
+        consumer.seek(&tp(0), 2).await.unwrap();
+        assert_eq!(read(&mut consumer, 1).await[0], (tp(0), 2));
     });
 }
