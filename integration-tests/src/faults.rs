@@ -1,4 +1,5 @@
-//! Three Apache Kafka brokers behind proxies, and the faults that they suffer. The `chaos` suite and the soak run on them.
+//! Three Apache Kafka brokers behind proxies, and the faults that they suffer. The `chaos` suite
+//! and the soak run on them.
 
 #![expect(clippy::missing_errors_doc, reason = "any error ends the run")]
 #![expect(
@@ -36,8 +37,8 @@ pub const OFFSETS: &str = "__consumer_offsets";
 pub const OFFSETS_PARTITIONS: i32 = 4;
 const LISTENER: &str = "LINE";
 
-/// Returns a group's partition of the offsets topic, from Java's hash of the group id. That partition's leader is the
-/// group's coordinator.
+/// Returns a group's partition of the offsets topic, from Java's hash of the group id. That
+/// partition's leader is the group's coordinator.
 pub fn offsets_partition_of(group: &str) -> i32 {
     let hash = group.bytes().fold(0i32, |hash, byte| {
         hash.wrapping_mul(31).wrapping_add(i32::from(byte))
@@ -61,7 +62,8 @@ pub struct World {
 }
 
 impl World {
-    /// Brokers with short timeouts, so that they notice and readmit failed brokers and members quickly.
+    /// Brokers with short timeouts, so that they notice and readmit failed brokers and members
+    /// quickly.
     pub fn brokers() -> Builder {
         Cluster::builder()
             .nodes(NODES as usize)
@@ -84,7 +86,8 @@ impl World {
             )
     }
 
-    /// Starts the [`brokers`](Self::brokers), each with a proxy for a listener of this security `protocol`.
+    /// Starts the [`brokers`](Self::brokers), each with a proxy for a listener of this security
+    /// `protocol`.
     pub fn start(brokers: Builder, protocol: &str, network: Network) -> Result<Self> {
         let (mut builder, mut lines) = (brokers.listener(LISTENER, protocol), BTreeMap::new());
         for node in 1..=NODES {

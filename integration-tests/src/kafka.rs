@@ -1,4 +1,5 @@
-//! A real Apache Kafka for tests: one to a few nodes on this machine, and the Java client as the oracle.
+//! A real Apache Kafka for tests: one to a few nodes on this machine, and the Java client as the
+//! oracle.
 //!
 //! ```no_run
 //! use integration_tests::kafka::{Cluster, Codec, Key, ProduceSpec, Value};
@@ -17,10 +18,12 @@
 //! # Ok::<(), integration_tests::kafka::Error>(())
 //! ```
 //!
-//! All calls block. In a Tokio test, start and drive the cluster inside `tokio::task::spawn_blocking`. A [`Cluster`] is
-//! `Send` and `Sync` and its methods take `&self`, so tasks can share it through an `Arc`.
+//! All calls block. In a Tokio test, start and drive the cluster inside
+//! `tokio::task::spawn_blocking`. A [`Cluster`] is `Send` and `Sync` and its methods take `&self`,
+//! so tasks can share it through an `Arc`.
 //!
-//! A cluster's processes are killed when it is dropped, when the test panics, and when the test process is killed.
+//! A cluster's processes are killed when it is dropped, when the test panics, and when the test
+//! process is killed.
 
 #![expect(
     clippy::disallowed_methods,

@@ -13,11 +13,13 @@ pub struct Call {
     pub partition: i32,
     /// The record's offset.
     pub offset: i64,
-    /// Identifies the record's key. Records of a partition with the same key must be handled in order.
+    /// Identifies the record's key. Records of a partition with the same key must be handled in
+    /// order.
     pub key: i64,
 }
 
-/// Receives the events of all members in their real order. Each method returns the violation that its event reveals:
+/// Receives the events of all members in their real order. Each method returns the violation that
+/// its event reveals:
 ///
 /// - a record starts before every earlier record of its key has finished in some member;
 /// - a member runs one key twice at once;

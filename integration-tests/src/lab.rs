@@ -71,7 +71,8 @@ pub fn median_by<T>(
     values.swap_remove(values.len() / 2)
 }
 
-/// The nearest-rank percentile of sorted values, for a `fraction` from 0 to 1. It is NaN if there are no values.
+/// The nearest-rank percentile of sorted values, for a `fraction` from 0 to 1. It is NaN if there
+/// are no values.
 pub fn percentile(sorted: &[f64], fraction: f64) -> f64 {
     let rank = (fraction * sorted.len() as f64).ceil() as usize;
     sorted.get(rank.max(1) - 1).copied().unwrap_or(f64::NAN)

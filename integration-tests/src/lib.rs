@@ -1,9 +1,10 @@
 //! Tests against Apache Kafka, the simulation and the benchmarks.
 //!
-//! The library holds shared helpers: [`read_to`] consumes a topic, [`Tally`] compares two readers by count and checksum, and
-//! [`Line`] relays traffic between clients and a broker. With the `real-kafka` feature, the `kafka` module starts
-//! Apache Kafka and drives it with the Java client, and `Program` runs a client in a child process. `Member` is such a client
-//! in a group, and `faults` disturbs a cluster. [`lab`] has the brokers, measurements and reporting of the labs.
+//! The library holds shared helpers: [`read_to`] consumes a topic, [`Tally`] compares two readers
+//! by count and checksum, and [`Line`] relays traffic between clients and a broker. With the
+//! `real-kafka` feature, the `kafka` module starts Apache Kafka and drives it with the Java client,
+//! and `Program` runs a client in a child process. `Member` is such a client in a group, and
+//! `faults` disturbs a cluster. [`lab`] has the brokers, measurements and reporting of the labs.
 
 mod key_order;
 mod line;

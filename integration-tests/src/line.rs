@@ -1,5 +1,5 @@
-//! A TCP relay between clients and a broker that can add latency, and that fails on demand: silently, like a pulled cable,
-//! or with resets, like a crashed broker.
+//! A TCP relay between clients and a broker that can add latency, and that fails on demand:
+//! silently, like a pulled cable, or with resets, like a crashed broker.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -45,7 +45,8 @@ struct State {
 pub enum Writes {
     /// It reaches the broker at once.
     Forwarded,
-    /// It reaches the broker at [`Line::release_writes`], even if the client has closed its connection by then.
+    /// It reaches the broker at [`Line::release_writes`], even if the client has closed its
+    /// connection by then.
     Held,
     /// The line drops it, and resets its connection.
     Lost,
@@ -66,7 +67,8 @@ enum Condition {
 }
 
 impl Line {
-    /// Listens on a free port of this address. Connections made before [`connect_to`](Self::connect_to) are reset.
+    /// Listens on a free port of this address. Connections made before
+    /// [`connect_to`](Self::connect_to) are reset.
     ///
     /// # Errors
     /// Fails if no port is free or the address is not local.
@@ -98,7 +100,8 @@ impl Line {
         })
     }
 
-    /// Listens on loopback, and delays data by `delay` in each direction, without a bandwidth limit.
+    /// Listens on loopback, and delays data by `delay` in each direction, without a bandwidth
+    /// limit.
     ///
     /// # Errors
     /// Fails if no port is free.
@@ -123,13 +126,14 @@ impl Line {
         self.state.send_modify(|state| state.target = Some(target));
     }
 
-    /// Silently stops forwarding in both directions. Connections stay open, and new ones are accepted but not
-    /// forwarded.
+    /// Silently stops forwarding in both directions. Connections stay open, and new ones are
+    /// accepted but not forwarded.
     pub fn silence(&self) {
         self.set(Condition::Silent);
     }
 
-    /// Forwards requests but holds their responses back. A [`reset`](Self::reset) then loses those responses.
+    /// Forwards requests but holds their responses back. A [`reset`](Self::reset) then loses those
+    /// responses.
     pub fn hold_responses(&self) {
         self.set(Condition::RequestsOnly);
     }
@@ -145,19 +149,21 @@ impl Line {
         self.state.send_modify(|state| state.resets += 1);
     }
 
-    /// Resumes forwarding. Data sent during the silence arrives, unless its connection was [`reset`](Self::reset).
+    /// Resumes forwarding. Data sent during the silence arrives, unless its connection was
+    /// [`reset`](Self::reset).
     #[doc(alias = "restore")]
     pub fn mend(&self) {
         self.set(Condition::Forwarding);
     }
 
-    /// Decides about the Produce requests from now on. Only connections that are opened after the first call are
-    /// affected, and they must be unencrypted.
+    /// Decides about the Produce requests from now on. Only connections that are opened after the
+    /// first call are affected, and they must be unencrypted.
     pub fn set_writes(&self, writes: Writes) {
         self.set_requests(ApiKey::Produce, writes);
     }
 
-    /// Like [`set_writes`](Self::set_writes), but the requests of `api` count as the writes in place of Produce.
+    /// Like [`set_writes`](Self::set_writes), but the requests of `api` count as the writes in
+    /// place of Produce.
     pub fn set_requests(&self, api: ApiKey, writes: Writes) {
         self.state.send_modify(|state| {
             state.api = api;
@@ -207,7 +213,8 @@ async fn listen(listener: std::net::TcpListener, watched: Watched, counters: Arc
     }
 }
 
-/// Relays one connection until it closes. Errors are not returned, because both peers observe the close.
+/// Relays one connection until it closes. Errors are not returned, because both peers observe the
+/// close.
 async fn serve(mut client: TcpStream, mut watched: Watched, counters: Arc<Counters>) {
     let begin = *watched.borrow();
     let mut reset = watched.clone();
@@ -332,7 +339,8 @@ async fn pass_late(
     };
     let write = async {
         while let Some((due, piece)) = pieces.recv().await {
-            // Tokio's timer is up to 2 ms late, which would lengthen the round trip that a lab measures with.
+            // Tokio's timer is up to 2 ms late, which would lengthen the round trip that a lab
+            // measures with.
             if Instant::now() < due {
                 tokio::task::spawn_blocking(move || thread::sleep(due - Instant::now())).await?;
             }

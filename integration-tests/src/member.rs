@@ -1,4 +1,5 @@
-//! Runs a member in a child process, and parses its output. A member is the program `member` or a Java client.
+//! Runs a member in a child process, and parses its output. A member is the program `member` or a
+//! Java client.
 
 use std::ops::{Deref, DerefMut};
 use std::path::Path;
@@ -19,9 +20,9 @@ const LIMIT: Duration = Duration::from_secs(60);
 pub enum Client {
     /// The program `member`.
     Ours,
-    /// Kafka's console consumer. It flushes each record to the file before its next poll, and commits within a poll.
-    /// Under KIP-848, however, its background thread may commit records that a poll has yet to return, so the tests
-    /// with continuous production never kill it.
+    /// Kafka's console consumer. It flushes each record to the file before its next poll, and
+    /// commits within a poll. Under KIP-848, however, its background thread may commit records that
+    /// a poll has yet to return, so the tests with continuous production never kill it.
     Java,
 }
 
@@ -41,8 +42,8 @@ const TERMINATED: i32 = 128 + 15;
 const POLL_THREW: i32 = 0;
 
 impl Member {
-    /// The command of the program `member`, whose further arguments are `KEY=VALUE` settings. Cargo builds it with the suites,
-    /// in a folder above theirs.
+    /// The command of the program `member`, whose further arguments are `KEY=VALUE` settings. Cargo
+    /// builds it with the suites, in a folder above theirs.
     pub fn command(servers: &str, topic: &str, group: &str) -> Result<Command> {
         let suite = std::env::current_exe()?;
         let mut programs = suite.ancestors().map(|folder| folder.join("member"));
@@ -52,8 +53,8 @@ impl Member {
         Ok(command)
     }
 
-    /// Starts a member whose topic has the name of its group. Its output and its log go to two files in `folder`, which are
-    /// named after it.
+    /// Starts a member whose topic has the name of its group. Its output and its log go to two
+    /// files in `folder`, which are named after it.
     pub fn start(
         kafka: &Cluster,
         group: &str,
@@ -150,8 +151,8 @@ impl Member {
     }
 
     /// Whether a Java member has exited after it was frozen. Under KIP-848 its poll may then throw
-    /// `UnknownMemberIdException` or `IllegalStateException` ("No current assignment for partition"), which ends the
-    /// console consumer.
+    /// `UnknownMemberIdException` or `IllegalStateException` ("No current assignment for
+    /// partition"), which ends the console consumer.
     pub fn has_exited_after_freeze(&mut self) -> Result<bool> {
         let may_exit = self.client == Client::Java && self.was_frozen;
         if !may_exit || self.check().is_ok() {
@@ -161,7 +162,8 @@ impl Member {
         Ok(true)
     }
 
-    /// Sends SIGSTOP. The member stays frozen until [`thaw`](Self::thaw) is called for a time at or after `until`.
+    /// Sends SIGSTOP. The member stays frozen until [`thaw`](Self::thaw) is called for a time at or
+    /// after `until`.
     pub fn freeze(&mut self, until: Instant) -> Result<()> {
         self.signal("STOP")?;
         self.frozen_until = Some(until);

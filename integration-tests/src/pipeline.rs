@@ -1,4 +1,5 @@
-//! An exactly-once pipeline for tests: the results that it derives from each input, and that its tests expect.
+//! An exactly-once pipeline for tests: the results that it derives from each input, and that its
+//! tests expect.
 
 #[cfg(feature = "real-kafka")]
 mod handler;

@@ -1,4 +1,5 @@
-//! Runs a client in a child process, and exchanges lines with it. A line that carries a value is JSON.
+//! Runs a client in a child process, and exchanges lines with it. A line that carries a value is
+//! JSON.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, PipeWriter, Seek, SeekFrom, Write};
@@ -17,8 +18,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running program, which is killed when this is dropped or when the parent process dies.
 ///
-/// Its stdout and stderr are files, so it never waits for the parent. The methods fail on I/O errors and as they describe.
-/// An error about the program includes the end of its log.
+/// Its stdout and stderr are files, so it never waits for the parent. The methods fail on I/O
+/// errors and as they describe. An error about the program includes the end of its log.
 #[derive(Debug)]
 pub struct Program {
     name: String,
@@ -26,7 +27,8 @@ pub struct Program {
     input: Option<PipeWriter>,
     output: Lines,
     log: PathBuf,
-    /// The folder of the two files, unless the caller chose one. It is removed after the process has ended.
+    /// The folder of the two files, unless the caller chose one. It is removed after the process
+    /// has ended.
     folder: Option<RunFolder>,
 }
 
@@ -54,7 +56,8 @@ impl Program {
         })
     }
 
-    /// Runs a program that must succeed within `limit`, and returns the values that it printed. Its log goes to stderr.
+    /// Runs a program that must succeed within `limit`, and returns the values that it printed. Its
+    /// log goes to stderr.
     pub fn run<T: DeserializeOwned>(
         command: &Command,
         name: &str,
@@ -136,7 +139,8 @@ impl Program {
         Ok(())
     }
 
-    /// Sends SIGTERM, and does not wait. The program may exit before the signal is confirmed, so that is no error.
+    /// Sends SIGTERM, and does not wait. The program may exit before the signal is confirmed, so
+    /// that is no error.
     pub fn terminate(&mut self) -> Result<()> {
         self.process.signal("TERM")?;
         Ok(())
@@ -148,7 +152,8 @@ impl Program {
         self.await_exit(Duration::from_secs(60), &[128 + 9])
     }
 
-    /// Requires an exit within `limit`, with one of these codes. After a fatal signal the code is 128 plus its number.
+    /// Requires an exit within `limit`, with one of these codes. After a fatal signal the code is
+    /// 128 plus its number.
     pub fn await_exit(&mut self, limit: Duration, expected: &[i32]) -> Result<()> {
         let what = match self.process.wait(limit)? {
             Some(status) if status.code().is_some_and(|code| expected.contains(&code)) => {
@@ -174,7 +179,8 @@ impl Program {
     }
 }
 
-/// The complete lines of a file that another process appends to. After `None`, the iterator continues when the file grows.
+/// The complete lines of a file that another process appends to. After `None`, the iterator
+/// continues when the file grows.
 #[derive(Debug)]
 pub struct Lines {
     file: BufReader<File>,

@@ -8,7 +8,8 @@ use consumer_app::{Consumer, Metrics, Record, Records, TopicPartition};
 
 use crate::Tally;
 
-/// A consumer whose positions do not advance for this long is considered stuck, even on a slow machine.
+/// A consumer whose positions do not advance for this long is considered stuck, even on a slow
+/// machine.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_secs(1);
 
@@ -25,11 +26,12 @@ pub struct Reading {
     pub metrics: Metrics,
 }
 
-/// Assigns the partitions in `ends` and polls until each position has reached its end offset. Calls `each` with the
-/// result of every poll.
+/// Assigns the partitions in `ends` and polls until each position has reached its end offset. Calls
+/// `each` with the result of every poll.
 ///
 /// # Errors
-/// Fails if the consumer fails, if a partition's offsets do not increase, or if the consumer stalls.
+/// Fails if the consumer fails, if a partition's offsets do not increase, or if the consumer
+/// stalls.
 pub async fn read_to(
     consumer: &mut Consumer,
     topic: &str,

@@ -1,6 +1,7 @@
 //! Count and checksum of the records of a log.
 
-/// How many records were read, how many bytes, and a checksum on which two readers of the same log agree.
+/// How many records were read, how many bytes, and a checksum on which two readers of the same log
+/// agree.
 ///
 /// ```
 /// use integration_tests::Tally;
@@ -41,7 +42,8 @@ impl Tally {
         self.offsets = self.offsets.wrapping_add(other.offsets);
     }
 
-    /// The wrapping 64-bit sum of all offsets + 31 × all key lengths + 1,000,003 × all value lengths, a null counting 0.
+    /// The wrapping 64-bit sum of all offsets + 31 × all key lengths + 1,000,003 × all value
+    /// lengths, a null counting 0.
     pub fn checksum(&self) -> u64 {
         self.offsets
             .wrapping_add(self.key_bytes.wrapping_mul(31))
@@ -49,7 +51,8 @@ impl Tally {
     }
 }
 
-/// A tally as the Java helper writes it: the checksum is a decimal string, since JSON readers may round a large number.
+/// A tally as the Java helper writes it: the checksum is a decimal string, since JSON readers may
+/// round a large number.
 #[cfg(feature = "lab")]
 #[derive(serde::Deserialize)]
 struct Wire {

@@ -1,4 +1,5 @@
-//! An actix service that ends with `System::stop()`. It prints the partition and the offset of each record that it finishes.
+//! An actix service that ends with `System::stop()`. It prints the partition and the offset of each
+//! record that it finishes.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Runs Apache Kafka on this machine until stdin closes or Ctrl-C is pressed: `real-kafka [NODES] [PROPERTY=VALUE]...`
+//! Runs Apache Kafka on this machine until stdin closes or Ctrl-C is pressed:
+//! `real-kafka [NODES] [PROPERTY=VALUE]...`
 //!
 //! Prints one line, `bootstrap.servers=... pids=...`, when the cluster is ready.
 

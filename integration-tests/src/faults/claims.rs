@@ -14,7 +14,8 @@ impl<T> Default for Claims<T> {
 }
 
 impl<T: Copy + Ord> Claims<T> {
-    /// Claims `one` until the guard is dropped. Returns `None` if it is already claimed, or if `at_most` others are.
+    /// Claims `one` until the guard is dropped. Returns `None` if it is already claimed, or if
+    /// `at_most` others are.
     pub(super) fn take(&self, one: T, at_most: usize) -> Option<Taken<'_, T>> {
         let mut taken = self.lock();
         (taken.len() < at_most && taken.insert(one)).then(|| Taken { of: self, one })

@@ -56,8 +56,8 @@ impl World {
         })
     }
 
-    /// Injects a fault, and repairs it when `wait` has returned. It does neither if another fault has the node, or if more than
-    /// `max_brokers_down` would be down.
+    /// Injects a fault, and repairs it when `wait` has returned. It does neither if another fault
+    /// has the node, or if more than `max_brokers_down` would be down.
     pub fn during(
         &self,
         fault: Fault,
@@ -100,7 +100,8 @@ impl World {
         Ok(())
     }
 
-    /// A controlled shutdown needs the controller, so it is used only while no other broker is down.
+    /// A controlled shutdown needs the controller, so it is used only while no other broker is
+    /// down.
     fn stop(&self, node: i32) -> Result<(), Error> {
         match self
             .affected_brokers
@@ -119,7 +120,8 @@ impl World {
         })
     }
 
-    /// Makes a replica the partition's leader. Returns `false` if that node is down or not in sync, or the partition is being moved.
+    /// Makes a replica the partition's leader. Returns `false` if that node is down or not in sync,
+    /// or the partition is being moved.
     pub fn move_leader(&self, topic: &'static str, partition: i32, to: i32) -> Result<bool> {
         // Two concurrent moves of one partition would wait for each other.
         let Some(_claim) = self

@@ -38,7 +38,8 @@ impl Logs {
         self.0.path()
     }
 
-    /// Deletes the directory after a success. After a failure, adds the brokers' logs to it and its path to the error.
+    /// Deletes the directory after a success. After a failure, adds the brokers' logs to it and its
+    /// path to the error.
     pub fn end<T>(self, kafka: &Cluster, result: Result<T>) -> Result<T> {
         if result.is_ok() {
             self.remove();

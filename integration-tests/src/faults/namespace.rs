@@ -26,7 +26,8 @@ impl Namespace {
         ip(&format!("netns add {name}")).context(
             "a network namespace cannot be made: run this test as root, with iproute2 installed",
         )?;
-        // A link that is down loses its route, and the broker's packets would leave by the default route.
+        // A link that is down loses its route, and the broker's packets would leave by the default
+        // route.
         ip(&format!("route replace blackhole {}", namespace.network()))?;
         for node in 1..=NODES {
             let (ours, theirs) = (namespace.link(node), format!("node{node}"));
@@ -79,7 +80,8 @@ impl Namespace {
 
 impl Drop for Namespace {
     fn drop(&mut self) {
-        // The kernel removes a deleted namespace's links later, when the next test may already need their names.
+        // The kernel removes a deleted namespace's links later, when the next test may already need
+        // their names.
         let links = (1..=NODES).map(|node| format!("link delete {}", self.link(node)));
         for command in links.chain([
             format!("netns delete {}", self.name()),

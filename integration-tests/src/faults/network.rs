@@ -14,7 +14,8 @@ use crate::Line;
 pub enum Network {
     /// Clients connect to proxies on the loopback interface, which add this round trip.
     Lines(Duration),
-    /// Clients run in their own network namespace, and reach each proxy over a link that can be taken down.
+    /// Clients run in their own network namespace, and reach each proxy over a link that can be
+    /// taken down.
     #[cfg(target_os = "linux")]
     Namespace(Namespace),
 }

@@ -10,8 +10,9 @@ use super::helper::QUICK;
 
 /// # Java's admin client
 impl Cluster {
-    /// Makes the call that Java's `Admin` names so, for a topic or a group. `java/Administration.java` has the calls and the
-    /// formats of their results. A rejection is the result `{"error": NAME}`.
+    /// Makes the call that Java's `Admin` names so, for a topic or a group.
+    /// `java/Administration.java` has the calls and the formats of their results. A rejection is
+    /// the result `{"error": NAME}`.
     ///
     /// # Errors
     ///
@@ -22,7 +23,8 @@ impl Cluster {
         self.helper.call("admin", name, arguments, QUICK)
     }
 
-    /// Denies one operation, such as `DELETE`, on a `TOPIC`, a `GROUP` or the `CLUSTER`, and allows the others.
+    /// Denies one operation, such as `DELETE`, on a `TOPIC`, a `GROUP` or the `CLUSTER`, and allows
+    /// the others.
     ///
     /// # Errors
     ///

@@ -61,8 +61,9 @@ impl JavaAssignors {
         Ok(Self { helper, _run: run })
     }
 
-    /// Runs an assignor, named as in `partition.assignment.strategy`, on each case. Returns per case either the
-    /// members' assignments or the assignor's exception; the sticky assignors throw on inconsistent ownership claims.
+    /// Runs an assignor, named as in `partition.assignment.strategy`, on each case. Returns per
+    /// case either the members' assignments or the assignor's exception; the sticky assignors throw
+    /// on inconsistent ownership claims.
     ///
     /// # Errors
     ///

@@ -1,6 +1,8 @@
-//! A cache in the target folder for downloaded jars, compiled classes and the data of running clusters.
+//! A cache in the target folder for downloaded jars, compiled classes and the data of running
+//! clusters.
 //!
-//! Test binaries run concurrently, so each entry is built under a lock in a temporary folder and renamed when complete.
+//! Test binaries run concurrently, so each entry is built under a lock in a temporary folder and
+//! renamed when complete.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -17,8 +19,8 @@ pub(crate) fn folder() -> Result<&'static Path> {
     Ok(folder)
 }
 
-/// Finds Cargo's target folder: the ancestor of the executable that contains `CACHEDIR.TAG`. Doctests run from
-/// elsewhere, so they fall back to `CARGO_TARGET_DIR` or the default.
+/// Finds Cargo's target folder: the ancestor of the executable that contains `CACHEDIR.TAG`.
+/// Doctests run from elsewhere, so they fall back to `CARGO_TARGET_DIR` or the default.
 fn target_folder() -> PathBuf {
     let tagged = std::env::current_exe().ok().and_then(|exe| {
         exe.ancestors()
@@ -36,8 +38,8 @@ pub(crate) fn create(folder: &Path) -> Result<()> {
     fs::create_dir_all(folder).context(|| format!("create the folder {}", folder.display()))
 }
 
-/// Returns the cache's folder `name`. If it does not exist, `fill` populates an empty folder, which is then renamed to
-/// it.
+/// Returns the cache's folder `name`. If it does not exist, `fill` populates an empty folder, which
+/// is then renamed to it.
 pub(crate) fn once(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     let done = folder()?.join(name);
     if done.exists() {
@@ -55,7 +57,8 @@ pub(crate) fn once(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result
     Ok(done)
 }
 
-/// Acquires an inter-process lock, blocking until it is free. Dropping the file or exiting releases it.
+/// Acquires an inter-process lock, blocking until it is free. Dropping the file or exiting releases
+/// it.
 pub(crate) fn lock(path: &Path) -> Result<File> {
     let file = File::create(path).context(|| format!("open the lock file {}", path.display()))?;
     file.lock().context(|| format!("lock {}", path.display()))?;
@@ -97,7 +100,8 @@ impl RunFolder {
     pub(crate) fn create() -> Result<Self> {
         let runs = folder()?.join("run");
         create(&runs)?;
-        // This lock keeps another process from removing the new folder before the folder has its own lock.
+        // This lock keeps another process from removing the new folder before the folder has its
+        // own lock.
         let _making = lock(&runs.join("lock"))?;
         for entry in
             fs::read_dir(&runs).context(|| format!("read the folder {}", runs.display()))?

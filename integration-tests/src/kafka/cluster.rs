@@ -38,14 +38,16 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Sets the number of nodes (default 1). Node 1 is a broker and the only controller, and the others are brokers:
-    /// kill node 2 to lose a broker, or node 1 to lose the controller too. Internal topics have min(nodes, 3) replicas.
+    /// Sets the number of nodes (default 1). Node 1 is a broker and the only controller, and the
+    /// others are brokers: kill node 2 to lose a broker, or node 1 to lose the controller too.
+    /// Internal topics have min(nodes, 3) replicas.
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self
     }
 
-    /// Makes node 1 only a controller, so that any broker can fail without it. The brokers are the nodes from 2 on.
+    /// Makes node 1 only a controller, so that any broker can fail without it. The brokers are the
+    /// nodes from 2 on.
     pub fn isolated_controller(mut self) -> Self {
         self.isolates_controller = true;
         self
@@ -57,9 +59,9 @@ impl Builder {
         self
     }
 
-    /// Runs franz-go's kfake instead of Apache Kafka, with these flags of `brokers/kfake/main.go`. Its brokers 0 to 2 share
-    /// one process, so the cluster has no node to stop or inspect. Of the other settings, only
-    /// [`property`](Self::property) applies.
+    /// Runs franz-go's kfake instead of Apache Kafka, with these flags of `brokers/kfake/main.go`.
+    /// Its brokers 0 to 2 share one process, so the cluster has no node to stop or inspect. Of the
+    /// other settings, only [`property`](Self::property) applies.
     pub fn kfake(mut self, flags: &[&str]) -> Self {
         self.kfake = Some(flags.iter().map(|&flag| flag.into()).collect());
         self
@@ -77,9 +79,9 @@ impl Builder {
         self
     }
 
-    /// Adds a listener to every node, on a free port; `protocol` is `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
-    /// Configure it with [`property`](Self::property) (`listener.name.secure.…`). The brokers and the harness keep
-    /// using the `PLAINTEXT` listener.
+    /// Adds a listener to every node, on a free port; `protocol` is `PLAINTEXT`, `SSL`,
+    /// `SASL_PLAINTEXT` or `SASL_SSL`. Configure it with [`property`](Self::property)
+    /// (`listener.name.secure.…`). The brokers and the harness keep using the `PLAINTEXT` listener.
     pub fn listener(mut self, name: &str, protocol: &str) -> Self {
         self.listeners.push(Listener {
             name: name.into(),
@@ -88,24 +90,26 @@ impl Builder {
         self
     }
 
-    /// Sets the address (`host:port`) that a node advertises for a listener, typically that of a proxy that forwards to
-    /// [`Cluster::listener_address`]. For the default listener, `PLAINTEXT`, this also redirects the harness and the
-    /// other brokers. A host without a port keeps the listener's port.
+    /// Sets the address (`host:port`) that a node advertises for a listener, typically that of a
+    /// proxy that forwards to [`Cluster::listener_address`]. For the default listener, `PLAINTEXT`,
+    /// this also redirects the harness and the other brokers. A host without a port keeps the
+    /// listener's port.
     pub fn advertised(mut self, node: i32, listener: &str, address: &str) -> Self {
         self.advertised
             .push((node, listener.into(), address.into()));
         self
     }
 
-    /// Adds an option to the brokers' JVMs. The defaults are small
-    /// (`-Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1`). A later option overrides an earlier one, so benchmarks
-    /// pass `-Xmx1g` and `-XX:TieredStopAtLevel=4`.
+    /// Adds an option to the brokers' JVMs. The defaults are small (`-Xmx512m -XX:+UseSerialGC
+    /// -XX:TieredStopAtLevel=1`). A later option overrides an earlier one, so benchmarks pass
+    /// `-Xmx1g` and `-XX:TieredStopAtLevel=4`.
     pub fn jvm_option(mut self, option: &str) -> Self {
         self.jvm_options.push(option.into());
         self
     }
 
-    /// Sets the level of one of the brokers' loggers (`trace` to `error`); others log at `info`. See [`Cluster::log`].
+    /// Sets the level of one of the brokers' loggers (`trace` to `error`); others log at `info`.
+    /// See [`Cluster::log`].
     pub fn log_level(self, logger: &str, level: &str) -> Self {
         self.jvm_option(&format!("-Dorg.slf4j.simpleLogger.log.{logger}={level}"))
     }
@@ -114,8 +118,8 @@ impl Builder {
     ///
     /// # Errors
     ///
-    /// A missing `java` or `mvn` is [`Error::MissingTool`]. If a node exits or is not ready within 90 s, the error
-    /// includes the tail of its log.
+    /// A missing `java` or `mvn` is [`Error::MissingTool`]. If a node exits or is not ready within
+    /// 90 s, the error includes the tail of its log.
     pub fn start(self) -> Result<Cluster> {
         self.check()?;
         let jars = Jars::fetch()?;
@@ -167,7 +171,8 @@ impl Builder {
         Ok(cluster)
     }
 
-    /// Rejects settings for nodes or listeners that do not exist, which would otherwise be ignored silently.
+    /// Rejects settings for nodes or listeners that do not exist, which would otherwise be ignored
+    /// silently.
     fn check(&self) -> Result<()> {
         let named = self.properties.iter().filter_map(|(node, _, _)| *node);
         let advertised = self.advertised.iter().map(|(node, _, _)| *node);
@@ -236,8 +241,9 @@ impl Builder {
 
 /// A running cluster. Dropping it kills every process and removes all data.
 ///
-/// Methods come in groups: nodes (below), topics and offsets, [`produce`](Self::produce), [`java_consume`](Self::java_consume),
-/// [`metric`](Self::metric), [`compact`](Self::compact), [`tool`](Self::tool).
+/// Methods come in groups: nodes (below), topics and offsets, [`produce`](Self::produce),
+/// [`java_consume`](Self::java_consume), [`metric`](Self::metric), [`compact`](Self::compact),
+/// [`tool`](Self::tool).
 #[derive(Debug)]
 pub struct Cluster {
     // Fields are dropped in this order, so the processes are killed before their files are removed.
@@ -256,8 +262,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Returns a builder for one node with Kafka's defaults, except that topics are not auto-created, a group's first
-    /// rebalance is not delayed, and sizes suit a small machine.
+    /// Returns a builder for one node with Kafka's defaults, except that topics are not
+    /// auto-created, a group's first rebalance is not delayed, and sizes suit a small machine.
     pub fn builder() -> Builder {
         Builder {
             nodes: 1,
@@ -290,7 +296,8 @@ impl Cluster {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.controller_port.number()))
     }
 
-    /// The address of a node's listener that was added with [`Builder::listener`]; `None` if there is none of this name.
+    /// The address of a node's listener that was added with [`Builder::listener`]; `None` if there
+    /// is none of this name.
     ///
     /// # Errors
     ///

@@ -11,7 +11,8 @@ use super::error::{Context, Error, Result};
 use super::produce::{Codec, ExplicitRecord};
 use super::topics::TopicDescription;
 
-/// The timeout for compaction. With the settings listed at [`Cluster::compact`] it takes a few seconds.
+/// The timeout for compaction. With the settings listed at [`Cluster::compact`] it takes a few
+/// seconds.
 const LIMIT: Duration = Duration::from_secs(120);
 /// A topic with a longer `segment.ms` is treated as not configured for fast compaction.
 const LONGEST_SEGMENT_MS: u64 = 60_000;
@@ -28,11 +29,13 @@ impl Cluster {
         ("max.compaction.lag.ms", "1000"),
     ];
 
-    /// Compacts everything that a topic currently holds, and returns a tally of the remaining records.
+    /// Compacts everything that a topic currently holds, and returns a tally of the remaining
+    /// records.
     ///
-    /// The active segment is never compacted, so each non-empty partition gets a record with the key
-    /// `compaction-filler` to roll it (several if the test's timestamps are in the future). The call returns when each
-    /// partition's `cleaner-offset-checkpoint` has reached the end offset at the time of the call.
+    /// The active segment is never compacted, so each non-empty partition gets a record with the
+    /// key `compaction-filler` to roll it (several if the test's timestamps are in the future). The
+    /// call returns when each partition's `cleaner-offset-checkpoint` has reached the end offset at
+    /// the time of the call.
     ///
     /// For this to take seconds the topic needs [`COMPACTED`](Self::COMPACTED), and the cluster
     /// `log.cleaner.backoff.ms=500`.
@@ -70,8 +73,8 @@ impl Cluster {
             }
         }
 
-        // A segment rolls when a record arrives whose timestamp is `segment.ms` later than that of the segment's first
-        // record.
+        // A segment rolls when a record arrives whose timestamp is `segment.ms` later than that of
+        // the segment's first record.
         thread::sleep(segment_ms + Duration::from_millis(100));
         loop {
             let mut open = Vec::new();
@@ -142,8 +145,8 @@ impl Log<'_> {
         Ok(newest)
     }
 
-    /// The offset up to which the log is compacted. The checkpoint file has a version, a count, and lines of topic,
-    /// partition and offset.
+    /// The offset up to which the log is compacted. The checkpoint file has a version, a count, and
+    /// lines of topic, partition and offset.
     fn cleaned_to(&self) -> Result<i64> {
         let file = self.data.join("cleaner-offset-checkpoint");
         let text = fs::read_to_string(&file).context(|| format!("read {}", file.display()))?;

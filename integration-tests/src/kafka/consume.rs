@@ -112,12 +112,13 @@ pub enum TimestampType {
 
 /// # Consuming
 impl Cluster {
-    /// Reads a whole topic with the Java consumer, up to the current end offsets, and tallies the records.
+    /// Reads a whole topic with the Java consumer, up to the current end offsets, and tallies the
+    /// records.
     ///
     /// # Errors
     ///
-    /// [`Error::Command`](super::Error::Command) with the consumer's exception, or with its positions if it did not
-    /// reach the end within 5 minutes.
+    /// [`Error::Command`](super::Error::Command) with the consumer's exception, or with its
+    /// positions if it did not reach the end within 5 minutes.
     pub fn java_consume(&self, what: impl Into<ConsumeSpec>) -> Result<Consumed> {
         let spec = what.into();
         self.helper.call("consume", &spec.topic, json!(spec), LONG)
@@ -133,7 +134,8 @@ impl Cluster {
         self.helper.call("offsets", &spec.topic, json!(spec), LONG)
     }
 
-    /// Reads a whole topic whose keys and values are UTF-8 with the Java consumer, per partition in order.
+    /// Reads a whole topic whose keys and values are UTF-8 with the Java consumer, per partition in
+    /// order.
     ///
     /// # Errors
     ///
@@ -152,7 +154,8 @@ impl Cluster {
         Ok(texts)
     }
 
-    /// Reads a whole topic of at most 100,000 records with the Java consumer, per partition in order.
+    /// Reads a whole topic of at most 100,000 records with the Java consumer, per partition in
+    /// order.
     ///
     /// # Errors
     ///

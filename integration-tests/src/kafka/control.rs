@@ -5,12 +5,14 @@ use super::error::Result;
 
 /// # Nodes
 ///
-/// Each command returns once it has taken effect. It fails with [`UnknownNode`](super::Error::UnknownNode) if the node
-/// does not exist, [`NodeState`](super::Error::NodeState) if the node is in the wrong state, and
-/// [`NodeTimeout`](super::Error::NodeTimeout) if the node does not exit or become ready within 90 s.
+/// Each command returns once it has taken effect. It fails with
+/// [`UnknownNode`](super::Error::UnknownNode) if the node does not exist,
+/// [`NodeState`](super::Error::NodeState) if the node is in the wrong state, and
+/// [`NodeTimeout`](super::Error::NodeTimeout) if the node does not exit or become ready within
+/// 90 s.
 impl Cluster {
-    /// Shuts a node down gracefully (SIGTERM) and waits until it has exited. Leadership first moves to other replicas,
-    /// where they exist.
+    /// Shuts a node down gracefully (SIGTERM) and waits until it has exited. Leadership first moves
+    /// to other replicas, where they exist.
     ///
     /// # Errors
     ///
@@ -28,10 +30,10 @@ impl Cluster {
         self.node(node)?.kill()
     }
 
-    /// Starts a stopped or killed node with the same data and ports, and waits until it responds and is registered. The
-    /// controller accepts the broker only after its old session has expired, which takes 9 s even after a graceful
-    /// stop. Suites that restart nodes often should lower `broker.session.timeout.ms` and
-    /// `broker.heartbeat.interval.ms`.
+    /// Starts a stopped or killed node with the same data and ports, and waits until it responds
+    /// and is registered. The controller accepts the broker only after its old session has expired,
+    /// which takes 9 s even after a graceful stop. Suites that restart nodes often should lower
+    /// `broker.session.timeout.ms` and `broker.heartbeat.interval.ms`.
     ///
     /// # Errors
     ///
@@ -61,8 +63,8 @@ impl Cluster {
         self.start_node(node)
     }
 
-    /// Suspends a node (SIGSTOP). Its connections stay open and the kernel accepts new ones, but no request gets a
-    /// response.
+    /// Suspends a node (SIGSTOP). Its connections stay open and the kernel accepts new ones, but no
+    /// request gets a response.
     ///
     /// # Errors
     ///

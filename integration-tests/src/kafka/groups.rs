@@ -34,8 +34,8 @@ pub struct GroupMember {
 }
 
 impl Builder {
-    /// Lets share groups heartbeat every 200 ms, and allows locks and session timeouts down to 1 s. Set those two per group
-    /// with [`Cluster::alter_group_configs`].
+    /// Lets share groups heartbeat every 200 ms, and allows locks and session timeouts down to 1 s.
+    /// Set those two per group with [`Cluster::alter_group_configs`].
     pub fn short_share_timeouts(self) -> Self {
         self.property("group.share.min.record.lock.duration.ms", "1000")
             .property("group.share.min.session.timeout.ms", "1000")
@@ -46,7 +46,8 @@ impl Builder {
 
 /// # Groups
 impl Cluster {
-    /// Changes settings of a group, such as `share.auto.offset.reset`; `None` restores the default. The group need not exist.
+    /// Changes settings of a group, such as `share.auto.offset.reset`; `None` restores the default.
+    /// The group need not exist.
     ///
     /// # Errors
     ///
@@ -55,7 +56,8 @@ impl Cluster {
         self.alter_configs("GROUP", group, configs)
     }
 
-    /// The number of offsets that a share group has not finished, by `TOPIC-PARTITION`; `None` if Kafka does not know it yet.
+    /// The number of offsets that a share group has not finished, by `TOPIC-PARTITION`; `None` if
+    /// Kafka does not know it yet.
     ///
     /// # Errors
     ///
@@ -69,7 +71,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error::Command`](super::Error::Command) with the class of the Java exception; `GroupIdNotFoundException` if there is no such group.
+    /// [`Error::Command`](super::Error::Command) with the class of the Java exception;
+    /// `GroupIdNotFoundException` if there is no such group.
     pub fn describe_group(&self, group: &str) -> Result<GroupDescription> {
         self.helper
             .call("describe_group", group, json!({"group": group}), QUICK)

@@ -21,8 +21,8 @@ use super::jars::{JDK, Jars, not_started};
 pub(crate) const QUICK: Duration = Duration::from_secs(60);
 /// The timeout for commands that transfer a lot of data.
 pub(crate) const LONG: Duration = Duration::from_secs(300);
-/// The helper enforces the timeout itself and reports what it was waiting for. The harness waits this much longer for
-/// that report.
+/// The helper enforces the timeout itself and reports what it was waiting for. The harness waits
+/// this much longer for that report.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// The commands that await a response, by id. `None` once the helper has exited.
@@ -53,7 +53,8 @@ impl Helper {
                 "Helper",
                 bootstrap_servers,
             ])
-            // The helper exits when its stdin closes, which also happens when the test process is killed.
+            // The helper exits when its stdin closes, which also happens when the test process is
+            // killed.
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(stderr)

@@ -42,8 +42,8 @@ struct Paths {
 }
 
 impl IdentityProvider {
-    /// Starts Keycloak with service accounts for `clients`, given in its JSON representation. Tokens last 60 s and have the
-    /// audience `kafka`.
+    /// Starts Keycloak with service accounts for `clients`, given in its JSON representation.
+    /// Tokens last 60 s and have the audience `kafka`.
     pub fn keycloak(mut clients: Vec<Value>) -> Result<Self> {
         for client in &mut clients {
             client["serviceAccountsEnabled"] = true.into();
@@ -74,7 +74,8 @@ impl IdentityProvider {
         Self::start(&command, paths, port, run)
     }
 
-    /// Starts mock-oauth2-server. It accepts any credentials and uses the requested scope as the audience.
+    /// Starts mock-oauth2-server. It accepts any credentials and uses the requested scope as the
+    /// audience.
     pub fn mock() -> Result<Self> {
         let port = Port::take()?;
         let mut command = Command::new("env");
@@ -165,7 +166,8 @@ impl IdentityProvider {
 }
 
 impl Builder {
-    /// Adds the listener `OIDC`, which validates the provider's tokens and ends each session when its token expires.
+    /// Adds the listener `OIDC`, which validates the provider's tokens and ends each session when
+    /// its token expires.
     pub fn oidc_listener(self, protocol: &str, provider: &IdentityProvider) -> Self {
         const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer";
         let keys = provider.issuer() + provider.paths.keys;

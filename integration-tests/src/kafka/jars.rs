@@ -13,7 +13,8 @@ use super::error::{Context, Error, Result, last_lines};
 /// The folder with `pom.xml` and the helper's sources.
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/java");
 
-/// JVM options for short-lived programs, for which the optimizing JIT compiler costs more than it saves.
+/// JVM options for short-lived programs, for which the optimizing JIT compiler costs more than it
+/// saves.
 pub(crate) const LIGHT: [&str; 3] = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
 
 /// Apache Kafka as a class path.
@@ -24,19 +25,21 @@ pub struct Jars {
 }
 
 impl Jars {
-    /// Returns the jars listed in `java/pom.xml` and the compiled helper. The first call downloads them with Maven and
-    /// runs javac; later calls use the cache in the target folder. Several processes may call this concurrently.
+    /// Returns the jars listed in `java/pom.xml` and the compiled helper. The first call downloads
+    /// them with Maven and runs javac; later calls use the cache in the target folder. Several
+    /// processes may call this concurrently.
     ///
     /// # Errors
     ///
-    /// [`Error::MissingTool`] names what to install; [`Error::Fetch`] and [`Error::Compile`] carry the program's output.
+    /// [`Error::MissingTool`] names what to install; [`Error::Fetch`] and [`Error::Compile`] carry
+    /// the program's output.
     pub fn fetch() -> Result<Self> {
         let folder = kafka()?;
         Self::of(&classes(&folder)?, folder)
     }
 
-    /// Returns the helper with the Java client 3.9.1 instead of Apache Kafka 4.4.0. Only classes that use the API
-    /// common to both versions work with it.
+    /// Returns the helper with the Java client 3.9.1 instead of Apache Kafka 4.4.0. Only classes
+    /// that use the API common to both versions work with it.
     ///
     /// # Errors
     ///
@@ -46,7 +49,8 @@ impl Jars {
         Self::of(&classes(&kafka()?)?, client)
     }
 
-    /// parallel-consumer 0.5.3.3 with the Java client that it depends on, and the class `ProcessorLab`.
+    /// parallel-consumer 0.5.3.3 with the Java client that it depends on, and the class
+    /// `ProcessorLab`.
     ///
     /// # Errors
     ///
@@ -96,8 +100,9 @@ impl Jars {
         &self.folder
     }
 
-    /// A command that runs `java` with the jars on the class path and a heap of at most 512 MiB; the caller adds options (a later one wins
-    /// over an earlier one), the main class and its arguments.
+    /// A command that runs `java` with the jars on the class path and a heap of at most 512 MiB;
+    /// the caller adds options (a later one wins over an earlier one), the main class and its
+    /// arguments.
     pub fn java(&self) -> Command {
         let mut command = Command::new("java");
         command.args(LIGHT).arg("-cp").arg(&self.class_path);

@@ -1,4 +1,5 @@
-//! kfake, the in-memory broker of franz-go. It shares no code with Apache Kafka or with our test broker.
+//! kfake, the in-memory broker of franz-go. It shares no code with Apache Kafka or with our test
+//! broker.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

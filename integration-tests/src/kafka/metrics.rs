@@ -10,19 +10,17 @@ use super::helper::QUICK;
 
 /// # Metrics
 impl Cluster {
-    /// Reads an attribute of each of a node's MBeans that match an object name pattern, and returns the values by bean
-    /// name. The beans of a request type or topic exist only after its first use. Non-finite values, such as the mean
-    /// of no samples, are omitted.
+    /// Reads an attribute of each of a node's MBeans that match an object name pattern, and returns
+    /// the values by bean name. The beans of a request type or topic exist only after its first
+    /// use. Non-finite values, such as the mean of no samples, are omitted.
     ///
-    /// Useful metrics are `Count` of `kafka.network:type=RequestMetrics,name=RequestsPerSec,request=Fetch,version=*`,
-    /// of `kafka.server:type=FetchSessionCache,name=IncrementalFetchSessionEvictionsPerSec*,*` (one per shard) and of
-    /// `kafka.server:type=BrokerTopicMetrics,name=BytesOutPerSec,topic=T`; and `Value` of
-    /// `kafka.server:type=FetchSessionCache,name=NumIncrementalFetchSessions*,*`.
+    /// Useful metrics are `Count` of
+    /// `kafka.network:type=RequestMetrics,name=RequestsPerSec,request=Fetch,version=*`, of `kafka.server:type=FetchSessionCache,name=IncrementalFetchSessionEvictionsPerSec*,*` (one per shard) and of `kafka.server:type=BrokerTopicMetrics,name=BytesOutPerSec,topic=T`; and `Value` of `kafka.server:type=FetchSessionCache,name=NumIncrementalFetchSessions*,*`.
     ///
     /// # Errors
     ///
-    /// [`Error::Command`](super::Error::Command) if the node is down, the pattern is malformed, or the attribute is not
-    /// numeric.
+    /// [`Error::Command`](super::Error::Command) if the node is down, the pattern is malformed, or
+    /// the attribute is not numeric.
     pub fn metric(
         &self,
         node: i32,

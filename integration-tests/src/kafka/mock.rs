@@ -1,5 +1,5 @@
-//! librdkafka's mock cluster, from the Python package `confluent-kafka`. The Java client cannot connect to it, so
-//! librdkafka is the producer and the oracle.
+//! librdkafka's mock cluster, from the Python package `confluent-kafka`. The Java client cannot
+//! connect to it, so librdkafka is the producer and the oracle.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -49,7 +49,8 @@ impl MockCluster {
     /// The number of partitions of every topic.
     pub const PARTITIONS: i32 = 4;
 
-    /// Starts the mock of this version of `confluent-kafka`, which the first call installs into the target folder.
+    /// Starts the mock of this version of `confluent-kafka`, which the first call installs into the
+    /// target folder.
     pub fn start(version: &str) -> Result<Self> {
         let package = cache::once(&format!("confluent-kafka-{version}"), |folder| {
             let mut pip = Command::new("python3");
@@ -77,7 +78,8 @@ impl MockCluster {
         &self.bootstrap_servers
     }
 
-    /// Creates the topic if necessary, and writes `count` records with distinct keys to each partition.
+    /// Creates the topic if necessary, and writes `count` records with distinct keys to each
+    /// partition.
     pub fn produce(&self, topic: &str, codec: Codec, count: i64) -> Result<()> {
         let codec = format!("{codec:?}").to_lowercase();
         self.call("produce", &[topic, &codec, &count.to_string()])

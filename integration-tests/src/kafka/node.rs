@@ -254,7 +254,8 @@ impl Node {
 
 const LOGGING: [&str; 4] = [
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=info",
-    // Kafka logs its whole configuration a dozen times, which would fill the log tail that errors show.
+    // Kafka logs its whole configuration a dozen times, which would fill the log tail that errors
+    // show.
     "-Dorg.slf4j.simpleLogger.log.org.apache.kafka.common.config.AbstractConfig=warn",
     "-Dorg.slf4j.simpleLogger.showDateTime=true",
     "-Dorg.slf4j.simpleLogger.dateTimeFormat=yyyy-MM-dd'T'HH:mm:ss.SSSXXX",

@@ -17,7 +17,8 @@ pub enum OlderRelease {
     V2_5,
     /// 2.8.2, with ZooKeeper.
     V2_8,
-    /// 3.5.2, with ZooKeeper. It is the last release whose leaders do not verify a transaction's partitions.
+    /// 3.5.2, with ZooKeeper. It is the last release whose leaders do not verify a transaction's
+    /// partitions.
     V3_5,
     /// 3.9.1, with KRaft.
     V3_9,

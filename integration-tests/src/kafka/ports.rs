@@ -8,8 +8,8 @@ use std::ops::Range;
 use super::cache;
 use super::error::{Error, Result};
 
-/// The range lies below the ephemeral ports (from 32768 on Linux, 49152 elsewhere), so no outgoing connection takes a
-/// broker's port during a restart.
+/// The range lies below the ephemeral ports (from 32768 on Linux, 49152 elsewhere), so no outgoing
+/// connection takes a broker's port during a restart.
 const RANGE: Range<u16> = 20_000..32_000;
 
 /// A port of this machine, locked against other test processes until dropped.

@@ -7,7 +7,8 @@ use std::time::Duration;
 /// The correlation id of the request, which the response must repeat.
 const CORRELATION: [u8; 4] = 7_i32.to_be_bytes();
 
-/// An ApiVersions (key 18) v0 request: the length, then a v1 request header with a null client id, and no body.
+/// An ApiVersions (key 18) v0 request: the length, then a v1 request header with a null client id,
+/// and no body.
 const API_VERSIONS: [u8; 14] = {
     let [a, b, c, d] = CORRELATION;
     [0, 0, 0, 10, 0, 18, 0, 0, a, b, c, d, 0xff, 0xff]

@@ -10,10 +10,11 @@ use std::time::{Duration, Instant};
 
 use super::error::{Context, Result};
 
-/// A shell script that runs the program in its arguments as a child. It reads signal names from stdin, sends each to
-/// the program, and responds with a line. When stdin closes, as it does however the test process dies, the script kills
-/// the program, even a stopped one. The script exits with the program's status. Since stdin carries the signals, the
-/// program's input arrives as the script's stderr.
+/// A shell script that runs the program in its arguments as a child. It reads signal names from
+/// stdin, sends each to the program, and responds with a line. When stdin closes, as it does
+/// however the test process dies, the script kills the program, even a stopped one. The script
+/// exits with the program's status. Since stdin carries the signals, the program's input arrives as
+/// the script's stderr.
 const GUARD: &str = r#"
 exec 3<&0 4<&2 2>/dev/null
 out=$1 err=$2
@@ -36,7 +37,8 @@ kill "$guard" 2>/dev/null
 exit "$status"
 "#;
 
-/// A running program with its output in files; dropping it kills the program and waits until it is gone.
+/// A running program with its output in files; dropping it kills the program and waits until it is
+/// gone.
 #[derive(Debug)]
 pub struct Process {
     shell: Child,
@@ -46,13 +48,13 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts a program with its arguments, and appends its output to the two files, which may be the same. Other
-    /// settings of the command, such as environment variables, are ignored.
+    /// Starts a program with its arguments, and appends its output to the two files, which may be
+    /// the same. Other settings of the command, such as environment variables, are ignored.
     ///
     /// # Errors
     ///
-    /// [`Error::Io`](super::Error::Io) if a file cannot be opened or the shell cannot be started. A program that does
-    /// not exist exits with status 127.
+    /// [`Error::Io`](super::Error::Io) if a file cannot be opened or the shell cannot be started. A
+    /// program that does not exist exits with status 127.
     pub fn spawn(program: &Command, out: &Path, err: &Path) -> Result<Self> {
         Self::spawn_with_input(program, out, err).map(|(process, _)| process)
     }
@@ -106,7 +108,8 @@ impl Process {
         self.pid
     }
 
-    /// Sends a signal by name, such as `TERM`, and waits until it is sent. Returns false if the program has exited.
+    /// Sends a signal by name, such as `TERM`, and waits until it is sent. Returns false if the
+    /// program has exited.
     ///
     /// # Errors
     ///
@@ -125,7 +128,8 @@ impl Process {
         Ok(self.read_line()? == "sent")
     }
 
-    /// The exit status, if the program has exited. After a fatal signal it is 128 plus the signal's number.
+    /// The exit status, if the program has exited. After a fatal signal it is 128 plus the signal's
+    /// number.
     ///
     /// # Errors
     ///

@@ -11,8 +11,8 @@ use super::error::Result;
 use super::helper::{LONG, QUICK};
 use crate::Tally;
 
-/// Describes the records to produce. Start from [`ProduceSpec::default`] and set the fields that matter. The same
-/// specification always generates the same bytes.
+/// Describes the records to produce. Start from [`ProduceSpec::default`] and set the fields that
+/// matter. The same specification always generates the same bytes.
 #[derive(Clone, Debug, Serialize)]
 pub struct ProduceSpec {
     /// The topic, which must exist.
@@ -29,14 +29,16 @@ pub struct ProduceSpec {
     pub partitioning: Partitioning,
     /// Compression.
     pub codec: Codec,
-    /// `batch.size` in bytes; 0 puts each record in its own batch. Ignored if `records_per_batch` is set.
+    /// `batch.size` in bytes; 0 puts each record in its own batch. Ignored if `records_per_batch`
+    /// is set.
     pub batch_size: u32,
     /// `linger.ms`. Not used with `records_per_batch`.
     pub linger_ms: u32,
-    /// Exactly this many records in each batch (the last one of each partition or transaction may have fewer). A batch larger than the topic's
-    /// `max.message.bytes` is an error.
+    /// Exactly this many records in each batch (the last one of each partition or transaction may
+    /// have fewer). A batch larger than the topic's `max.message.bytes` is an error.
     pub records_per_batch: Option<u32>,
-    /// The timestamp of the first record, in milliseconds since the Unix epoch. Defaults to the producer's clock.
+    /// The timestamp of the first record, in milliseconds since the Unix epoch. Defaults to the
+    /// producer's clock.
     pub first_timestamp: Option<i64>,
     /// The milliseconds between the timestamps of consecutive records; may be negative.
     pub timestamp_step: i64,
@@ -56,8 +58,9 @@ impl ProduceSpec {
         }
     }
 
-    /// Keeps one request in flight per broker. The idempotent Java producer never recovers if a broker that has not yet learned of its
-    /// leadership rejects the first batch and then accepts the second.
+    /// Keeps one request in flight per broker. The idempotent Java producer never recovers if a
+    /// broker that has not yet learned of its leadership rejects the first batch and then accepts
+    /// the second.
     #[must_use]
     pub fn surviving_new_leaders(mut self) -> Self {
         let key = "max.in.flight.requests.per.connection";
@@ -67,7 +70,8 @@ impl ProduceSpec {
 }
 
 impl Default for ProduceSpec {
-    /// No records; null keys, 100 bytes of text as values, the default partitioner, no compression, batches of 16 KiB without linger.
+    /// No records; null keys, 100 bytes of text as values, the default partitioner, no compression,
+    /// batches of 16 KiB without linger.
     fn default() -> Self {
         Self {
             topic: String::new(),
@@ -163,10 +167,11 @@ pub struct Transactions {
     pub id: String,
     /// Records in each transaction; the last one may have fewer.
     pub records_each: u64,
-    /// How transaction `i` ends: outcome `i % len`. Aborted records are in the log, with the marker after them. At least one.
+    /// How transaction `i` ends: outcome `i % len`. Aborted records are in the log, with the marker
+    /// after them. At least one.
     pub outcomes: Vec<Outcome>,
-    /// Leaves the last transaction open, so that the last stable offset stays before it, until [`Cluster::end_transaction`] or the
-    /// transaction's timeout (60 s).
+    /// Leaves the last transaction open, so that the last stable offset stays before it, until
+    /// [`Cluster::end_transaction`] or the transaction's timeout (60 s).
     pub leave_open: bool,
 }
 
@@ -215,7 +220,8 @@ pub struct ExplicitRecord {
     pub value: Option<Vec<u8>>,
     /// Headers, in order.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
-    /// Milliseconds since the Unix epoch; `None` uses the producer's clock. The Java producer rejects negative values.
+    /// Milliseconds since the Unix epoch; `None` uses the producer's clock. The Java producer
+    /// rejects negative values.
     pub timestamp: Option<i64>,
 }
 
@@ -258,14 +264,16 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error::Command`](super::Error::Command) if no open transaction has this id, or the broker has aborted it.
+    /// [`Error::Command`](super::Error::Command) if no open transaction has this id, or the broker
+    /// has aborted it.
     pub fn end_transaction(&self, transactional_id: &str, outcome: Outcome) -> Result<()> {
         let arguments = json!({"id": transactional_id, "outcome": outcome});
         self.helper
             .call("end_transaction", transactional_id, arguments, QUICK)
     }
 
-    /// Produces the records in one batch per partition, and returns the partition, offset and timestamp of each.
+    /// Produces the records in one batch per partition, and returns the partition, offset and
+    /// timestamp of each.
     ///
     /// # Errors
     ///

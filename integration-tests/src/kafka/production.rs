@@ -11,8 +11,8 @@ use super::error::Result;
 use super::produce::ProduceSpec;
 use crate::Tally;
 
-/// Produces the same records repeatedly, through broker failures. It must be the topic's only producer. Dropping it
-/// stops it.
+/// Produces the same records repeatedly, through broker failures. It must be the topic's only
+/// producer. Dropping it stops it.
 #[derive(Debug)]
 #[doc(alias = "BackgroundProducer")]
 pub struct Production {
@@ -33,8 +33,8 @@ pub struct Acknowledged {
 impl Production {
     /// Starts producing `spec` repeatedly, sleeping for `pause` after each round.
     ///
-    /// To survive broker failures, the Java producer uses `acks=all`, idempotence, one request in flight per broker,
-    /// and a delivery timeout of four minutes.
+    /// To survive broker failures, the Java producer uses `acks=all`, idempotence, one request in
+    /// flight per broker, and a delivery timeout of four minutes.
     pub fn start(kafka: Arc<Cluster>, spec: ProduceSpec, pause: Duration) -> Self {
         let mut spec = spec.surviving_new_leaders();
         let settings = [
@@ -76,7 +76,8 @@ impl Production {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits for the records in flight, stops, and returns the acknowledged records of each partition.
+    /// Waits for the records in flight, stops, and returns the acknowledged records of each
+    /// partition.
     ///
     /// # Errors
     ///

@@ -34,7 +34,8 @@ pub(crate) const PLAIN: &str = "PLAINTEXT";
 const CONTROLLER: &str = "CONTROLLER";
 
 impl NodeProperties<'_> {
-    /// The file's text: small defaults for small machines, then `overrides`, the last of which wins.
+    /// The file's text: small defaults for small machines, then `overrides`, the last of which
+    /// wins.
     pub(crate) fn text<'a>(&self, overrides: impl Iterator<Item = (&'a str, &'a str)>) -> String {
         let mut all = self.defaults();
         for (key, value) in overrides {

@@ -12,8 +12,8 @@ use super::process::Process;
 
 /// # Tools
 impl Cluster {
-    /// Runs a main class of Apache Kafka to completion and returns its stdout. Each run starts a JVM, which takes about
-    /// a second.
+    /// Runs a main class of Apache Kafka to completion and returns its stdout. Each run starts a
+    /// JVM, which takes about a second.
     ///
     /// ```no_run
     /// # let kafka = integration_tests::kafka::Cluster::builder().start()?;
@@ -27,12 +27,14 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error::Tool`] with the end of its stderr if its status is not 0; [`Error::CommandTimeout`] after 5 minutes.
+    /// [`Error::Tool`] with the end of its stderr if its status is not 0; [`Error::CommandTimeout`]
+    /// after 5 minutes.
     pub fn tool(&self, class: &str, arguments: &[&str]) -> Result<String> {
         self.run_tool(self.jars.java(), class, arguments)
     }
 
-    /// Subscribes to client metrics (KIP-714). `arguments` are those of `kafka-client-metrics.sh`, separated by spaces.
+    /// Subscribes to client metrics (KIP-714). `arguments` are those of `kafka-client-metrics.sh`,
+    /// separated by spaces.
     ///
     /// # Errors
     ///

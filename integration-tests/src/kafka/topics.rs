@@ -63,8 +63,8 @@ pub struct Committed {
 
 /// # Topics
 ///
-/// If Kafka rejects a command, the error is [`Error::Command`](super::Error::Command) with the class of the Java
-/// exception.
+/// If Kafka rejects a command, the error is [`Error::Command`](super::Error::Command) with the
+/// class of the Java exception.
 impl Cluster {
     /// Creates a topic and waits until all its partitions have leaders.
     ///
@@ -85,8 +85,8 @@ impl Cluster {
         )
     }
 
-    /// Creates a topic with an explicit replica list per partition. The first replica is the leader:
-    /// `&[&[1, 2], &[2, 1]]` puts the leader of partition 0 on node 1.
+    /// Creates a topic with an explicit replica list per partition. The first replica is the
+    /// leader: `&[&[1, 2], &[2, 1]]` puts the leader of partition 0 on node 1.
     ///
     /// # Errors
     ///
@@ -141,8 +141,8 @@ impl Cluster {
             .call("describe_topic", topic, json!({"topic": topic}), QUICK)
     }
 
-    /// Makes a broker the leader of a partition and waits until it leads. If the broker is not a replica, it replaces
-    /// the current leader in the replica list.
+    /// Makes a broker the leader of a partition and waits until it leads. If the broker is not a
+    /// replica, it replaces the current leader in the replica list.
     ///
     /// # Errors
     ///
@@ -206,7 +206,8 @@ impl Cluster {
             .collect())
     }
 
-    /// Looks up an offset in each partition; `None` if no record matches, as for a timestamp after the last record's.
+    /// Looks up an offset in each partition; `None` if no record matches, as for a timestamp after
+    /// the last record's.
     ///
     /// # Errors
     ///

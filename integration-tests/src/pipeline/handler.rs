@@ -18,8 +18,8 @@ pub fn processor(builder: ConsumerBuilder, topic: &str) -> Processor {
         .dead_letter_topic(DEAD_LETTERS)
 }
 
-/// Derives a record's outputs. An output has its input's key, and the value `PARTITION OFFSET INDEX ATTEMPT`. The
-/// attempt is a random id of the handler call.
+/// Derives a record's outputs. An output has its input's key, and the value
+/// `PARTITION OFFSET INDEX ATTEMPT`. The attempt is a random id of the handler call.
 ///
 /// # Errors
 /// Fails permanently for a poison record, and once for a few others.

@@ -12,8 +12,8 @@ type Inputs = BTreeMap<(i32, i64), String>;
 /// The input partition, input offset and index of each key's outputs, in order.
 type Sequences<'a> = BTreeMap<&'a str, Vec<(i32, i64, i64)>>;
 
-/// Requires each output and dead letter once, the outputs in key order and in Java's partition, and at least one aborted
-/// output.
+/// Requires each output and dead letter once, the outputs in key order and in Java's partition, and
+/// at least one aborted output.
 ///
 /// # Errors
 /// The first rule that is broken.
@@ -90,7 +90,8 @@ fn expected<'a>(inputs: &'a Inputs, topic: &str) -> Sequences<'a> {
     sequences
 }
 
-/// Returns the partition to which Java's producer sends each key, in a topic with as many partitions as `topic`.
+/// Returns the partition to which Java's producer sends each key, in a topic with as many
+/// partitions as `topic`.
 fn java_partitions<'a>(
     kafka: &Cluster,
     topic: &str,

@@ -8,8 +8,8 @@ pub(crate) type Name = u32;
 /// Checks the members of one group, which read one topic from its beginning.
 ///
 /// - While a member owns a partition, it delivers the partition's records without a gap.
-/// - A new owner skips no undelivered record. It starts where a poll of the group ended, and not before the offset that
-///   was committed when it was assigned the partition.
+/// - A new owner skips no undelivered record. It starts where a poll of the group ended, and not
+///   before the offset that was committed when it was assigned the partition.
 /// - A member delivers no record of a partition that it does not own.
 #[derive(Default)]
 pub(crate) struct AtLeastOnce {
@@ -66,7 +66,8 @@ impl AtLeastOnce {
         }
     }
 
-    /// Records that a member has closed. Its listener must have released all its partitions by then.
+    /// Records that a member has closed. Its listener must have released all its partitions by
+    /// then.
     pub(crate) fn ended(&mut self, member: Name) {
         let left = self.held.extract_if(.., |(holder, _), _| *holder == member);
         let left: Vec<i32> = left.map(|((_, partition), _)| partition).collect();
@@ -128,8 +129,8 @@ impl AtLeastOnce {
         PendingCommit(delivered.collect())
     }
 
-    /// Records a successful commit. The member must have polled since, so that every partition it still owns was also
-    /// owned at the time of the commit.
+    /// Records a successful commit. The member must have polled since, so that every partition it
+    /// still owns was also owned at the time of the commit.
     pub(crate) fn committed(&mut self, member: Name, pending: &PendingCommit) {
         for (partition, before, offset) in &pending.0 {
             let run = self.held.get(&(member, *partition));

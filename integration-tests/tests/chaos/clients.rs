@@ -1,4 +1,5 @@
-//! Runs our consumers on a separate thread: one with manual assignment, and a group for each protocol.
+//! Runs our consumers on a separate thread: one with manual assignment, and a group for each
+//! protocol.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -122,7 +123,8 @@ impl Clients {
         Ok(())
     }
 
-    /// Waits until the reader and each group have received every record before `ends`. Returns the time that each took.
+    /// Waits until the reader and each group have received every record before `ends`. Returns the
+    /// time that each took.
     pub(crate) fn await_ends(
         &self,
         ends: &BTreeMap<i32, i64>,

@@ -1,10 +1,12 @@
-//! An exactly-once pipeline and a job, each through a kill, a join, a broker restart and an offset retention of one minute.
+//! An exactly-once pipeline and a job, each through a kill, a join, a broker restart and an offset
+//! retention of one minute.
 //!
-//! The tests run an exactly-once pipeline, and the same as an `until_end` job, under each group protocol on one broker
-//! with `offsets.retention.minutes=1`. One of three members is killed in a transaction, another joins, and the broker
-//! restarts. One partition stays quiet until another group's younger offset has expired. The members then restart, and
-//! one is killed and replaced shortly before the end. The outputs are checked by `check_outputs`, and all inputs must
-//! be committed when the job's members have returned `Ok`.
+//! The tests run an exactly-once pipeline, and the same as an `until_end` job, under each group
+//! protocol on one broker with `offsets.retention.minutes=1`. One of three members is killed in a
+//! transaction, another joins, and the broker restarts. One partition stays quiet until another
+//! group's younger offset has expired. The members then restart, and one is killed and replaced
+//! shortly before the end. The outputs are checked by `check_outputs`, and all inputs must be
+//! committed when the job's members have returned `Ok`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -163,7 +165,8 @@ fn scenario(pipeline: &Pipeline, life: Life) -> Result<()> {
     members.await_commit(&[KILLED])?;
     passed("the members have restarted");
 
-    // The others reach their ends while the killed member's partitions have no live owner, or are on their way to the new member.
+    // The others reach their ends while the killed member's partitions have no live owner, or are
+    // on their way to the new member.
     members.kill(KILLED)?;
     let ends = kafka.end_offsets(ORDERS)?;
     ensure!(
@@ -184,7 +187,8 @@ fn scenario(pipeline: &Pipeline, life: Life) -> Result<()> {
     check_outputs(kafka, ORDERS)
 }
 
-/// Appends inputs, and returns their number. The length of a key differs by partition, so that no two partitions share a key.
+/// Appends inputs, and returns their number. The length of a key differs by partition, so that no
+/// two partitions share a key.
 fn produce(kafka: &Cluster, partition: i32, records: u64) -> Result<u64> {
     kafka.produce(ProduceSpec {
         keys: vec![Key::Numbered {
@@ -226,7 +230,8 @@ fn restart_broker(kafka: &Cluster, members: &mut Members) -> Result<()> {
     Ok(())
 }
 
-/// Waits until an offset that is younger than the quiet partition's last record and last rebalance has expired.
+/// Waits until an offset that is younger than the quiet partition's last record and last rebalance
+/// has expired.
 fn outlast_retention(kafka: &Cluster, members: &mut Members) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

@@ -52,8 +52,8 @@ impl ExactlyOnce {
         missing.filter(|(_, missing)| *missing > 0).collect()
     }
 
-    /// Adds a violation unless the delivered records match the acknowledged ones, including the lengths of keys and
-    /// values.
+    /// Adds a violation unless the delivered records match the acknowledged ones, including the
+    /// lengths of keys and values.
     pub(crate) fn compare(&mut self, acknowledged: &BTreeMap<i32, Acknowledged>) {
         if self.tallies != *acknowledged {
             self.violations.push(format!(

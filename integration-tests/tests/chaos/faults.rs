@@ -15,8 +15,8 @@ use super::setup::{PARTITIONS, Seed, TOPIC};
 
 #[derive(Clone, Copy, Debug)]
 enum Drawn {
-    /// With its length, and the most brokers that may be down at once. With two of three down, nothing can be written and much
-    /// cannot be read.
+    /// With its length, and the most brokers that may be down at once. With two of three down,
+    /// nothing can be written and much cannot be read.
     Fault(Fault, Target, Duration, usize),
     /// A topic, a partition and its next leader.
     Move(&'static str, i32, i32),
@@ -49,8 +49,8 @@ impl Drawn {
             Kill | Restart => 0..4_000,
             // The duration may or may not exceed a broker's session (3 s) and a member's (6 s).
             Freeze | Cut | Unplug => 500..9_000,
-            // The delay stays below `request.timeout.ms`, so that an old commit cannot arrive after a newer one that
-            // used another connection.
+            // The delay stays below `request.timeout.ms`, so that an old commit cannot arrive after
+            // a newer one that used another connection.
             Delay => 100..1_500,
             Refuse | LoseResponses => 300..5_000,
             Reset => 0..1,
@@ -81,8 +81,8 @@ impl Drawn {
     }
 }
 
-/// Injects faults for the length of the run, or until `check` fails. Waits until all are repaired, and returns their
-/// number.
+/// Injects faults for the length of the run, or until `check` fails. Waits until all are repaired,
+/// and returns their number.
 pub(crate) fn inject_faults(
     world: &Arc<World>,
     seed: Seed,

@@ -175,8 +175,8 @@ impl Member {
         committed.is_ok()
     }
 
-    /// Records an error as a violation, unless it is retriable or a commit failure, which a member that was cut off
-    /// must expect.
+    /// Records an error as a violation, unless it is retriable or a commit failure, which a member
+    /// that was cut off must expect.
     fn failed(&self, what: &str, error: &Error) {
         tracing::info!("{}: {what}: {error}", self.id);
         let is_commit_failure = matches!(error, Error::Group(error) if matches!(**error, GroupError::CommitFailed { .. }));

@@ -1,5 +1,5 @@
-//! Kafka commits a part of a transaction if its coordinator restarts with a commit that it has not replicated. A producer
-//! and a processor must report that, with their default timeouts.
+//! Kafka commits a part of a transaction if its coordinator restarts with a commit that it has not
+//! replicated. A producer and a processor must report that, with their default timeouts.
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
@@ -45,7 +45,8 @@ fn check(brokers: Builder) -> Result<()> {
     set_commits(&world, Writes::Forwarded);
     world.create_topic(INPUTS, 1)?;
     for topic in [PRODUCER, PROCESSOR] {
-        // Partition 0 takes no marker before node 1 serves requests again, and that is no longer the coordinator then.
+        // Partition 0 takes no marker before node 1 serves requests again, and that is no longer
+        // the coordinator then.
         kafka.create_topic_on(topic, &[&[1], &[2]], &[])?;
     }
     let (mut consumer, producer) = runtime.block_on(clients(&world))?;
@@ -90,8 +91,8 @@ fn check(brokers: Builder) -> Result<()> {
     Ok(())
 }
 
-/// Restarts node 1 with both clients' commits in only its own log. A retry would complete a commit, so none reaches the next
-/// coordinator before that has aborted both transactions.
+/// Restarts node 1 with both clients' commits in only its own log. A retry would complete a commit,
+/// so none reaches the next coordinator before that has aborted both transactions.
 fn tear_held_commits(world: &World) -> Result<()> {
     let kafka = &world.kafka;
     let held = || world.lines().map(Line::disturbed_writes).sum::<usize>();

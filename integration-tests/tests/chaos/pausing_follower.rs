@@ -1,5 +1,6 @@
-//! While a follower pauses, its leader appends a batch and reports REQUEST_TIMED_OUT. The batches behind that one are
-//! acknowledged once the follower continues. Every committed transaction must still be whole.
+//! While a follower pauses, its leader appends a batch and reports REQUEST_TIMED_OUT. The batches
+//! behind that one are acknowledged once the follower continues. Every committed transaction must
+//! still be whole.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::thread::{scope, sleep};
@@ -20,7 +21,8 @@ const FOLLOWER: i32 = 2;
 const PAUSE: Duration = Duration::from_millis(1500);
 const BETWEEN_PAUSES: Duration = Duration::from_millis(700);
 const PAUSES: usize = 15;
-/// The outputs of a producer's transaction, or of a processor's input. They fill about a hundred batches.
+/// The outputs of a producer's transaction, or of a processor's input. They fill about a hundred
+/// batches.
 const RECORDS: usize = 1000;
 
 #[test]
@@ -83,8 +85,8 @@ fn an_exactly_once_processors_transactions_are_whole() -> Result<()> {
     })
 }
 
-/// All outputs have one size. The batches then have equal record counts, so Kafka takes one with a reused sequence for a
-/// duplicate, instead of rejecting it.
+/// All outputs have one size. The batches then have equal record counts, so Kafka takes one with a
+/// reused sequence for a duplicate, instead of rejecting it.
 fn outputs(set: usize) -> Vec<Output> {
     let output = |number| Output::to(OUTPUTS).key(key(number)).value(" ".repeat(64));
     (set * RECORDS..(set + 1) * RECORDS).map(output).collect()
@@ -94,7 +96,8 @@ fn key(number: usize) -> String {
     format!("{number:09}")
 }
 
-/// Runs `write` while the follower keeps pausing. It returns how many sets of [`outputs`] it has committed.
+/// Runs `write` while the follower keeps pausing. It returns how many sets of [`outputs`] it has
+/// committed.
 fn check(
     write: impl AsyncFnOnce(&dyn Fn() -> ConsumerBuilder, &dyn Fn() -> bool) -> Result<usize>,
 ) -> Result<()> {

@@ -1,4 +1,5 @@
-//! Runs an exactly-once pipeline in member processes while inputs keep arriving. The suites `older_brokers` and `other_brokers` use it too.
+//! Runs an exactly-once pipeline in member processes while inputs keep arriving. The suites
+//! `older_brokers` and `other_brokers` use it too.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +15,8 @@ use integration_tests::{Client, Member};
 /// The name of the input topic and of the group.
 pub(crate) const ORDERS: &str = "orders";
 pub(crate) const INPUT_PARTITIONS: i32 = 6;
-/// The broker setting that aborts a transaction soon after its timeout. The default takes up to 10 s.
+/// The broker setting that aborts a transaction soon after its timeout. The default takes up to
+/// 10 s.
 pub(crate) const PROMPT_ABORTS: (&str, &str) = (
     "transaction.abort.timed.out.transaction.cleanup.interval.ms",
     "500",
@@ -37,7 +39,8 @@ pub(crate) struct Pipeline<'a> {
 }
 
 impl Pipeline<'_> {
-    /// Produces inputs while `faults` starts and disturbs the members. Then lets them finish, and checks the outputs.
+    /// Produces inputs while `faults` starts and disturbs the members. Then lets them finish, and
+    /// checks the outputs.
     pub(crate) fn run(&self, faults: impl FnOnce(&mut Members) -> Result<()>) -> Result<()> {
         self.create_topics()?;
         let (inputs, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
@@ -146,7 +149,8 @@ impl Members<'_> {
         if protocol == "classic" {
             command.args(["session.timeout.ms=6000", "heartbeat.interval.ms=500"]);
         }
-        // Under the consumer protocol, the broker rejects the instance id of a killed member until its session has expired.
+        // Under the consumer protocol, the broker rejects the instance id of a killed member until
+        // its session has expired.
         if protocol == "classic" && slot % 2 == 1 {
             command.arg(format!("group.instance.id={slot}"));
         }
@@ -208,7 +212,8 @@ impl Members<'_> {
     /// Lets a frozen member continue, and waits until it has recovered.
     pub(crate) fn thaw(&mut self, slot: u8) -> Result<()> {
         self.member(slot)?.signal("CONT")?;
-        // Two reports may stem from before the freeze: an unprinted commit, and one whose response was unread.
+        // Two reports may stem from before the freeze: an unprinted commit, and one whose response
+        // was unread.
         (0..3).try_for_each(|_| self.await_commit(&[slot]).map(drop))
     }
 
@@ -251,7 +256,8 @@ impl Members<'_> {
             .try_for_each(|member| member.check())
     }
 
-    /// Waits until all inputs are committed, stops the members, and waits until no transaction is open.
+    /// Waits until all inputs are committed, stops the members, and waits until no transaction is
+    /// open.
     pub(crate) fn finish(mut self) -> Result<()> {
         let (pipeline, begin) = (self.pipeline, Instant::now());
         let ends = pipeline.kafka.end_offsets(ORDERS)?;

@@ -1,10 +1,11 @@
-//! An exactly-once pipeline whose members are killed and frozen while brokers are killed and responses are lost.
+//! An exactly-once pipeline whose members are killed and frozen while brokers are killed and
+//! responses are lost.
 //!
-//! The tests run three exactly-once members under each group protocol, for at least 200,000 inputs and 30 kills.
-//! Members also join, leave and freeze beyond their timeouts, coordinators and leaders are killed, and responses are
-//! lost. Java's `read_committed` consumer must then read each output and dead letter once, and the outputs in key order
-//! and in the partition that Java's producer chooses. No transaction may stay open, and some outputs must have been
-//! aborted.
+//! The tests run three exactly-once members under each group protocol, for at least 200,000 inputs
+//! and 30 kills. Members also join, leave and freeze beyond their timeouts, coordinators and
+//! leaders are killed, and responses are lost. Java's `read_committed` consumer must then read each
+//! output and dead letter once, and the outputs in key order and in the partition that Java's
+//! producer chooses. No transaction may stay open, and some outputs must have been aborted.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, sleep};
@@ -66,7 +67,8 @@ fn run(protocol: &str) -> Result<()> {
     logs.end(&world.kafka, outcome).context(about)
 }
 
-/// Each fault hits a member that has just committed, so none is spent on a group that is still recovering.
+/// Each fault hits a member that has just committed, so none is spent on a group that is still
+/// recovering.
 fn disturb_members(world: &World, mut random: Rng, members: &mut Members) -> Result<()> {
     let mut kills = 0;
     while kills < KILLS || members.inputs() < INPUTS {
@@ -98,9 +100,11 @@ fn disturb_members(world: &World, mut random: Rng, members: &mut Members) -> Res
     Ok(())
 }
 
-/// Kills the group coordinator, a transaction coordinator and the leaders of an output and an input partition, each at least once.
+/// Kills the group coordinator, a transaction coordinator and the leaders of an output and an input
+/// partition, each at least once.
 fn disturb_brokers(world: &World, mut random: Rng, is_over: &AtomicBool) -> Result<()> {
-    // This partition holds the transactional id of the first static member. The transaction log is hashed like the offsets topic.
+    // This partition holds the transactional id of the first static member. The transaction log is
+    // hashed like the offsets topic.
     let transactions = offsets_partition_of(&format!("{ORDERS}-{}", SLOTS[0]));
     let targets = [
         Target::CoordinatorOf(ORDERS),

@@ -1,4 +1,5 @@
-//! A producer keeps sending while its leaders are killed, frozen and moved. The Java consumer then checks each result.
+//! A producer keeps sending while its leaders are killed, frozen and moved. The Java consumer then
+//! checks each result.
 
 use std::collections::BTreeMap;
 use std::thread;

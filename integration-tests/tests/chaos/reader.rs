@@ -20,7 +20,8 @@ pub(crate) fn builder(common: &Common, random: &mut Rng) -> ConsumerBuilder {
         ("default.api.timeout.ms", draw(&["8000", "60000"])),
         ("socket.connection.setup.timeout.ms", "2000"),
         ("fetch.max.wait.ms", draw(&["20", "500", "1000"])),
-        // These values stay below every partition limit, or each fetch would wait for the whole `fetch.max.wait.ms`.
+        // These values stay below every partition limit, or each fetch would wait for the whole
+        // `fetch.max.wait.ms`.
         ("fetch.min.bytes", draw(&["1", "1", "2000"])),
         (
             "max.partition.fetch.bytes",

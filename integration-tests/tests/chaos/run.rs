@@ -1,8 +1,8 @@
 //! A chaos run: starts the producers and consumers, injects faults, and checks the result.
 //!
-//! A Java producer writes with `acks=all` while up to two brokers are killed, frozen or cut off and leaders move. A
-//! consumer with manual assignment must receive exactly the acknowledged records, in order. A group of each protocol
-//! must leave no gap and commit everything.
+//! A Java producer writes with `acks=all` while up to two brokers are killed, frozen or cut off and
+//! leaders move. A consumer with manual assignment must receive exactly the acknowledged records,
+//! in order. A group of each protocol must leave no gap and commit everything.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use super::clients::Clients;
 use super::faults::inject_faults;
 use super::setup::{self, PARTITIONS, Seed, TOPIC};
 
-/// The time within which all records must be delivered once the faults and the producers have ended.
+/// The time within which all records must be delivered once the faults and the producers have
+/// ended.
 const LIMIT: Duration = Duration::from_secs(60);
 /// The interval between two rounds of a producer.
 const PRODUCE_INTERVAL: Duration = Duration::from_millis(150);

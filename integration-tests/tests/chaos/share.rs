@@ -1,4 +1,5 @@
-//! Our share consumers and Java's read a compacted, transactional topic on three brokers, while leaders move and processes die.
+//! Our share consumers and Java's read a compacted, transactional topic on three brokers, while
+//! leaders move and processes die.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -142,8 +143,8 @@ fn read_committed() -> ConsumeSpec {
     }
 }
 
-/// Ends the transactions with `outcomes` in turn, and repeats the key of every fourth record. Returns the number of
-/// committed records.
+/// Ends the transactions with `outcomes` in turn, and repeats the key of every fourth record.
+/// Returns the number of committed records.
 fn write(kafka: &Cluster, records: usize, codec: Codec, outcomes: &[Outcome]) -> Result<usize> {
     let mut keys = vec![
         Key::Numbered {
@@ -169,7 +170,8 @@ fn write(kafka: &Cluster, records: usize, codec: Codec, outcomes: &[Outcome]) ->
     Ok(produced.committed.records.try_into()?)
 }
 
-/// Commits two strides of records. An open transaction hides them until all are written, or the members could keep up.
+/// Commits two strides of records. An open transaction hides them until all are written, or the
+/// members could keep up.
 fn add_backlog(kafka: &Cluster, codec: Codec) -> Result<usize> {
     kafka.produce(ProduceSpec {
         partitioning: Partitioning::RoundRobin,
@@ -188,9 +190,11 @@ fn add_backlog(kafka: &Cluster, codec: Codec) -> Result<usize> {
     Ok(written)
 }
 
-/// Compaction leaves gaps inside batches. It is then disabled, so that the expected records are fixed.
+/// Compaction leaves gaps inside batches. It is then disabled, so that the expected records are
+/// fixed.
 ///
-/// Nothing is aborted here, because Kafka can stall at removed batches after a leader change; see `share_compacted`.
+/// Nothing is aborted here, because Kafka can stall at removed batches after a leader change; see
+/// `share_compacted`.
 fn write_compacted(kafka: &Cluster) -> Result<usize> {
     kafka.create_topic(NAME, PARTITIONS, 3, &Cluster::COMPACTED)?;
     let written = write(kafka, RECORDS * 2 / 5, Codec::Lz4, &[Commit])?;
@@ -201,7 +205,8 @@ fn write_compacted(kafka: &Cluster) -> Result<usize> {
     Ok(left)
 }
 
-/// Shifts the leaders by one broker from that of partition 0, so that each broker leads a partition.
+/// Shifts the leaders by one broker from that of partition 0, so that each broker leads a
+/// partition.
 fn move_leaders(kafka: &Cluster, topic: &str) -> Result<()> {
     let partitions = kafka.describe_topic(topic)?.partitions;
     let first = partitions[&0].leader.context("no leader")?;

@@ -12,9 +12,11 @@ use integration_tests::kafka::Error;
 use super::setup::{self, PARTITIONS, TOPIC};
 
 const GROUP: &str = "silent-join";
-/// The rebalance timeout: the coordinator may hold a JoinGroup request this long while it waits for other members.
+/// The rebalance timeout: the coordinator may hold a JoinGroup request this long while it waits for
+/// other members.
 const MAX_POLL_INTERVAL_MS: &str = "150000";
-/// Half of the rebalance timeout, so the member must detect the dead coordinator before the request times out.
+/// Half of the rebalance timeout, so the member must detect the dead coordinator before the request
+/// times out.
 const LIMIT: Duration = Duration::from_secs(75);
 /// Node 1 is the controller, so the test kills node 2.
 const COORDINATOR: i32 = 2;

@@ -1,6 +1,8 @@
-//! Random runs meet what a deployment meets: any sizes, the default settings, and faults that repeat at any request.
+//! Random runs meet what a deployment meets: any sizes, the default settings, and faults that
+//! repeat at any request.
 //!
-//! A seed selects a workload, and draws everything else. A few rules judge the run from outside, without a twin.
+//! A seed selects a workload, and draws everything else. A few rules judge the run from outside,
+//! without a twin.
 //!
 //! | file | job |
 //! |---|---|
@@ -124,8 +126,8 @@ fn each_workload_keeps_the_rules_on_threads() {
     suite.assert_no_failure();
 }
 
-/// Begins at the first of `SEEDS`, and starts runs for `THREAD_SECONDS`. With `SEED=number`, it repeats that seed instead,
-/// because a seed does not determine the timing of threads.
+/// Begins at the first of `SEEDS`, and starts runs for `THREAD_SECONDS`. With `SEED=number`, it
+/// repeats that seed instead, because a seed does not determine the timing of threads.
 #[test]
 #[ignore = "long; .ci/full threads runs it"]
 fn racing_threads_keep_the_rules_and_reach_the_rare_states() {

@@ -4,7 +4,8 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::sync::Arc;
 
-/// Lines of `EVENT PID PARTITION [OFFSET [DETAIL]]`. All members append to one file, which orders their events without a clock.
+/// Lines of `EVENT PID PARTITION [OFFSET [DETAIL]]`. All members append to one file, which orders
+/// their events without a clock.
 #[derive(Clone)]
 pub(crate) struct Events(Arc<File>);
 

@@ -1,6 +1,8 @@
-//! The member outside any group, for suites that observe a consumer's CPU time, log and output. It runs until it is killed.
+//! The member outside any group, for suites that observe a consumer's CPU time, log and output. It
+//! runs until it is killed.
 //!
-//! It prints `records PARTITION FIRST LAST` for each range of consecutive offsets and `error TEXT` for each failed poll.
+//! It prints `records PARTITION FIRST LAST` for each range of consecutive offsets and `error TEXT`
+//! for each failed poll.
 
 use std::io::{self, Write};
 use std::time::Duration;

@@ -2,19 +2,22 @@
 //!
 //! `member BOOTSTRAP_SERVERS TOPIC GROUP [KEY=VALUE]...`
 //!
-//! It prints `Partition:P<tab>Offset:O` for each record, the format of Kafka's console consumer, and `fault TEXT` for
-//! errors and lost partitions, which clean rebalances never cause. Each poll's records are flushed before the next
-//! poll, so no record is committed before it is printed. With `enable.auto.commit=false` it commits on revocation and
-//! every [`COMMIT`]. SIGTERM closes the consumer gracefully. `RUST_LOG` controls the log on stderr.
+//! It prints `Partition:P<tab>Offset:O` for each record, the format of Kafka's console consumer,
+//! and `fault TEXT` for errors and lost partitions, which clean rebalances never cause. Each poll's
+//! records are flushed before the next poll, so no record is committed before it is printed. With
+//! `enable.auto.commit=false` it commits on revocation and every [`COMMIT`]. SIGTERM closes the
+//! consumer gracefully. `RUST_LOG` controls the log on stderr.
 //!
-//! With `processor.events=FILE` it runs a processor instead, prints each finished record, and appends its handler calls to that file.
-//! With `processor.sink=true` as well, that processor is a sink.
+//! With `processor.events=FILE` it runs a processor instead, prints each finished record, and
+//! appends its handler calls to that file. With `processor.sink=true` as well, that processor is a
+//! sink.
 //! With `share.events=FILE` it joins a share group; see [`share`].
-//! With `service.delay.ms=MILLISECONDS` it runs the processor of the README; see [`service`].
-//! With `pipeline=exactly-once` it writes outputs in transactions; see [`pipeline`].
-//! With `pipeline.until.end=true` as well it is a job, and `pipeline.rate=N` limits it to N records per second.
-//! With `partition.streams=true` it prints each partition's records in a task of its own, and commits only automatically or on revocation.
-//! With `follow.partitions=N` it ignores GROUP, assigns N partitions, and sleeps for `follow.pause.ms` after each poll; see [`follow`].
+//! With `service.delay.ms=MILLISECONDS` it runs the processor of the README; see [`service`]. With
+//! `pipeline=exactly-once` it writes outputs in transactions; see [`pipeline`]. With
+//! `pipeline.until.end=true` as well it is a job, and `pipeline.rate=N` limits it to N records per
+//! second. With `partition.streams=true` it prints each partition's records in a task of its own,
+//! and commits only automatically or on revocation. With `follow.partitions=N` it ignores GROUP,
+//! assigns N partitions, and sleeps for `follow.pause.ms` after each poll; see [`follow`].
 
 mod events;
 mod follow;
@@ -117,8 +120,8 @@ async fn main() -> Result<()> {
             Err(error) => fault(&format!("poll: {error}")),
         }
         if commits && committed.elapsed() >= COMMIT {
-            // The commit is rejected if the member was removed from the group. The next poll reports the lost
-            // partitions.
+            // The commit is rejected if the member was removed from the group. The next poll
+            // reports the lost partitions.
             if let Err(error) = consumer.commit().await {
                 tracing::warn!("not committed: {error}");
             }

@@ -1,4 +1,5 @@
-//! The member as an exactly-once pipeline. It prints a line whenever it has committed more transactions.
+//! The member as an exactly-once pipeline. It prints a line whenever it has committed more
+//! transactions.
 
 use std::time::Duration;
 

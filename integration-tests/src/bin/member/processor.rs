@@ -24,7 +24,8 @@ pub(crate) async fn run(
         .commit_interval(Duration::from_millis(200))
         .shutdown_on(shutdown);
     if is_sink {
-        // The wait exceeds the commit interval, so most commits and kills happen while records are being collected.
+        // The wait exceeds the commit interval, so most commits and kills happen while records are
+        // being collected.
         let write = move |records| write(events.clone(), records);
         return Ok(processor
             .run_sink(1_000, Duration::from_millis(500), write)

@@ -1,4 +1,5 @@
-//! The member as the README's processor. It prints `LABEL PARTITION OFFSET` for each handled record, from the header `label`.
+//! The member as the README's processor. It prints `LABEL PARTITION OFFSET` for each handled
+//! record, from the header `label`.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
-//! The member in a share group. It polls if `share.acknowledgement.mode` is set, and otherwise runs a processor.
+//! The member in a share group. It polls if `share.acknowledgement.mode` is set, and otherwise runs
+//! a processor.
 //!
-//! Its events are `delivered` with the delivery count, `accepted` before it acknowledges, and `confirmed` after the broker's response,
-//! which a processor does not expose.
+//! Its events are `delivered` with the delivery count, `accepted` before it acknowledges, and
+//! `confirmed` after the broker's response, which a processor does not expose.
 
 use std::convert::Infallible;
 use std::pin::pin;

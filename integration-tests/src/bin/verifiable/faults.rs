@@ -33,7 +33,8 @@ pub(crate) enum ShareFault {
     SkipsRecords,
     /// Never acknowledges.
     DoesNotAcknowledge,
-    /// Accepts a poll's records before it delivers them, so a shutdown or crash loses the last poll.
+    /// Accepts a poll's records before it delivers them, so a shutdown or crash loses the last
+    /// poll.
     AcceptsEarly,
     /// Accepts a poll's records without delivering them when a partition's leader has changed.
     SkipsOnFailover,

@@ -1,4 +1,5 @@
-//! Changes a group's configuration. The Java tool uses an admin client for this, which `consumer-app` does not have.
+//! Changes a group's configuration. The Java tool uses an admin client for this, which
+//! `consumer-app` does not have.
 
 use std::time::Duration;
 

@@ -1,11 +1,13 @@
 //! This client behind the command lines and JSON events of Apache Kafka's `VerifiableConsumer` and
 //! `VerifiableShareConsumer`, which Kafka's system tests drive.
 //!
-//! It prints one event per line on stdout. SIGTERM or SIGINT closes the consumer. `RUST_LOG` controls the log on stderr.
+//! It prints one event per line on stdout. SIGTERM or SIGINT closes the consumer. `RUST_LOG`
+//! controls the log on stderr.
 //!
-//! To use the program in Apache's system tests, build it with `cargo build --release -p integration-tests --features
-//! real-kafka --bin verifiable`, copy it to each worker, and pass this file to ducktape's `--globals`. **This has not
-//! been run.** Those tests need ssh and kill processes by name, so give them machines of their own.
+//! To use the program in Apache's system tests, build it with `cargo build --release -p
+//! integration-tests --features real-kafka --bin verifiable`, copy it to each worker, and pass this
+//! file to ducktape's `--globals`. **This has not been run.** Those tests need ssh and kill
+//! processes by name, so give them machines of their own.
 //!
 //! ```json
 //! {
@@ -20,9 +22,9 @@
 //! }
 //! ```
 //!
-//! Unlike the Java tools, the program ignores the JAAS file in `KAFKA_OPTS`, rejects unknown keys in its configuration
-//! file, and supports `--offset-reset-strategy` only on a `PLAINTEXT` listener. It does not print a renewed record a
-//! second time.
+//! Unlike the Java tools, the program ignores the JAAS file in `KAFKA_OPTS`, rejects unknown keys
+//! in its configuration file, and supports `--offset-reset-strategy` only on a `PLAINTEXT`
+//! listener. It does not print a renewed record a second time.
 
 mod consumer;
 mod events;
@@ -67,7 +69,8 @@ async fn main() -> Result<()> {
     }
 }
 
-/// Returns the result of a poll, or `None` after an error that the Java client would retry without reporting it.
+/// Returns the result of a poll, or `None` after an error that the Java client would retry without
+/// reporting it.
 fn unless_transient<T>(polled: consumer_app::Result<T>) -> Result<Option<T>> {
     match polled {
         Err(error) if !error.needs_operator() => {

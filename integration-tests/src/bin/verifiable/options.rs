@@ -148,7 +148,8 @@ pub(crate) struct ShareOptions {
     /// A cycle of acknowledgements, indexed by offset. A renewal is followed by the next entry.
     #[arg(long, value_delimiter = ',', ignore_case = true)]
     pub(crate) ack_pattern: Vec<PatternEntry>,
-    /// Sets the group's share.auto.offset.reset; needs a PLAINTEXT listener. Kafka's tests may pass it without a value.
+    /// Sets the group's share.auto.offset.reset; needs a PLAINTEXT listener. Kafka's tests may pass
+    /// it without a value.
     #[arg(long, num_args = 0..=1, default_value = "", default_missing_value = "")]
     pub(crate) offset_reset_strategy: String,
     /// Breaks the client deliberately, to check a test.

@@ -89,8 +89,8 @@ async fn consume(
     Ok(())
 }
 
-/// Applies `--ack-pattern`. Java's poll returns a renewed record again and ours does not, so the entry after a renewal
-/// is applied as soon as the renewal is committed.
+/// Applies `--ack-pattern`. Java's poll returns a renewed record again and ours does not, so the
+/// entry after a renewal is applied as soon as the renewal is committed.
 async fn acknowledge(
     consumer: &mut ShareConsumer,
     records: &ShareRecords,

@@ -1,5 +1,6 @@
-//! Poll loops copy their inputs in transactions, as the guide shows it. Besides the rules of [`inputs`](super::inputs),
-//! each input has its output exactly once and in order. Only a late InitProducerId may cause a fatal error.
+//! Poll loops copy their inputs in transactions, as the guide shows it. Besides the rules of
+//! [`inputs`](super::inputs), each input has its output exactly once and in order. Only a late
+//! InitProducerId may cause a fatal error.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ struct Run {
 
 pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     let outputs = Outputs::create(world);
-    // A loop repeats an aborted transaction, so even one request per record must fit into the timeouts.
+    // A loop repeats an aborted transaction, so even one request per record must fit into the
+    // timeouts.
     let poll_records = match world.settings.timeouts {
         Some(_) => draw::size(2..=5),
         None => draw::size(2..=500),
@@ -52,7 +54,8 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
 }
 
 impl Run {
-    /// Replaces both clients if the producer has fenced itself, as the guide demands after a fatal error.
+    /// Replaces both clients if the producer has fenced itself, as the guide demands after a fatal
+    /// error.
     async fn serve(self: Arc<Self>, process: Arc<Process>) -> Result<()> {
         loop {
             let Err(error) = self.copy_all(&process).await else {

@@ -7,7 +7,8 @@ use fastrand::Rng;
 
 pub(super) use crate::matrix::world::one_of;
 
-/// Draws on a logarithmic scale, on which 1 to 10 is as likely as 100 to 1,000. The range must not include 0.
+/// Draws on a logarithmic scale, on which 1 to 10 is as likely as 100 to 1,000. The range must not
+/// include 0.
 pub(super) fn size(range: RangeInclusive<usize>) -> usize {
     size_from(&mut Rng::new(), range)
 }

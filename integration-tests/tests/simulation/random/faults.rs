@@ -1,7 +1,8 @@
 //! The faults of a run. It enables a few kinds, and each request may set one off.
 //!
-//! Requests set the faults off, and not a timer, so that they meet the clients at work whatever the sizes and the round
-//! trip are. A fault hits the next request that its broker reads, which can be any of those in flight.
+//! Requests set the faults off, and not a timer, so that they meet the clients at work whatever the
+//! sizes and the round trip are. A fault hits the next request that its broker reads, which can be
+//! any of those in flight.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -19,8 +20,8 @@ use super::retention;
 use super::states::RareState;
 use super::world::{Clock, GROUP, World};
 
-/// A rebalance may take `max.poll.interval.ms`, so a member waits that long and 5 s more for a JoinGroup response, as in Java. That is
-/// too long for the real clock.
+/// A rebalance may take `max.poll.interval.ms`, so a member waits that long and 5 s more for a
+/// JoinGroup response, as in Java. That is too long for the real clock.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(305);
 
 /// A fault of one request.
@@ -106,7 +107,8 @@ impl Kind {
         }
     }
 
-    /// Whether the fault tends to cost a timeout, during which the clients keep sending heartbeats and fetches.
+    /// Whether the fault tends to cost a timeout, during which the clients keep sending heartbeats
+    /// and fetches.
     const fn is_expensive(self) -> bool {
         matches!(
             self,
@@ -121,7 +123,8 @@ impl Kind {
 pub(super) struct Plan {
     kinds: Vec<Kind>,
     rate: Rate,
-    /// Whether the faults spare the requests that only prepare the work, such as Metadata and Heartbeat.
+    /// Whether the faults spare the requests that only prepare the work, such as Metadata and
+    /// Heartbeat.
     is_aimed: bool,
     /// The faults stop when they have used this up. An expensive one counts several times.
     budget: usize,
@@ -332,7 +335,8 @@ impl Faults {
         JOIN_TIMEOUT * self.state.lock().unwrap().silent_joins
     }
 
-    /// Runs `work` among the faults. Returns once the cluster has recovered, and the late requests have arrived.
+    /// Runs `work` among the faults. Returns once the cluster has recovered, and the late requests
+    /// have arrived.
     pub(super) async fn during<T>(
         &self,
         world: &World,
@@ -421,7 +425,8 @@ fn request_fault(
 
 fn error(world: &World, api: ApiKey, errors: &[ResponseError]) -> Option<Fault> {
     let fault = Fault::error(*fastrand::choice(errors)?);
-    // The errors of a Fetch belong to a partition. Those of a Produce request can hit all of its partitions.
+    // The errors of a Fetch belong to a partition. Those of a Produce request can hit all of its
+    // partitions.
     if api == ApiKey::Fetch || api == ApiKey::Produce && one_in(3) {
         let (topic, partition) = world.any_partition();
         return Some(fault.partition(&topic, partition));
@@ -542,7 +547,8 @@ impl Disruption {
     }
 }
 
-/// The broker rejects a change that involves a node which another fault has killed. That change then has nothing to add.
+/// The broker rejects a change that involves a node which another fault has killed. That change
+/// then has nothing to add.
 async fn change_cluster(world: &World, disruption: Disruption) {
     world.note(format_args!("{disruption:?}"));
     let Disruption {

@@ -1,6 +1,7 @@
 //! A processor's heap stays within `buffer.memory` plus 30 MB while all its records fail.
 //!
-//! The counter sees only the processor's thread. The broker has its own, so these runs use TCP and the real clock.
+//! The counter sees only the processor's thread. The broker has its own, so these runs use TCP and
+//! the real clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -123,7 +124,8 @@ impl Plan {
         }
     }
 
-    /// Runs until the processor takes new records no faster than probes or expiring attempts let it. Returns their number.
+    /// Runs until the processor takes new records no faster than probes or expiring attempts let
+    /// it. Returns their number.
     async fn fail_all(self, broker: &TestBroker) -> usize {
         let tried = Arc::new(AtomicUsize::new(0));
         let (counter, watched) = (Arc::clone(&tried), Arc::clone(&tried));

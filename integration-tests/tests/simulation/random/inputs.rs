@@ -189,7 +189,8 @@ impl Inputs {
         }
     }
 
-    /// Elects a leader that lacks the last batches of a partition, and appends others in their place.
+    /// Elects a leader that lacks the last batches of a partition, and appends others in their
+    /// place.
     fn elect_uncleanly(&self) {
         let (world, partition) = (&self.world, fastrand::i32(0..self.plan.partitions));
         {
@@ -294,8 +295,9 @@ impl Inputs {
         input.handled += 1;
     }
 
-    /// Whether the partition's next owner would begin after the record. With an earlier leader epoch in the commit, it
-    /// would detect the truncation that has made room for the record (KIP-320).
+    /// Whether the partition's next owner would begin after the record. With an earlier leader
+    /// epoch in the commit, it would detect the truncation that has made room for the record
+    /// (KIP-320).
     fn is_committed(&self, input: &Input) -> bool {
         let committed = self.world.broker.committed(GROUP, TOPIC, input.partition);
         committed.is_some_and(|committed| {
@@ -319,8 +321,8 @@ impl Inputs {
         last_records.all(|id| self.is_committed(&inputs[*id]))
     }
 
-    /// Feeds the members among the faults, and stops them once they have committed everything. `meanwhile` is what the
-    /// workload does after the last input, before the faults stop.
+    /// Feeds the members among the faults, and stops them once they have committed everything.
+    /// `meanwhile` is what the workload does after the last input, before the faults stop.
     pub(super) async fn consume(
         &self,
         members: Members,
@@ -339,7 +341,8 @@ impl Inputs {
             world.until(|| self.have_ended()).await;
         };
         faults.during(world, on_event, work).await;
-        // A commit that has timed out can overwrite a later one, with any client. Only another record repairs that.
+        // A commit that has timed out can overwrite a later one, with any client. Only another
+        // record repairs that.
         if faults.plan.has_late_requests() {
             (0..self.plan.partitions).for_each(|partition| self.append(partition, 1));
         }
@@ -355,7 +358,8 @@ impl Inputs {
         Ok(())
     }
 
-    /// Whether the application has finished the last record of each partition, or has passed it with a commit.
+    /// Whether the application has finished the last record of each partition, or has passed it
+    /// with a commit.
     fn have_ended(&self) -> bool {
         let (logs, inputs) = (self.logs.lock().unwrap(), self.all());
         let mut last_records = logs.iter().filter_map(|log| log.records.last());

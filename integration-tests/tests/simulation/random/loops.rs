@@ -109,8 +109,8 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     let own = Arc::clone(&run);
     let members = Members::start(world, 3, move |process| Arc::clone(&own).serve(process));
     run.inputs.consume(members, async {}).await?;
-    // On the real clock, a busy machine can cost a member its session. A `recv` releases the revoked partitions, also
-    // while other tasks still have their messages.
+    // On the real clock, a busy machine can cost a member its session. A `recv` releases the
+    // revoked partitions, also while other tasks still have their messages.
     if world.clock == Clock::Paused
         && run.plan.style.is_some_and(|it| it != Style::RecvAndStore)
         && run.plan.interventions == 0
@@ -392,7 +392,8 @@ impl Run {
         stream.store_next_offset(record.offset() + 1)
     }
 
-    /// Each call can fail for a partition that the member does not own, which the rules need not know.
+    /// Each call can fail for a partition that the member does not own, which the rules need not
+    /// know.
     async fn intervene(
         self: Arc<Self>,
         process: Arc<Process>,
@@ -407,8 +408,9 @@ impl Run {
         let pause = || sleep(draw::millis(1..=longest_pause));
         while !process.is_signalled() && self.interventions.fetch_add(1, Ordering::Relaxed) < most {
             pause().await;
-            // The target is a record, and never the offset after the last one. A seek stores nothing, so the commit
-            // reaches the end only if that record is delivered and stored again.
+            // The target is a record, and never the offset after the last one. A seek stores
+            // nothing, so the commit reaches the end only if that record is delivered and stored
+            // again.
             let Some(input) = self.inputs.recently_handled() else {
                 continue;
             };
@@ -425,7 +427,8 @@ impl Run {
                 pause().await;
                 drop(consumer.resume([&partition]).await);
             }
-            // With automatic stores, a commit would cover the records on which the loop is still working.
+            // With automatic stores, a commit would cover the records on which the loop is still
+            // working.
             if style.stores() {
                 drop(timeout(draw::millis(1..=longest_pause), consumer.commit()).await);
             }

@@ -69,7 +69,8 @@ impl Process {
     }
 }
 
-/// It runs until its process is signalled. An error is a breach, because no fault needs an operator.
+/// It runs until its process is signalled. An error is a breach, because no fault needs an
+/// operator.
 type Application = dyn Fn(Arc<Process>) -> LocalBoxFuture<'static, Result<()>>;
 
 pub(super) struct Members {
@@ -82,7 +83,8 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// Starts at least one process. There are never more than `most`, apart from those that are stopping.
+    /// Starts at least one process. There are never more than `most`, apart from those that are
+    /// stopping.
     pub(super) fn start<F: Future<Output = Result<()>> + 'static>(
         world: &Arc<World>,
         most: usize,

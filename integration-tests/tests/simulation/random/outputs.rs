@@ -1,4 +1,5 @@
-//! The records that a run writes. Each follows from its id, so the log can be checked without a copy of them.
+//! The records that a run writes. Each follows from its id, so the log can be checked without a
+//! copy of them.
 
 use std::sync::LazyLock;
 
@@ -23,7 +24,8 @@ const RECORD_OVERHEAD: usize = 36;
 /// Like Java's, the producer compares `max.request.size` with an upper bound of a record's size.
 const ESTIMATE_MARGIN: usize = 64;
 const ID_HEADER: &str = "id";
-/// All valid records have one timestamp, so that the size of a batch does not depend on the system's clock.
+/// All valid records have one timestamp, so that the size of a batch does not depend on the
+/// system's clock.
 const TIMESTAMP: i64 = 1_000;
 /// A time in microseconds, which the broker rejects as a timestamp.
 const FAR_AHEAD: i64 = 1_700_000_000_000_000;
@@ -41,7 +43,8 @@ static TEXT: LazyLock<Bytes> = LazyLock::new(|| {
 
 #[derive(Clone, Copy, Debug)]
 enum Sizes {
-    /// Equal records make equal batches, which a broker cannot tell apart if they have the same sequence number.
+    /// Equal records make equal batches, which a broker cannot tell apart if they have the same
+    /// sequence number.
     Equal(usize),
     UpTo(usize),
 }
@@ -129,7 +132,8 @@ impl Outputs {
             let limit = one_of([settings.batch_bytes(), limit]).min(LARGEST_VALUE);
             outputs.fill_exactly(limit, bytes);
         }
-        // An oversized record is as expensive as its size, so a run has only as many as its bytes permit.
+        // An oversized record is as expensive as its size, so a run has only as many as its bytes
+        // permit.
         if let Rate::OneIn(interval) = &mut outputs.oversized {
             *interval = (*interval).max(outputs.count * topic_limit / (4 * bytes));
         }
@@ -140,7 +144,8 @@ impl Outputs {
         outputs
     }
 
-    /// Makes all records so large that a few of them fill a batch to `limit`, to one byte more, or to a little less.
+    /// Makes all records so large that a few of them fill a batch to `limit`, to one byte more, or
+    /// to a little less.
     fn fill_exactly(&mut self, limit: usize, total_bytes: usize) {
         let per_batch = draw::size(1..=(limit / 100).clamp(1, 60));
         let batch = match one_in(4) {
@@ -219,7 +224,8 @@ impl Outputs {
         self.may_be_too_large(id) || self.is_invalid(id)
     }
 
-    /// Returns the records of each partition, without the probes. Fails if one differs from what was sent.
+    /// Returns the records of each partition, without the probes. Fails if one differs from what
+    /// was sent.
     pub(super) fn read_logs(&self, world: &World) -> Result<Vec<Vec<Logged>>> {
         let mut logs = Vec::new();
         for topic in (0..self.topics).map(topic_name) {

@@ -1,4 +1,5 @@
-//! Follows the Produce requests of one connection, in order to recognize the producer's rare states from outside.
+//! Follows the Produce requests of one connection, in order to recognize the producer's rare states
+//! from outside.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};

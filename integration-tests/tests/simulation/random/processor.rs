@@ -1,9 +1,11 @@
-//! Processors handle records, some of which fail, while an operator skips others. Besides the rules of
-//! [`inputs`](super::inputs), these hold for each input that was neither skipped nor deleted:
+//! Processors handle records, some of which fail, while an operator skips others. Besides the rules
+//! of [`inputs`](super::inputs), these hold for each input that was neither skipped nor deleted:
 //!
-//! - It has all its outputs, or it is bad and has a dead letter. With `give_up_when_full`, one that keeps failing may have one too.
+//! - It has all its outputs, or it is bad and has a dead letter. With `give_up_when_full`, one that
+//!   keeps failing may have one too.
 //! - Its outputs follow those of the inputs that it must follow.
-//! - No output appears more often than the handler has returned it. With exactly-once, each output or letter appears once.
+//! - No output appears more often than the handler has returned it. With exactly-once, each output
+//!   or letter appears once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -31,7 +33,8 @@ use crate::matrix::traffic::id_of;
 use crate::matrix::world::SECOND;
 
 const LETTERS: &str = "letters";
-/// For how long records keep failing after the last input. The health reports full metadata only after 5 s.
+/// For how long records keep failing after the last input. The health reports full metadata only
+/// after 5 s.
 const LONGEST_OUTAGE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +124,8 @@ impl Plan {
 
     fn draw_any(world: &World) -> Self {
         let clock = world.clock;
-        // After an unclean election, an offset can name two records, and a reset can repeat outputs.
+        // After an unclean election, an offset can name two records, and a reset can repeat
+        // outputs.
         let has_elections = (world.faults.plan).has(Kind::Event(Event::UncleanElection));
         Self {
             seed: fastrand::u64(..),
@@ -368,7 +372,8 @@ impl Run {
         ))
     }
 
-    /// The skip can meet the record in its call or in a backoff, and its outputs in a queue, in compression or in flight.
+    /// The skip can meet the record in its call or in a backoff, and its outputs in a queue, in
+    /// compression or in flight.
     async fn skip(self: Arc<Self>, processor: ProcessorHandle, record: Delivery, id: InputId) {
         let (partition, offset) = (record.topic_partition().clone(), record.offset());
         drop(record);
@@ -407,7 +412,8 @@ impl Run {
                 self.world.reach(RareState::EarlyLetter);
                 early.insert(id);
             }
-            // An input fails if its outputs outlast the transaction's timeout three times. A busy machine can cause that.
+            // An input fails if its outputs outlast the transaction's timeout three times. A busy
+            // machine can cause that.
             if self.world.clock == Clock::Real && mentions(&letter, "transaction.timeout.ms") {
                 too_slow.insert(id);
             }
@@ -465,7 +471,8 @@ impl Run {
         for logged in log {
             let id = logged.id / self.plan.fan_out;
             let input = &inputs[id];
-            // The outputs of a record that was given up can be missing at first, and appear after a redelivery.
+            // The outputs of a record that was given up can be missing at first, and appear after a
+            // redelivery.
             let is_given_up = input.skips > 0
                 || input.is_truncated
                 || input.is_deleted

@@ -1,8 +1,11 @@
-//! Tasks send records through one producer. Besides the rules of [`sends`](super::sends), these hold:
+//! Tasks send records through one producer. Besides the rules of [`sends`](super::sends), these
+//! hold:
 //!
-//! - A record with a receipt is in the log, and the final flush or close counts each missing one that has no result.
+//! - A record with a receipt is in the log, and the final flush or close counts each missing one
+//!   that has no result.
 //! - Each admitted record has its result by its deadline.
-//! - A record fails only for a cause of its own, or as `Unknown` together with a rejected record in doubt.
+//! - A record fails only for a cause of its own, or as `Unknown` together with a rejected record in
+//!   doubt.
 //! - After the faults, each partition accepts a record, and all memory is free.
 
 use std::sync::Arc;
@@ -25,7 +28,8 @@ use super::world::{Clock, World};
 const TICK: Duration = Duration::from_millis(2);
 /// Records that are admitted within this time share the deadline of the first.
 const SHARED_DEADLINE: Duration = Duration::from_millis(10);
-/// A broker that keeps closing the connection is taken to have a limit only for a request above this size.
+/// A broker that keeps closing the connection is taken to have a limit only for a request above
+/// this size.
 const SUSPICIOUS_BYTES: usize = 100_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,7 +171,8 @@ impl Run {
 
     async fn check_recovery(&self, producer: &Producer) -> Result<()> {
         for probe in self.outputs.probes() {
-            // A connection that went silent before the faults stopped can still cost a record its deadline.
+            // A connection that went silent before the faults stopped can still cost a record its
+            // deadline.
             while let Err(error) = producer.send(probe.clone()).await {
                 ensure!(
                     matches!(error.kind(), SendErrorKind::TimedOut | SendErrorKind::Full),
@@ -197,7 +202,8 @@ impl Run {
             let is_in_doubt = result.as_ref().err()?.outcome == Outcome::Unknown;
             (is_in_doubt && self.outputs.may_be_rejected(*id)).then_some(*ended)
         }));
-        // The broker cannot tell the records of that batch from the rejected one, if they could only take its sequence number.
+        // The broker cannot tell the records of that batch from the rejected one, if they could
+        // only take its sequence number.
         let shares_doubt = |ended: Duration, failure: &Failure| {
             let is_together = |other: &Duration| self.world.clock == Clock::Real || *other == ended;
             (failure.kind, failure.outcome) == (SendErrorKind::Rejected, Outcome::Unknown)

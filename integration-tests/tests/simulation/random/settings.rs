@@ -1,4 +1,5 @@
-//! The settings of a run's clients. Half of the runs on the paused clock keep the default timeouts and limits.
+//! The settings of a run's clients. Half of the runs on the paused clock keep the default timeouts
+//! and limits.
 
 use std::time::Duration;
 
@@ -35,12 +36,14 @@ pub(super) struct Timeouts {
 
 impl Timeouts {
     fn draw(clock: Clock, round_trip: Duration) -> Self {
-        // Each timeout leaves room for its round trips, so that the clients make progress without faults.
+        // Each timeout leaves room for its round trips, so that the clients make progress without
+        // faults.
         let timeout = |round_trips: u32| {
             round_trips * round_trip + draw::millis(clock.choose(500..=20_000, 500..=1_500))
         };
         let request = timeout(4);
-        // On the real clock, the compression of large batches takes time too, especially on a busy machine.
+        // On the real clock, the compression of large batches takes time too, especially on a busy
+        // machine.
         let session = timeout(10) + clock.choose(1, 3) * SECOND;
         Self {
             request,

@@ -1,4 +1,5 @@
-//! The rare states in which faults have hidden. A suite that no longer reaches one has stopped testing it, and fails.
+//! The rare states in which faults have hidden. A suite that no longer reaches one has stopped
+//! testing it, and fails.
 
 use super::Workload;
 
@@ -6,7 +7,8 @@ use super::Workload;
 pub(super) enum RareState {
     /// One partition has five batches on a connection.
     FiveBatchesInFlight,
-    /// The broker acknowledges a batch that was in flight when an earlier one of its partition failed.
+    /// The broker acknowledges a batch that was in flight when an earlier one of its partition
+    /// failed.
     SuccessBehindFailure,
     /// A sequence number is sent again with another number of records.
     RebuiltBatch,

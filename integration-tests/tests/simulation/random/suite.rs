@@ -15,7 +15,8 @@ use super::world::{self, Clock};
 use crate::seeds;
 use crate::watchdog::{self, Stuck};
 
-/// Runs on the real clock mostly wait. Several at once also make the system preempt their threads at more points.
+/// Runs on the real clock mostly wait. Several at once also make the system preempt their threads
+/// at more points.
 const RUNS_AT_ONCE: usize = 6;
 /// A run's thread needs a tenth of this at the size of a deployment, without optimization.
 const CPU_LIMIT: Duration = Duration::from_secs(60);

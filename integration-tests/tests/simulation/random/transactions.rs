@@ -1,9 +1,10 @@
-//! Tasks share a transactional producer, whose process crashes and restarts. Besides the rules of [`sends`](super::sends),
-//! these hold:
+//! Tasks share a transactional producer, whose process crashes and restarts. Besides the rules of
+//! [`sends`](super::sends), these hold:
 //!
-//! - A transaction's records appear together or never. They appear if its commit has returned `Ok`, and do not if it
-//!   has returned `Aborted` or was never called.
-//! - No error is fatal, except for a producer that its successor or its own late InitProducerId has fenced.
+//! - A transaction's records appear together or never. They appear if its commit has returned `Ok`,
+//!   and do not if it has returned `Aborted` or was never called.
+//! - No error is fatal, except for a producer that its successor or its own late InitProducerId has
+//!   fenced.
 //! - After all of that, the producer can still commit.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -55,7 +56,8 @@ struct Run {
     outputs: Outputs,
     sends: Sends,
     attempts: Mutex<Vec<Attempt>>,
-    /// How many producers have been started. Each fences the earlier ones, and may be fenced by their late requests.
+    /// How many producers have been started. Each fences the earlier ones, and may be fenced by
+    /// their late requests.
     producers: AtomicUsize,
     /// How many tasks have found no more records to send, and have then committed a probe.
     idle_tasks: AtomicUsize,
@@ -109,7 +111,8 @@ impl Run {
         members::start_producer(&self.world, builder.set("transactional.id", "id")).await
     }
 
-    /// Runs the tasks of a process. If its producer is fenced, it starts another, as a supervisor would.
+    /// Runs the tasks of a process. If its producer is fenced, it starts another, as a supervisor
+    /// would.
     async fn serve(self: Arc<Self>, process: Arc<Process>) -> Result<()> {
         while !process.is_signalled() {
             let producer = self.start_producer(&process.wire).await?;

@@ -1,4 +1,5 @@
-//! The connections of one process. They report each request, so that a fault can hit it, and a crash cuts them.
+//! The connections of one process. They report each request, so that a fault can hit it, and a
+//! crash cuts them.
 
 use std::io;
 use std::pin::Pin;
@@ -18,7 +19,8 @@ use super::world::World;
 #[derive(Clone)]
 pub(super) struct Wire {
     world: Arc<World>,
-    /// The default has a counter of the whole test program, which would make a run depend on the earlier ones.
+    /// The default has a counter of the whole test program, which would make a run depend on the
+    /// earlier ones.
     client_id: String,
     sequences: Sequences,
     is_cut: Arc<AtomicBool>,
@@ -49,8 +51,9 @@ impl Wire {
         self.is_cut.store(true, Ordering::SeqCst);
     }
 
-    /// Whether a connection has ended before the response to an InitProducerId. The broker may still apply that request, and
-    /// so fence the producer that has sent it. No client can tell that from another instance.
+    /// Whether a connection has ended before the response to an InitProducerId. The broker may
+    /// still apply that request, and so fence the producer that has sent it. No client can tell
+    /// that from another instance.
     pub(super) fn may_fence_itself(&self) -> bool {
         self.has_abandoned_init.load(Ordering::SeqCst)
     }

@@ -43,7 +43,8 @@ impl Clock {
         }
     }
 
-    /// For how long a run may go without a fault and without progress. It exceeds every timeout of the clients.
+    /// For how long a run may go without a fault and without progress. It exceeds every timeout of
+    /// the clients.
     fn patience(self) -> Duration {
         self.choose(400, 120) * SECOND
     }
@@ -60,7 +61,8 @@ pub(super) struct Scale {
 }
 
 impl Scale {
-    /// Small limits reach most states of a large load at a fraction of its cost, so few runs have a deployment's size.
+    /// Small limits reach most states of a large load at a fraction of its cost, so few runs have a
+    /// deployment's size.
     fn draw(clock: Clock) -> Self {
         let (records, bytes, partitions) = match clock {
             _ if one_in(200) => (20_000, 100 << 20, 100),
@@ -201,7 +203,8 @@ impl World {
         }
     }
 
-    /// Postpones the verdict that the run hangs. A run must have only a finite number of such events.
+    /// Postpones the verdict that the run hangs. A run must have only a finite number of such
+    /// events.
     pub(super) fn progress(&self) {
         self.excuse_stall(Duration::ZERO);
     }
@@ -242,7 +245,8 @@ impl World {
         fastrand::i32(1..=self.cluster.nodes)
     }
 
-    /// Starts a task of the application. On the paused clock it belongs to the current process, and ends with a crash.
+    /// Starts a task of the application. On the paused clock it belongs to the current process, and
+    /// ends with a crash.
     pub(super) fn spawn<T: Send + 'static>(
         &self,
         task: impl Future<Output = T> + Send + 'static,
