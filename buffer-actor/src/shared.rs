@@ -322,7 +322,7 @@ struct Inner {
     partitions: ByPartition<Arc<PartitionState>>,
     /// Revoked partitions whose offsets the member may still commit.
     revoked: ByPartition<Arc<PartitionState>>,
-    /// The latest delivery of each partition that was unassigned since the last poll.
+    /// The latest delivery of each partition that the group has revoked since the last poll.
     former_deliveries: ByPartition<former_deliveries::FormerDelivery>,
     /// The assigned partitions, and which of them a commit must read.
     index: Arc<Mutex<settled::Index>>,
@@ -557,7 +557,6 @@ impl SharedState {
             .remove_if(&state.name, |current| Arc::ptr_eq(current, state));
         state.lock().entry.unlist();
         state.retire();
-        self.remember_delivery(state);
     }
 }
 

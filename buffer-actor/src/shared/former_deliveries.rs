@@ -1,4 +1,4 @@
-//! The latest delivery of each partition that was unassigned since the last poll.
+//! The latest delivery of each partition that the group has revoked since the last poll.
 //!
 //! A member without a rebalance listener rejoins in the background after its removal from the
 //! group, and can receive the same partition again. Until its next poll, the application may still
@@ -18,8 +18,10 @@ pub(super) struct FormerDelivery {
 }
 
 impl SharedState {
-    /// Remembers the latest delivery of a partition that was unassigned, and can deliver no more.
-    pub(super) fn remember_delivery(&self, state: &PartitionState) {
+    /// Remembers the latest delivery of a partition that the group has revoked. Call it before the
+    /// buffer changes its assignment, which makes the next poll check for changes.
+    #[doc(hidden)]
+    pub fn remember_delivery(&self, state: &PartitionState) {
         let Some(end) = state.lock().latest_delivery_end() else {
             return;
         };
@@ -30,7 +32,8 @@ impl SharedState {
             .insert(state.name.clone(), delivery);
     }
 
-    /// Notes that a poll checks for changes, after which a seek concerns the current assignment.
+    /// Notes that the application polls or assigns partitions itself. Its later seeks concern the
+    /// current assignment.
     #[doc(hidden)]
     pub fn forget_former_deliveries(&self) {
         self.0.former_deliveries.clear();

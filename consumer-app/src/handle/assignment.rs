@@ -91,6 +91,7 @@ impl ConsumerHandle {
             Some(error) => Err(error),
             None if self.ports.share.is_some() => Err(ShareError::NotApplicable.into()),
             None => self.ports.status.assign(!partitions.is_empty(), || {
+                self.ports.shared.forget_former_deliveries();
                 self.command(&self.ports.buffer, Assign(partitions))
             }),
         };

@@ -428,7 +428,14 @@ impl CoordinatorActor {
     fn assign(&mut self, partitions: Vec<TopicPartition>) {
         let assigned: BTreeSet<TopicPartition> = partitions.iter().cloned().collect();
         self.machine.assigned(|name| assigned.contains(name));
-        self.holdings.assign(assigned);
+        let revoked = self.holdings.assign(assigned);
+        // After `unsubscribe`, the application knows that the assignment has ended. Its next seek
+        // may have an offset from a database, or for a recreated topic.
+        if self.machine.is_subscribed() {
+            for state in &revoked {
+                self.shared.remember_delivery(state);
+            }
+        }
         let starts = partitions.into_iter().map(|name| (name, Start::Committed));
         self.neighbours.assign.do_send(Assign(starts.collect()));
     }

@@ -76,14 +76,19 @@ impl Holdings {
         }
     }
 
-    /// Replaces the assignment, and revokes the partitions that are no longer in it.
-    pub(crate) fn assign(&mut self, assigned: BTreeSet<TopicPartition>) {
+    /// Replaces the assignment, and revokes the partitions that are no longer in it. Returns those.
+    pub(crate) fn assign(
+        &mut self,
+        assigned: BTreeSet<TopicPartition>,
+    ) -> Vec<Arc<PartitionState>> {
+        let mut revoked = Vec::new();
         for gone in self.assigned.difference(&assigned) {
             if let Some(state) = self.shared.revoke(gone) {
                 if state.has_delivered() {
                     self.released.remove(gone);
                 }
-                self.leaving.insert(gone.clone(), state);
+                self.leaving.insert(gone.clone(), Arc::clone(&state));
+                revoked.push(state);
             }
         }
         // An earlier manual assignment of a new partition says nothing about its offset now.
@@ -94,6 +99,7 @@ impl Holdings {
         }
         self.assigned = assigned;
         self.unsettle_all();
+        revoked
     }
 
     /// Forgets the uncommitted records of these revoked partitions.

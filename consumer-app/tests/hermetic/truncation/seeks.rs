@@ -208,6 +208,30 @@ fn without_a_reset_policy_a_seek_back_does_not_discard_the_error() {
     });
 }
 
+/// The offset may come from a database, in which another worker has stored its progress.
+#[test]
+fn a_seek_is_trusted_after_the_application_has_assigned_the_partition_again() {
+    for subscribes in [false, true] {
+        run(async {
+            let broker = broker_of(2, 1);
+            produce_many(&broker, 0, 10, 1);
+            let settings = builder(&broker).group_id("g");
+            let mut consumer = settings.set("max.poll.records", "1").spawn_local().unwrap();
+            if subscribes {
+                consumer.subscribe(["t"]).await.unwrap();
+            } else {
+                consumer.assign([tp(0)]).await.unwrap();
+            }
+            read(&mut consumer, 10).await;
+            consumer.unsubscribe().await.unwrap();
+            truncate_and_append(&broker);
+            consumer.assign([tp(0)]).await.unwrap();
+            consumer.seek(&tp(0), 8).await.unwrap();
+            assert_reads_from(&mut consumer, 8).await;
+        });
+    }
+}
+
 #[test]
 fn a_forward_seek_passes_a_known_truncation() {
     run(async {
