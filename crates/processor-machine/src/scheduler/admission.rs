@@ -279,8 +279,8 @@ impl<T> Scheduler<T> {
     /// has run out of records and expects more from the next round.
     pub(super) fn request_records(&mut self, id: usize) -> bool {
         let partition = &self.partitions[id];
-        // A round is of no use if the consumer has no records of the partition. A paused partition
-        // may need a resume even then.
+        // A round is unnecessary if the consumer has no records of the partition. A paused
+        // partition may need a resume even then.
         if (partition.assigned.backlog == Backlog::None && !partition.assigned.is_paused)
             || !self.wants_records(id)
         {
