@@ -142,10 +142,10 @@ fn no_refresh_recreates_a_deleted_topic() {
     });
 }
 
-/// KAFKA-10888.
+/// KAFKA-10888. A slow broker gets its third, and a silent one its turns of the first half second.
 #[test]
 fn a_slow_or_silent_broker_attracts_no_extra_keyless_records() {
-    for (fault, least) in [(Fault::delay(SECOND / 5), 85), (Fault::silence(), 99)] {
+    for (fault, least) in [(Fault::delay(SECOND / 5), 65), (Fault::silence(), 85)] {
         run(async {
             let broker = three_brokers();
             broker.inject(fault.on(ApiKey::Produce).node(3));

@@ -192,6 +192,7 @@ fn keys_go_where_java_puts_them_and_other_records_take_turns() {
                 .send_all(vec![keyless("in", call); 2])
                 .await
                 .unwrap();
+            tokio::time::sleep(SECOND / 10).await;
         }
         let mut partitions = [
             numbers_in(&broker, "in", 0).await,
