@@ -16,6 +16,7 @@ mod partitions;
 mod queue;
 mod rejections;
 mod requests;
+mod spread;
 mod tally;
 mod throttles;
 mod transactions;

@@ -7,6 +7,7 @@ use kafka_wire::WireError;
 
 use super::batch::BatchId;
 use super::queue::{Destination, QueueId};
+use super::spread::{Availability, OVERDUE};
 use super::{Produced, RequestId};
 
 /// A broker recognizes a retry only among a partition's last five batches.
@@ -69,7 +70,7 @@ pub(super) struct Broker {
     /// The end and the length of its latest throttle (KIP-219).
     throttle: Option<(Instant, Duration)>,
     /// The time from the request to its response, for the latest response.
-    pub(super) latency: Option<Duration>,
+    latency: Option<Duration>,
     /// The time of the latest response.
     responded_at: Option<Instant>,
     /// Until when a small backlog waits for more records; see [`gather`](Self::gather).
@@ -90,10 +91,18 @@ pub(super) struct Broker {
 }
 
 impl Broker {
-    /// Whether the broker throttles the producer, or has failed within the last `period`. After
-    /// that time, records without a key try it again.
-    pub(super) fn is_unavailable(&self, now: Instant, period: Duration) -> bool {
-        self.failed_at.is_some_and(|at| now < at + period) || self.throttle(now).is_some()
+    /// Whether the broker should get records without a key. A failure counts for `period`, after
+    /// which such records try the broker again.
+    pub(super) fn availability(&self, now: Instant, period: Duration) -> Availability {
+        let has_failed = self.failed_at.is_some_and(|at| now < at + period);
+        let is_overdue = self.silent_since().is_some_and(|at| now >= at + OVERDUE);
+        if has_failed {
+            Availability::Failing
+        } else if is_overdue || self.throttle(now).is_some() {
+            Availability::Delayed
+        } else {
+            Availability::Available
+        }
     }
 
     /// When the oldest request in flight was sent, or else when the pending connection attempt

@@ -3,15 +3,15 @@
 //! A *lookup* is a Metadata or FindCoordinator request, which any broker can serve. Records without
 //! a key stay in one partition for a *turn*.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kafka_types::{Address, NodeId, Peer};
 use uuid::Uuid;
 
 use super::queue::Destination;
-use super::spread::{PartitionRank, Spread};
+use super::spread::{Availability, Spread};
 
 /// What a Metadata response states about a topic.
 #[derive(Debug)]
@@ -29,8 +29,6 @@ pub(super) struct Topic {
     /// The leader and the leader epoch of each partition. The leader is `None` if the partition has
     /// none, or if a failure has put it in question.
     leaders: Vec<(Option<NodeId>, i32)>,
-    /// The brokers that led a partition at the latest lookup.
-    distinct_leaders: BTreeSet<NodeId>,
     /// When the topic was last looked up.
     pub(super) updated: Instant,
     /// When the topic last received a record.
@@ -53,29 +51,17 @@ impl Topic {
             .filter(|count| *count > 0)
     }
 
-    /// Chooses the partition for a record of `bytes` without a key. `rank_of` rates a partition.
-    /// Its arguments are the partition, its leader, and the shortest of the latencies that
-    /// `latency` returns for the topic's leaders.
+    /// Chooses the partition for a record of `bytes` without a key. `availability` gets a partition
+    /// and its leader.
     pub(super) fn spread(
         &mut self,
         now: Instant,
         bytes: usize,
-        latency: impl Fn(&NodeId) -> Option<Duration>,
-        rank_of: impl Fn(i32, Option<NodeId>, Duration) -> PartitionRank,
+        availability: impl Fn(i32, Option<NodeId>) -> Availability,
     ) -> i32 {
-        if let Some(partition) = self.spread.continue_turn(bytes, self.batch_size) {
-            return partition;
-        }
-        let fastest = self.distinct_leaders.iter().filter_map(latency).min();
-        let rank_of = |index: usize| {
-            rank_of(
-                index as i32,
-                self.leaders[index].0,
-                fastest.unwrap_or_default(),
-            )
-        };
-        self.spread
-            .choose(now, bytes, (self.leaders.len(), self.batch_size), rank_of)
+        let leaders = &self.leaders;
+        let of_index = |index: usize| availability(index as i32, leaders[index].0);
+        self.spread.place(now, bytes, leaders.len(), of_index) as i32
     }
 }
 
@@ -114,17 +100,14 @@ impl Cluster {
         let is_accepting = known
             .as_ref()
             .is_some_and(|known| known.is_accepting && known.id == id);
-        let (used, batch_size, mut spread) = match known {
+        let (used, batch_size, spread) = match known {
             Some(known) => (known.used, known.batch_size, known.spread),
-            None => (now, batch_size, Spread::new(now, random as usize)),
+            None => (now, batch_size, Spread::new(random as usize)),
         };
-        // The partition of the current turn may have lost its leader.
-        spread.doubt_turn();
         self.topics.insert(
             Arc::clone(name),
             Topic {
                 id,
-                distinct_leaders: leaders.iter().filter_map(|(node, _)| *node).collect(),
                 leaders,
                 used,
                 updated: now,
@@ -166,7 +149,8 @@ impl Cluster {
 
     /// The partition that was chosen for the topic's latest record without a key.
     pub(crate) fn spread_partition(&self, topic: &str) -> Option<i32> {
-        self.topics.get(topic)?.spread.latest()
+        let topic = self.topics.get(topic)?;
+        topic.spread.latest(topic.leaders.len())
     }
 
     /// Whether the partition is known to exist.

@@ -10,7 +10,7 @@
 //! which its *ticket* names.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kafka_types::{ErrorCode, NodeId};
 use record_batch::encode::HEADER_BYTES;
@@ -19,10 +19,9 @@ use super::{MAX_REQUEST_BYTES, Precedence, Writer};
 use crate::intake::Receipt;
 use crate::intake::results::Promise;
 use crate::machine::CallId;
-use crate::machine::batch::{Batch, Entry, Indices, Run};
-use crate::machine::brokers::Broker;
+use crate::machine::batch::{Batch, Entry, Indices};
 use crate::machine::queue::{Destination, Queue, QueueId};
-use crate::machine::spread::PartitionRank;
+use crate::machine::spread::Availability;
 use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Prospect, Ticket, View};
 
 /// The size of the batches of a topic without a partition count. They are never sent, and are
@@ -33,10 +32,6 @@ const UNPLACED_BATCH_BYTES: usize = 1 << 20;
 /// records. The memory of this many runs is counted from the admission on, because the records
 /// cannot wait for it later.
 const ASSUMED_PARTITIONS: usize = 1_000;
-
-/// The allowance for jitter. A record may wait for one request and then for its own, and is late
-/// only if it has waited for this much longer than those two.
-const LATENCY_NOISE: Duration = Duration::from_millis(5);
 
 /// The timestamp of a record that has none.
 const NO_TIMESTAMP: i64 = -1;
@@ -93,14 +88,13 @@ impl Writer {
         let cost = Batch::cost(batch, size, continued.is_none());
         if !self.fits(queue.memory(), cost, reserved) {
             self.is_full = true;
-            // The bytes of a record without a key were counted for the partition that `place`
-            // chose.
+            // Another partition may have room, so the next record without a key tries that.
             if let Some(topic) = self.cluster.topics.get_mut(record.topic)
                 && topic
                     .count()
                     .is_some_and(|count| record.placement.partition(record.key, count).is_none())
             {
-                topic.spread.take_back(size);
+                topic.spread.end_turn();
             }
             return Err(Cause::Full);
         }
@@ -245,45 +239,26 @@ impl Writer {
             return (self.queues.open(name, None, unused), UNPLACED_BATCH_BYTES);
         };
         topic.used = now;
-        let latency = |node: &NodeId| self.brokers.get(node)?.latency;
-        // This rates a partition for a record without a key. `fastest` is the shortest latency
-        // among the topic's leaders. A suspect is a partition that has failed an earlier
-        // transaction.
-        let rank_of = |partition, leader: Option<NodeId>, fastest| {
+        let availability = |partition, leader: Option<NodeId>| {
             let queue = self.queues.find(name, partition).map(|id| &self.queues[id]);
-            let broker = leader.and_then(|node| self.brokers.get(&node));
-            if queue.is_some_and(|queue| queue.failing.is_some())
-                || self
-                    .suspects
-                    .contains_key(&Destination::new(name, Some(partition)))
-            {
-                return PartitionRank::Failing;
+            let is_failing = queue.is_some_and(|queue| queue.failing.is_some());
+            // A suspect is a partition that has failed an earlier transaction.
+            let to = Destination::new(name, Some(partition));
+            if is_failing || self.suspects.contains_key(&to) {
+                return Availability::Failing;
             }
-            if leader.is_none()
-                || broker
-                    .is_some_and(|broker| broker.is_unavailable(now, self.config.request_timeout))
-            {
-                return PartitionRank::Unavailable;
-            }
-            let is_late = |since: Instant, usual: Duration| now > since + 2 * usual + LATENCY_NOISE;
-            let is_silent = |broker: &Broker| {
-                let usual = broker.latency.unwrap_or(fastest);
-                broker
-                    .busy_since()
-                    .is_some_and(|since| is_late(since, usual))
+            let Some(leader) = leader else {
+                return Availability::Failing;
             };
-            let is_behind = |run: &Run| is_late(run.admitted + self.config.intake.linger, fastest);
-            if broker.is_some_and(is_silent) {
-                PartitionRank::Silent
-            } else if queue.and_then(Queue::oldest).is_some_and(is_behind) {
-                PartitionRank::Behind
-            } else {
-                PartitionRank::Prompt
+            match self.brokers.get(&leader) {
+                Some(broker) => broker.availability(now, self.config.request_timeout),
+                // The producer has not tried this broker yet.
+                None => Availability::Available,
             }
         };
         let partition = match record.placement.partition(record.key, count) {
             Some(partition) => partition,
-            None => topic.spread(now, size, latency, rank_of),
+            None => topic.spread(now, size, availability),
         };
         (
             self.queues.open(name, Some(partition), unused),

@@ -83,9 +83,6 @@ impl Writer {
                 topic.updated = now;
                 self.lookups.stale.insert(Arc::clone(name));
             }
-            // This runs whenever the machine advances, so the partition that gets the records
-            // without a key may have become slow or unavailable.
-            topic.spread.doubt_turn();
             has_records || now - topic.used < max_age
         });
         let is_in_use = |topic: &str| self.cluster.topics.contains_key(topic);

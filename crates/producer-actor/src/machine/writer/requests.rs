@@ -330,9 +330,7 @@ impl Writer {
         let to = &queue.destination;
         let partition = to.topic_partition()?;
         let mode = self.identity.mode_for(&to.topic);
-        let topic = self.cluster.topics.get_mut(&to.topic)?;
-        // Records without a key move on to another partition once this one's batch has left.
-        topic.spread.end_turn(to.index());
+        let topic = self.cluster.topics.get(&to.topic)?;
         let Transmission {
             batch,
             mut fields,
