@@ -2,9 +2,10 @@
 //! operator sees of a lasting failure.
 
 use consumer_app::health::{HealthStatus, ProblemKind};
+use consumer_app::processor::Output;
 use test_broker::{ApiKey, Fault, ResponseError};
 
-use super::pipeline::{cluster, complete, extend, start};
+use super::pipeline::{cluster, complete, extend, start, start_with};
 use super::*;
 use crate::support::log::logged;
 use crate::support::run;
@@ -201,4 +202,38 @@ fn t11_a_transaction_that_outlasts_a_revocation_does_not_commit() {
             );
         });
     }
+}
+
+/// Copies 900 inputs to outputs of 1,000 bytes in one partition, and checks that each is there once.
+async fn assert_burst_is_written_once(broker: &TestBroker) {
+    let _service = start_with(processor(broker), async |record| {
+        let output = Output::to("out").partition(0).value(vec![0; 1_000]);
+        Ok(vec![output.key(record.offset().to_string())])
+    });
+    until(|| committed(broker, 0) == 900).await;
+    let records = broker.records("out").unwrap();
+    let keys = std::collections::BTreeSet::from_iter(records.iter().map(|record| record.key()));
+    assert_eq!((records.len(), keys.len()), (900, 900));
+}
+
+#[test]
+fn a_connection_that_closes_after_the_append_of_a_large_batch_repeats_no_output() {
+    for closes in [1, 4] {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 1, 900);
+            broker.set_link(test_broker::Link::default().round_trip(SECOND / 100));
+            let close = Fault::close().after_applying().on(ApiKey::Produce);
+            broker.inject(close.times(closes));
+            assert_burst_is_written_once(&broker).await;
+        });
+    }
+}
+
+#[test]
+fn a_broker_that_closes_the_connection_at_a_size_limit_gets_every_output() {
+    run(async {
+        let broker = cluster(TestBroker::builder().max_request_bytes(130_000), 1, 900);
+        broker.set_link(test_broker::Link::default().round_trip(SECOND / 100));
+        assert_burst_is_written_once(&broker).await;
+    });
 }

@@ -356,12 +356,11 @@ impl Pipeline {
     }
 
     /// Notes that the broker has closed the connection, possibly because of this batch's size.
-    /// Returns the batch that was sent, and how often that has happened.
-    pub(super) fn count_close(&mut self, id: BatchId) -> Option<(&Batch, u32)> {
+    /// Returns how often that has happened.
+    pub(super) fn count_close(&mut self, id: BatchId) -> Option<u32> {
         let index = self.index_of_attempt(id)?;
         self.sent[index].closes += 1;
-        let sent = &self.sent[index];
-        Some((self.substitute().unwrap_or(&sent.batch), sent.closes))
+        Some(self.sent[index].closes)
     }
 
     /// The index in `sent` of the batch that was transmitted as `id`. A substitute's attempt counts

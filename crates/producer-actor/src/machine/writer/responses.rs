@@ -9,7 +9,7 @@ use kafka_types::{ErrorCode, NodeId};
 use kafka_wire::WireError;
 
 use super::{Event, Writer};
-use crate::machine::batch::{BatchId, Run};
+use crate::machine::batch::BatchId;
 use crate::machine::brokers::InFlight;
 use crate::machine::pipeline::Pipeline;
 use crate::machine::queue::QueueId;
@@ -17,9 +17,9 @@ use crate::machine::{Produced, Rejection, RequestId, Wire};
 use crate::{ProduceError, Written};
 
 /// After the broker has closed the connection this often at a batch that was alone in its request,
-/// the batch's halves are sent instead. If the batch was written, the halves fail. An application's
-/// records therefore need this much evidence, while records that may be written twice are halved at
-/// once.
+/// the batch's halves are sent instead. Until then it is sent unchanged, because a broker that has
+/// appended it recognizes only that as a duplicate. Such a broker rejects the halves, so that an
+/// application's records fail, and a processor's outputs are written twice.
 const CLOSES_BEFORE_SPLIT: u32 = 5;
 
 impl Writer {
@@ -103,9 +103,8 @@ impl Writer {
         for &(id, batch) in &request.batches {
             let queue = &mut self.queues[id];
             let mut is_too_large = false;
-            if is_evidence && let Some((sent, closes)) = queue.pipeline.count_close(batch) {
-                let may_repeat = sent.len() > 1 && !sent.runs().iter().any(Run::is_at_most_once);
-                is_too_large = may_repeat || closes >= CLOSES_BEFORE_SPLIT;
+            if is_evidence && let Some(closes) = queue.pipeline.count_close(batch) {
+                is_too_large = closes >= CLOSES_BEFORE_SPLIT;
             }
             let topic = Arc::clone(&queue.destination.topic);
             let source = source.clone();
