@@ -65,6 +65,19 @@ impl Topic {
     }
 }
 
+/// Corrects the `reported` leaders of a broker with stale metadata. The `known` ones must be those
+/// of the same topic id, because the leader epochs of a recreated topic begin again.
+fn keep_newer(reported: &mut Vec<(Option<NodeId>, i32)>, known: &[(Option<NodeId>, i32)]) {
+    for (reported, known) in reported.iter_mut().zip(known) {
+        // As in Java, a lower leader epoch is ignored. A negative one means that there is none.
+        if (0..known.1).contains(&reported.1) {
+            *reported = *known;
+        }
+    }
+    // A topic never loses partitions, but such a broker omits new ones.
+    reported.extend(known.iter().skip(reported.len()));
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     pub(super) brokers: BTreeMap<NodeId, Address>,
@@ -89,12 +102,11 @@ impl Cluster {
         let id = *id;
         let mut leaders = nodes.clone();
         let known = self.topics.remove(name);
-        // A topic never loses partitions, but a broker with stale metadata omits new ones.
         if let Some(known) = &known
             && id.is_some()
             && known.id == id
         {
-            leaders.extend(known.leaders.iter().skip(leaders.len()));
+            keep_newer(&mut leaders, &known.leaders);
         }
         // An acknowledgement by a deleted topic says nothing about its successor.
         let is_accepting = known
@@ -265,5 +277,32 @@ impl Cluster {
             node,
             address: address.clone(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lower_leader_epoch_is_ignored_only_for_the_same_topic_id() {
+        let topic = Arc::from("t");
+        let first = Some(Uuid::from_u128(1));
+        let recreated = Some(Uuid::from_u128(2));
+        for (ids, epoch, expected) in [
+            ([first, first], 4, 1),
+            ([first, first], 5, 2),
+            ([first, first], -1, 2),
+            ([first, recreated], 0, 2),
+            ([None, None], 0, 2),
+        ] {
+            let mut cluster = Cluster::default();
+            for (id, leader) in ids.into_iter().zip([(1, 5), (2, epoch)]) {
+                let nodes = vec![(Some(NodeId(leader.0)), leader.1)];
+                cluster.set_leaders(actor_kit::now(), &topic, &Leaders { id, nodes }, 1, 0);
+            }
+            let (leader, _) = cluster.topics[&topic].leaders[0];
+            assert_eq!(leader, Some(NodeId(expected)), "{ids:?}, epoch {epoch}");
+        }
     }
 }

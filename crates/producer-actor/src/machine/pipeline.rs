@@ -22,10 +22,10 @@
 //!
 //! # Rounds
 //!
-//! Several batches can be in flight. Once one has failed, no further one is sent, and the *round*
-//! ends when all have their responses. The batches that are known not to be in the log then leave
-//! the pipeline, so between rounds it has only batches in doubt. Those are sent again one at a
-//! time.
+//! Several batches can be in flight, all to one broker. Once one has failed, no further one is
+//! sent, and the *round* ends when all have their responses. The batches that are known not to be
+//! in the log then leave the pipeline, so between rounds it has only batches in doubt. Those are
+//! sent again one at a time.
 
 mod counter;
 mod search;
@@ -151,8 +151,8 @@ impl Transmission {
 pub(super) struct Numbering {
     counter: Counter,
     /// The broker and the time of the latest acknowledgement in the counter's epoch, unless a
-    /// failure has followed it. That shows that the broker knows the producer, and so checks the
-    /// order of its batches.
+    /// failure or an attempt at another broker has followed it. That shows that the broker knows
+    /// the producer, and so checks the order of its batches.
     proof: Option<(NodeId, Instant)>,
 }
 
@@ -267,6 +267,14 @@ impl Pipeline {
             return false;
         }
         proof.is_some_and(|(node, at)| node == leader && now < at + PROOF_LIFETIME)
+    }
+
+    /// Notes that the next attempt goes to `node`.
+    ///
+    /// No batch may follow it to a former leader, even if the leadership returns there. The two
+    /// responses could arrive in either order, and a round relies on their order.
+    pub(super) fn direct_to(&mut self, node: NodeId) {
+        self.numbering.proof.take_if(|(former, _)| *former != node);
     }
 
     /// Numbers a new batch, and begins its first attempt.

@@ -110,7 +110,9 @@ impl Harness {
     }
 
     fn describe_leaders(&mut self, leaders: Vec<Option<NodeId>>) {
-        let brokers = BTreeMap::from([(NODE, Address::new("node-1", 9092))]);
+        let address = |node: NodeId| (node, Address::new(format!("node-{}", node.0), 9092));
+        let others = leaders.iter().flatten().filter(|node| **node != NODE);
+        let brokers = BTreeMap::from_iter(others.copied().chain([NODE]).map(address));
         let topics = BTreeMap::from([(
             "out".into(),
             Ok(Leaders {
@@ -227,6 +229,33 @@ fn a_rejected_record_that_the_broker_does_not_name_is_found_by_bisection_and_the
         // The whole batch, and both halves of each of six halvings.
         assert!(requests <= 13, "{requests}");
     }
+}
+
+#[test]
+fn a_leader_that_returns_gets_no_batch_while_one_is_in_flight_to_another() {
+    let mut test = Harness::new();
+    test.send(0, numbered(0..1));
+    let first = test.produce();
+    test.respond(&first, ErrorCode::NONE);
+    // A record for a partition that does not exist yet causes the first lookup.
+    test.send(1, vec![super::keyless("out", 0).in_partition(12)]);
+    let mut receivers = Vec::new();
+    for (call, leader) in [(2, NodeId(2)), (3, NODE)] {
+        test.now += SECOND / 3;
+        let effects = test.advance();
+        let is_lookup = |effect: &Effect| matches!(effect, Effect::RequestMetadata(..));
+        assert!(effects.iter().any(is_lookup), "{effects:?}");
+        let mut leaders = vec![None; 13];
+        leaders[0] = Some(leader);
+        test.describe_leaders(leaders);
+        test.send(call, numbered(0..1));
+        for effect in test.advance() {
+            if let Effect::Produce(_, node, ..) = effect {
+                receivers.push(node);
+            }
+        }
+    }
+    assert_eq!(receivers, [NodeId(2)]);
 }
 
 #[test]

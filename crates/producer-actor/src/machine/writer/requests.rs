@@ -203,7 +203,7 @@ impl Writer {
         let mut batch_ids = Vec::with_capacity(ids.len());
         let mut batches = Vec::with_capacity(ids.len());
         for id in ids {
-            if let Some((batch_id, batch)) = self.transmit(id) {
+            if let Some((batch_id, batch)) = self.transmit(id, node) {
                 batch_ids.push(batch_id);
                 batches.push(batch);
             }
@@ -325,12 +325,13 @@ impl Writer {
 
     /// Begins the attempt for the queue's next batch. Returns the ids by which the response finds
     /// it, and its part of the request.
-    fn transmit(&mut self, id: QueueId) -> Option<((QueueId, BatchId), Outgoing)> {
+    fn transmit(&mut self, id: QueueId, node: NodeId) -> Option<((QueueId, BatchId), Outgoing)> {
         let queue = &mut self.queues[id];
         let to = &queue.destination;
         let partition = to.topic_partition()?;
         let mode = self.identity.mode_for(&to.topic);
         let topic = self.cluster.topics.get(&to.topic)?;
+        queue.pipeline.direct_to(node);
         let Transmission {
             batch,
             mut fields,
