@@ -90,6 +90,26 @@ fn records_that_expire_in_an_outage_stay_within_the_memory() {
     }
 }
 
+actor_kit::long_test!(the_compression_of_a_backlog_stays_within_the_memory);
+fn the_compression_of_a_backlog_stays_within_the_memory() {
+    let mut value = vec![0; 1_000];
+    let mut random = fastrand::Rng::with_seed(1);
+    let keys = [("compression.type", "lz4")];
+    let case = (100, Traffic::Burst);
+    assert_within_limit(case, &keys, async |_, producer, receipts| {
+        producer.send(Output::to("t")).await.unwrap();
+        for partition in (0..100).cycle() {
+            random.fill(&mut value);
+            let output = Output::to("t").partition(partition).value_copied(&value);
+            let Ok(receipt) = producer.try_enqueue(output) else {
+                break;
+            };
+            receipts.push(receipt);
+        }
+        producer.flush().await.unwrap();
+    });
+}
+
 /// The bytes that are allocated while 500 records of 1,000 bytes each, which are 20 ms apart, wait
 /// in an outage for this long.
 fn allocated_in_an_outage(wait: Duration) -> u64 {

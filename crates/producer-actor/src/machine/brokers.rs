@@ -77,9 +77,9 @@ pub(super) struct Broker {
     gathers_until: Option<Instant>,
     /// The time of the latest response that has released memory for waiting senders.
     pub(super) refilled_from: Option<Instant>,
-    /// The latest partition for which a request had no room. The next request begins there.
+    /// The first partition that the latest incomplete request omitted. The next one begins there.
     pub(super) first_omitted: Option<Destination>,
-    /// Whether batches have been compressed for its next request.
+    /// Whether all batches that were waiting have been compressed for its next request.
     pub(super) has_compressed: bool,
     /// The size of the largest request to which the broker has responded.
     largest_accepted: usize,

@@ -98,6 +98,8 @@ pub(crate) struct Writer {
     missing_topics: BTreeMap<Arc<str>, Instant>,
     /// When the next Produce request is due.
     next_request: Option<Instant>,
+    /// The bytes that were passed on for compression when the machine last advanced.
+    compressing: usize,
     /// The number of the latest `RequestId`.
     requests: u64,
     totals: Totals,
@@ -130,6 +132,7 @@ impl Writer {
             id_requests: IdRequests::default(),
             missing_topics: BTreeMap::new(),
             next_request: None,
+            compressing: 0,
             requests: 0,
             totals: Totals::default(),
         }

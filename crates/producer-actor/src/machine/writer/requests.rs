@@ -25,6 +25,11 @@ use crate::machine::pipeline::{Lack, Pipeline, Transmission};
 use crate::machine::queue::{Queue, QueueId, QueueState};
 use crate::machine::{CompressionTask, Effect, Outgoing};
 
+/// The bytes that are compressed at once, for all brokers together. The results are outside
+/// `buffer.memory` until they replace their originals. This is two full batches for each thread.
+/// The shell advances the machine again after each round, so a request can have several.
+const COMPRESSION_ROUND: usize = 8 << 20;
+
 impl Writer {
     /// Sends what each queue needs next: a Metadata request, a connection, a producer id or its
     /// batches. `is_open` says whether a broker has a connection.
@@ -48,6 +53,7 @@ impl Writer {
             }
         }
         self.next_request = None;
+        self.compressing = 0;
         for (node, mut ids) in by_leader {
             while self.serve(node, &ids, is_open) {
                 ids.retain(|id| self.has_batch(&self.queues[*id], node));
@@ -242,7 +248,7 @@ impl Writer {
         let mut chosen = Vec::new();
         let mut bytes = 0;
         let codec = self.config.compression;
-        let mut omitted = None;
+        let mut first_omitted = None;
         let mut uncompressed = Vec::new();
         for id in ids[first..].iter().chain(&ids[..first]).copied() {
             // A queue is skipped if it has no batch left, or if its topic is not in the metadata.
@@ -250,7 +256,8 @@ impl Writer {
                 continue;
             };
             if codec != Compression::None && !batch.is_compressed() {
-                uncompressed.push((id, batch.id()));
+                uncompressed.push(id);
+                first_omitted.get_or_insert(id);
             } else if chosen.is_empty() || bytes + batch.size() <= limit {
                 // The first batch is taken even if it exceeds the limit. It would otherwise never
                 // be sent, since `prepare` cannot divide every batch, such as one with a single
@@ -258,33 +265,48 @@ impl Writer {
                 bytes += batch.size();
                 chosen.push(id);
             } else {
-                omitted.get_or_insert(id);
+                first_omitted.get_or_insert(id);
             }
         }
-        let broker = self.brokers.entry(node).or_default();
-        // One round of compression precedes each request. Otherwise retries, which are compressed
-        // already, could fill every request. The request waits for a further round only if it would
-        // be empty without it.
-        if !uncompressed.is_empty() && (chosen.is_empty() || !broker.has_compressed) {
-            broker.has_compressed = true;
-            for (id, batch) in uncompressed {
-                self.compress(id, batch);
-            }
+        // If a compressed batch was omitted first, the request is full, and more compression would
+        // add nothing to it.
+        let has_room = uncompressed.first() == first_omitted.as_ref();
+        // Batches that were opened after a complete round wait for the next request. A steady
+        // stream could otherwise delay this one by a round for each partition.
+        let has_compressed = self.brokers.entry(node).or_default().has_compressed;
+        let may_wait = chosen.is_empty() || !has_compressed;
+        if !uncompressed.is_empty() && has_room && may_wait {
+            let is_complete = self.compress(&uncompressed);
+            self.brokers.entry(node).or_default().has_compressed = is_complete;
             return (Vec::new(), 0);
         }
+        let broker = self.brokers.entry(node).or_default();
         broker.has_compressed = false;
-        if let Some(id) = omitted {
+        if let Some(id) = first_omitted {
             broker.first_omitted = Some(self.queues[id].destination.clone());
         }
         (chosen, bytes)
     }
 
-    /// Closes a batch, and passes its records to the shell for compression.
-    fn compress(&mut self, queue: QueueId, batch: BatchId) {
-        if let Some((_, records)) = self.queues[queue].change(batch, Batch::share) {
-            self.effects
-                .push(Effect::Compress(CompressionTask { queue, batch }, records));
+    /// Closes the next batches of these queues, and passes their records to the shell for
+    /// compression, until the round has [`COMPRESSION_ROUND`] bytes. Returns whether it has taken
+    /// all of them.
+    fn compress(&mut self, ids: &[QueueId]) -> bool {
+        for &queue in ids {
+            if self.compressing >= COMPRESSION_ROUND {
+                return false;
+            }
+            let Some(next) = self.queues[queue].next() else {
+                continue;
+            };
+            let batch = next.id();
+            self.compressing += next.size();
+            if let Some((_, records)) = self.queues[queue].change(batch, Batch::share) {
+                let task = CompressionTask { queue, batch };
+                self.effects.push(Effect::Compress(task, records));
+            }
         }
+        true
     }
 
     /// Returns the partition's next batch. An unsent one is rebuilt first, if it has records with a

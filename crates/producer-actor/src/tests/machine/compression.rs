@@ -76,3 +76,17 @@ fn a_withdrawal_during_compression_leaves_the_other_outputs_unchanged() {
         assert_eq!(write_all(&mut test).concat(), kept);
     }
 }
+
+#[test]
+fn a_backlog_is_compressed_only_as_far_as_its_requests_need() {
+    let mut value = vec![0; 900_000];
+    fastrand::Rng::with_seed(1).fill(&mut value);
+    let mut test = Harness::new();
+    let config = &mut test.machine.writer.config;
+    config.compression = Compression::Lz4;
+    config.max_request_size = 2_000_000;
+    let messages = (0..12).map(|partition| with_value(&value).in_partition(partition));
+    test.send(0, messages.collect());
+    assert_eq!(test.produce().len(), 2);
+    assert!(test.compressions < 12, "{}", test.compressions);
+}
