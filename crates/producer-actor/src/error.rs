@@ -215,6 +215,15 @@ impl ProduceError {
             || self.rejection().is_some_and(ErrorCode::is_ambiguous)
     }
 
+    /// Whether brokers report this while they create a topic and elect its leaders.
+    pub(crate) const fn occurs_for_new_topics(&self) -> bool {
+        let lacks_leader = matches!(
+            self.rejection(),
+            Some(ErrorCode::LEADER_NOT_AVAILABLE | ErrorCode::NOT_LEADER_OR_FOLLOWER)
+        );
+        lacks_leader || matches!(self, Self::UnknownTopic { .. })
+    }
+
     /// The topic, if it takes no record at all: it is missing, an ACL denies it, or it is one that
     /// clients may not write or create.
     pub const fn unwritable_topic(&self) -> Option<&Arc<str>> {

@@ -1,6 +1,7 @@
 //! The requests of a producer whose partitions cannot be written.
 
 use super::*;
+use crate::support::log::logged;
 
 const PARTITIONS: i32 = 90;
 
@@ -73,4 +74,34 @@ fn missing_topics_share_their_lookups_and_delay_no_new_topic() {
         producer.send(Output::to("new")).await.unwrap();
         assert!(began.elapsed() < SECOND / 20, "{:?}", began.elapsed());
     });
+}
+
+#[test]
+fn a_topic_that_the_broker_creates_causes_no_warning() {
+    let (log, ()) = logged(|| {
+        run(async {
+            let builder = TestBroker::builder().auto_create_topics(true);
+            let broker = builder.start_in_memory().unwrap();
+            // A new leader can reject its first write.
+            broker.inject(next_write(Fault::error(ResponseError::NotLeaderOrFollower)));
+            start(&broker, &[]).send(Output::to("new")).await.unwrap();
+        });
+    });
+    assert_eq!(log, "");
+}
+
+#[test]
+fn a_topic_that_stays_missing_causes_one_warning_within_seconds() {
+    for seconds in [4, 30] {
+        let (log, ()) = logged(|| {
+            run(async {
+                let builder = TestBroker::builder().auto_create_topics(false);
+                let broker = builder.start_in_memory().unwrap();
+                let producer = start(&broker, &[]);
+                let _receipt = enqueue(&producer, Output::to("missing"));
+                sleep(seconds * SECOND).await;
+            });
+        });
+        assert_eq!(log.matches("create the topic").count(), 1, "{log}");
+    }
 }

@@ -57,6 +57,8 @@ pub(super) enum QueueState {
 pub(super) struct Failing {
     /// The time of the first failure.
     pub(super) since: Instant,
+    /// Whether one of the failures has been logged.
+    pub(super) is_logged: bool,
     pub(super) last: ProduceError,
     /// Since when every failure has been the same ambiguous error, such as a missing topic.
     pub(super) ambiguous_since: Option<Instant>,

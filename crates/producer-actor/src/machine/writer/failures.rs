@@ -19,6 +19,9 @@ use crate::machine::pipeline::{Lack, Pipeline};
 use crate::machine::queue::{Failing, Queue, QueueId, QueueState};
 use crate::{Cause, Outcome, ProduceError, UnwritableTopic};
 
+/// The time that the brokers get to create a topic and elect its leaders, without a warning.
+const TOPIC_CREATION: Duration = Duration::from_secs(2);
+
 impl Writer {
     /// The policy for the topic that the error reports as missing or denied; `None` for any other
     /// error.
@@ -81,8 +84,12 @@ impl Writer {
         queue.state = QueueState::BackingOff(now + backoff);
         queue.failures = queue.failures.saturating_add(1);
         let earlier = queue.failing.take();
-        // Only the first failure of a series is logged.
-        if earlier.is_none() {
+        let since = earlier.as_ref().map_or(now, |earlier| earlier.since);
+        // Each series of failures is logged once. A topic that the broker is creating fails like a
+        // missing one or one without leaders, so those errors are logged only if they last.
+        let was_logged = earlier.as_ref().is_some_and(|earlier| earlier.is_logged);
+        let is_notable = !error.occurs_for_new_topics() || now - since >= TOPIC_CREATION;
+        if is_notable && !was_logged {
             self.effects.push(Effect::Retrying(error.clone()));
         }
         let same_error = earlier
@@ -92,7 +99,8 @@ impl Writer {
             .and_then(|earlier| earlier.ambiguous_since)
             .unwrap_or(now);
         queue.failing = Some(Failing {
-            since: earlier.map_or(now, |earlier| earlier.since),
+            since,
+            is_logged: was_logged || is_notable,
             ambiguous_since: error.is_ambiguous().then_some(ambiguous_since),
             last: error,
         });
