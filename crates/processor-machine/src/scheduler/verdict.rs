@@ -151,8 +151,7 @@ impl<T> Scheduler<T> {
         let batch_size = &mut route.collector.batch_size;
         let retry_at = now + route.backoff.max();
         if work.call.has_timed_out {
-            let time = now.saturating_duration_since(work.call.started);
-            batch_size.timed_out(work.call.records, time, retry_at);
+            batch_size.timed_out(work.call.records, retry_at);
         } else if fault.mark != Some(Mark::Outage) {
             batch_size.failed(work.call.records, retry_at);
         }

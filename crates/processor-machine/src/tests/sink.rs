@@ -7,8 +7,8 @@ use actor_kit::{Backoff, Jitter};
 use kafka_types::TopicPartition;
 
 use crate::{
-    Arrival, Fault, Limits, Mark, Outcome, RecordResult, RouteId, RouteLimits, Scheduler, Source,
-    Tracker, WallTime, Work, WriteLimits,
+    Arrival, Fault, Limits, Mark, Outcome, OverloadSignal, RecordResult, RouteId, RouteLimits,
+    Scheduler, Source, Tracker, WallTime, Work, WriteLimits,
 };
 
 /// A partition and an offset.
@@ -172,6 +172,27 @@ fn a_sink_returns_to_full_batches_when_its_store_accepts_them() {
     sink.now += LONGEST_BACKOFF;
     sink.admit(0, 1024..1376);
     assert_eq!(sizes(&mut sink, |_, _| false), [32, 64, 128, 128]);
+}
+
+#[test]
+fn slow_writes_return_to_full_batches_after_a_hang() {
+    let mut sink = Sink::new(Source::Log, 128);
+    sink.admit(0, 0..1024);
+    let mut timeout = Fault::new("timed out", None, None, WallTime::from_nanos(0));
+    timeout.strain = Some(OverloadSignal::TimedOut);
+    for expected in [128, 64, 32, 16, 8] {
+        let work = sink.start().unwrap();
+        assert_eq!(work.len(), expected);
+        sink.now += Duration::from_secs(10);
+        sink.scheduler.failed(work, timeout, sink.now);
+    }
+    let mut sizes = Vec::new();
+    while let Some(work) = sink.start() {
+        sizes.push(work.len());
+        sink.now += Duration::from_secs(8);
+        sink.scheduler.settle(work, Outcome::Succeeded, sink.now);
+    }
+    assert!(sizes[..10].contains(&128), "{sizes:?}");
 }
 
 #[test]

@@ -1,31 +1,29 @@
 //! Keeps a sink's writes below a size that times out, or that the store rejects.
 //!
-//! A timeout halves the size, and successful writes raise it again. A store can be fast up to some
-//! size and hang above it, so after a repeated timeout the halved size stays for one maximum
-//! backoff. A longer time would delay the recovery if the size was not the cause.
+//! The size is halved after a write that timed out, or that failed although its halves succeeded.
+//! Each success doubles it. If the doubled write fails, the next try waits for one maximum backoff.
+//! A longer wait would delay the recovery if the size was not the cause.
 //!
-//! An ordinary error can also mean that a write was too large. A short outage looks the same, so
-//! the sink keeps a size only after two searches that find no bad record, with no larger write
-//! succeeding in between.
-//!
-//! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. A
-//! *search* repeats the records of a failed write in smaller writes, to find the one that caused
-//! the failure.
+//! A *sink* is a handler that stores batches of records, and a *write* is one of its calls.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-/// The part of a timeout that a write should take.
-const TIMEOUT_PART: f64 = 0.75;
-
-/// A failed write that may have been too large. It was not if a record fails alone, or if a write
-/// of its size succeeds.
+/// A write that has returned an error, and whose records are being written in smaller parts.
 #[derive(Debug, Clone, Copy)]
-struct Doubt {
+struct FailedWrite {
     records: usize,
     /// The records that smaller writes have stored since.
     stored: usize,
-    /// When the write's size may be tried again, should it be the cause.
-    retry_at: Instant,
+}
+
+/// Whether a success doubles the size.
+#[derive(Debug, Clone, Copy)]
+enum Growth {
+    Allowed,
+    /// A write of this many records has doubled the size, and no larger one has ended since.
+    DoubledFrom(usize),
+    /// The doubled write has failed, so the size stays until this time.
+    WaitsUntil(Instant),
 }
 
 #[derive(Debug)]
@@ -34,16 +32,9 @@ pub(in crate::scheduler) struct BatchSize {
     records: usize,
     /// The records per write that the application allows.
     most: usize,
-    /// After how long a write has last timed out.
-    timeout: Option<Duration>,
-    /// The largest write that has succeeded since a write last timed out, or failed without a bad
-    /// record. It is `None` before the first such failure, and 0 until a write succeeds after a
-    /// timeout.
-    largest: Option<usize>,
-    /// The smallest write of the current search that has failed.
-    doubt: Option<Doubt>,
-    /// The size does not grow before this time.
-    kept_until: Option<Instant>,
+    growth: Growth,
+    /// The smallest failed write whose cause is still unknown.
+    failed: Option<FailedWrite>,
 }
 
 impl BatchSize {
@@ -51,10 +42,8 @@ impl BatchSize {
         Self {
             records: most,
             most,
-            timeout: None,
-            largest: None,
-            doubt: None,
-            kept_until: None,
+            growth: Growth::Allowed,
+            failed: None,
         }
     }
 
@@ -62,101 +51,76 @@ impl BatchSize {
         self.records
     }
 
-    /// The largest write that has succeeded since the previous unexplained failure, if `records`
-    /// are more. Their number is then the likely cause of this failure, as in a store with a fixed
-    /// limit.
-    fn limit_below(&self, records: usize) -> Option<usize> {
-        self.largest
-            .filter(|largest| (1..records).contains(largest))
+    /// Notes that a write of `records` has timed out. If it was the doubled write, the size does
+    /// not grow before `retry_at`.
+    pub(in crate::scheduler) fn timed_out(&mut self, records: usize, retry_at: Instant) {
+        self.failed = None;
+        self.halve(records, retry_at);
     }
 
-    /// Notes that a write of `records` has timed out after `time`, and lowers the size to at most
-    /// half of that write.
-    pub(in crate::scheduler) fn timed_out(
-        &mut self,
-        records: usize,
-        time: Duration,
-        retry_at: Instant,
-    ) {
-        // If only smaller writes have succeeded since the previous failure, the size is the likely
-        // cause, so it must not grow again before `retry_at`.
-        self.kept_until = self.limit_below(records).map(|_| retry_at);
-        self.records = self.records.min(records.div_ceil(2));
-        self.timeout = Some(time);
-        // The next failure is judged only by the writes that follow this timeout.
-        self.largest = Some(0);
-        self.doubt = None;
-    }
-
-    /// Notes a write of `records` that has returned an error, which a bad record or a passing
-    /// outage would cause too. If its size turns out to be the cause, the size does not grow before
-    /// `retry_at`.
+    /// Notes that a write of `records` has returned an error. If it was the doubled write, the size
+    /// does not grow before `retry_at`.
     pub(in crate::scheduler) fn failed(&mut self, records: usize, retry_at: Instant) {
         if records == 1 {
-            // The search has found a bad record, or an outage. Either explains its larger failures,
-            // which have thus shown no limit.
-            if self.doubt.take().is_some() {
-                self.kept_until = None;
+            // A bad record or an outage explains the larger failure, so the size was not its cause.
+            if self.failed.take().is_some() {
+                self.growth = Growth::Allowed;
             }
-        } else if let Some(limit) = self.limit_below(records)
-            && self.records < self.most
+            return;
+        }
+        // The size falls before the halves have succeeded, or every partition would try it too.
+        if self.is_doubled(records) {
+            self.halve(records, retry_at);
+        }
+        if self.failed.is_none_or(|failed| records < failed.records) {
+            self.failed = Some(FailedWrite { records, stored: 0 });
+        }
+    }
+
+    /// Notes a successful write of `records`.
+    pub(super) fn stored(&mut self, records: usize, now: Instant) {
+        // A write as large as the failed one shows that the size was not the cause.
+        self.failed.take_if(|failed| records >= failed.records);
+        if let Some(failed) = &mut self.failed {
+            failed.stored += records;
+        }
+        match self
+            .failed
+            .take_if(|failed| failed.stored >= failed.records)
         {
-            // An attempt at a larger size has failed. Until a search had confirmed that, each
-            // partition would fail at it too.
-            self.keep(limit, records, retry_at);
-        } else if self.doubt.is_none_or(|doubt| records < doubt.records) {
-            // This is the smallest write of the search that has failed so far.
-            self.doubt = Some(Doubt {
-                records,
-                stored: 0,
-                retry_at,
-            });
+            Some(failed) => self.halve(failed.records, now),
+            None => self.double(records, now),
         }
     }
 
-    /// Keeps the size at `limit` until that time. A trickle of small writes shows nothing about
-    /// larger ones, so the size is at least half of the one that has `failed`.
-    fn keep(&mut self, limit: usize, failed: usize, until: Instant) {
-        self.records = self.records.min(limit.max(failed / 2));
-        self.kept_until = Some(until);
+    const fn is_doubled(&self, records: usize) -> bool {
+        matches!(self.growth, Growth::DoubledFrom(previous) if records > previous)
     }
 
-    /// Notes a successful write of `records` that took `time`. Unless the size is being kept, this
-    /// allows twice as many records. After a timeout, it allows at most as many as would have taken
-    /// `TIMEOUT_PART` of it, but always one more than this write had.
-    pub(super) fn stored(&mut self, records: usize, time: Duration, now: Instant) {
-        self.largest = self.largest.map(|largest| largest.max(records));
-        self.review_doubt(records);
-        if self.kept_until.is_none_or(|until| until <= now) {
-            let in_time = |timeout: Duration| TIMEOUT_PART * timeout.div_duration_f64(time);
-            let growth = self.timeout.map_or(2.0, in_time).min(2.0);
-            let fitting = (records + 1).max((records as f64 * growth) as usize);
-            self.records = self.records.max(fitting).min(self.most);
+    /// Lowers the size to half of a write of `records`.
+    fn halve(&mut self, records: usize, retry_at: Instant) {
+        let half = records.div_ceil(2);
+        if self.is_doubled(records) {
+            self.growth = Growth::WaitsUntil(retry_at);
+        } else if half < self.records {
+            // A wait concerned a larger size. It would keep the writes small after an outage.
+            self.growth = Growth::Allowed;
         }
+        self.records = self.records.min(half);
     }
 
-    /// Counts a successful write against the doubted one. The search has found no bad record once
-    /// smaller writes have stored as many records as the failed one had.
-    fn review_doubt(&mut self, stored: usize) {
-        let Some(mut doubt) = self.doubt.take() else {
-            return;
-        };
-        // A write of the same size has succeeded, so the size was not the cause.
-        if stored >= doubt.records {
+    /// Raises the size to twice a successful write of `records`. A trickle of small writes thus
+    /// does not raise it, since those show nothing about larger ones.
+    fn double(&mut self, records: usize, now: Instant) {
+        if matches!(self.growth, Growth::WaitsUntil(until) if now < until) {
             return;
         }
-        doubt.stored += stored;
-        if doubt.stored < doubt.records {
-            self.doubt = Some(doubt);
-        } else if let Some(limit) = self.limit_below(doubt.records) {
-            // This is the second failure without a bad record, and no write as large has succeeded
-            // in between, so the size is the likely cause.
-            self.keep(limit, doubt.records, doubt.retry_at);
-        } else {
-            // One such search also follows a short outage, after which the backlog needs full
-            // batches.
-            self.largest = Some(stored);
-            self.kept_until = None;
+        let doubled = records.saturating_mul(2).min(self.most);
+        if doubled > self.records {
+            self.records = doubled;
+            self.growth = Growth::DoubledFrom(records);
+        } else if self.is_doubled(records) {
+            self.growth = Growth::Allowed;
         }
     }
 }

@@ -110,10 +110,7 @@ impl Collector {
     /// Notes the size of a successful write, or whether a failed one had only one partition.
     pub(super) fn write_ended(&mut self, CallEnd { call, outcome, now }: CallEnd<'_>) {
         match outcome {
-            Outcome::Succeeded => {
-                let time = now.saturating_duration_since(call.started);
-                self.batch_size.stored(call.records, time, now);
-            }
+            Outcome::Succeeded => self.batch_size.stored(call.records, now),
             Outcome::Failed if call.purpose == Purpose::FirstAttempt => {
                 self.has_found_partition = call.partitions == 1;
             }
