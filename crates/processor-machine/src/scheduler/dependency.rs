@@ -77,6 +77,8 @@ impl FailedWrites {
                 self.outages = self.outages.saturating_add(1);
                 Some(self.outages - 1)
             }
+            // The handler has blamed a record, so the error is no sign of an outage.
+            Outcome::Failed if call.has_permanent_error => None,
             // A growing backoff would make the search for one bad record take minutes.
             Outcome::Failed if call.records > 1 => {
                 self.errors = self.errors.saturating_add(1);

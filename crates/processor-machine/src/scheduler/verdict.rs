@@ -141,6 +141,7 @@ impl<T> Scheduler<T> {
         self.returned(&mut work, now);
         self.note_error(&work, fault.text);
         work.call.has_timed_out = fault.strain == Some(OverloadSignal::TimedOut);
+        work.call.has_permanent_error = fault.mark == Some(Mark::Permanent);
         let id = work.owner.partition;
         let route = &mut self.routes[work.call.route.0];
         route

@@ -219,3 +219,12 @@ fn many_bad_partitions_are_each_found() {
     // A full search among 16 partitions has 31 writes, and each bad one adds two.
     assert!(writes <= 31 + 2 * 8 + 4, "{writes}");
 }
+
+#[test]
+fn permanent_errors_do_not_delay_the_next_write() {
+    let mut sink = Sink::new(Source::Log, 512);
+    sink.admit(0, 0..512);
+    while sink.write(|row| row == (0, 0)).unwrap().len() > 1 {
+        assert_eq!(sink.scheduler.wait(&name(0)), None);
+    }
+}
