@@ -95,6 +95,8 @@ pub struct PendingRecord<T> {
     /// After its backoff, the record joins a call with others. In a sink, it does not hold its key
     /// meanwhile.
     pub(crate) is_delayed: bool,
+    /// The record's latest failed call was a batch of `run_batches` that timed out.
+    pub(crate) has_timed_out: bool,
     /// The most records of a call that includes this record; `UNLIMITED` unless it is a suspect.
     pub(crate) batch_limit: u32,
     /// The number of the record's first failed call, for the circuit breaker; 0 if there was none.
@@ -122,6 +124,7 @@ impl<T> PendingRecord<T> {
             is_in_outage: false,
             has_delay: false,
             is_delayed: false,
+            has_timed_out: false,
             batch_limit: UNLIMITED,
             first_failure: 0,
         }
@@ -130,6 +133,11 @@ impl<T> PendingRecord<T> {
     /// Whether the record was in a failed call whose cause is still being searched for.
     pub(crate) const fn is_suspect(&self) -> bool {
         self.batch_limit != UNLIMITED
+    }
+
+    /// Whether the record is a suspect of a batch that has timed out.
+    pub(crate) const fn is_timed_out_suspect(&self) -> bool {
+        self.has_timed_out && self.is_suspect()
     }
 
     pub(crate) const fn slot_time(&self) -> Duration {
@@ -212,6 +220,11 @@ pub(crate) enum Dispatch {
 pub(crate) struct Queue<T> {
     /// Records that may have their first attempt, by their numbers.
     fresh: SortedMap<PendingRecord<T>>,
+    /// The fresh suspects of batches that have timed out. They are not among `fresh`, so that the
+    /// other records can pass them while they are held.
+    timed_out: SortedMap<PendingRecord<T>>,
+    /// See [`hold_timed_out`](Self::hold_timed_out).
+    is_timed_out_held: bool,
     /// The newest records, whose keys have yet to be examined. Examining them late lets calls that
     /// follow each other find no key held.
     arrived: VecDeque<PendingRecord<T>>,
@@ -237,6 +250,8 @@ impl<T> Queue<T> {
     pub(crate) fn new(dispatch: Dispatch) -> Self {
         Self {
             fresh: SortedMap::new(),
+            timed_out: SortedMap::new(),
+            is_timed_out_held: false,
             arrived: VecDeque::new(),
             retries: Retries::new(),
             blocked: Blocked::new(),
@@ -256,11 +271,17 @@ impl<T> Queue<T> {
     /// The records that are ready for their first attempt, or have yet to be
     /// [examined](Self::examine).
     pub(crate) fn fresh(&self) -> usize {
-        self.fresh.len() + self.arrived.len()
+        let ready = self.fresh.len() + self.arrived.len();
+        if self.may_start_timed_out() {
+            ready + self.timed_out.len()
+        } else {
+            ready
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.fresh() + self.retries.records() + self.blocked.records()
+        let fresh = self.fresh.len() + self.timed_out.len() + self.arrived.len();
+        fresh + self.retries.records() + self.blocked.records()
     }
 
     /// Adds a record that the scheduler has just received.
@@ -388,6 +409,9 @@ impl<T> Queue<T> {
     fn insert_fresh(&mut self, record: PendingRecord<T>) {
         if record.is_suspect() {
             self.suspects += 1;
+            if record.has_timed_out {
+                return self.timed_out.insert(record.receipt.number, record);
+            }
         }
         // Only a sink has fresh records that hold no key.
         if !record.holds_key {
@@ -455,6 +479,10 @@ impl<T> Queue<T> {
         if let Some(index) = index {
             return self.pop_nth(index);
         }
+        let index = self.timed_out.values().position(is_wanted);
+        if let Some(index) = index {
+            return self.take_timed_out(index).map(Batch::single);
+        }
         let (key, index) = self.blocked.find(is_wanted)?;
         self.take_blocked(key, index).map(Batch::single)
     }
@@ -492,8 +520,25 @@ impl<T> Queue<T> {
 
     /// Takes the oldest fresh record, and others that may follow it in a batch of `size`, oldest
     /// first. They all have the same `batch_limit`, which keeps the halves of a failed call apart.
+    ///
+    /// The suspects of batches that have timed out go first, unless they are held.
     pub(crate) fn pop_fresh(&mut self, size: usize) -> Option<Batch<T>> {
-        let first = self.take_fresh(0)?;
+        if self.may_start_timed_out() {
+            self.pop_batch(size, Self::first_timed_out, Self::take_timed_out)
+        } else {
+            self.pop_batch(size, Self::first_fresh, Self::take_fresh)
+        }
+    }
+
+    /// Implements `pop_fresh` for one list of fresh records, which `first_of` and `take` access.
+    #[inline]
+    fn pop_batch(
+        &mut self,
+        size: usize,
+        first_of: impl Fn(&Self) -> Option<&PendingRecord<T>>,
+        take: impl Fn(&mut Self, usize) -> Option<PendingRecord<T>>,
+    ) -> Option<Batch<T>> {
+        let first = take(self, 0)?;
         let limit = first.batch_limit;
         let mut rest: Vec<PendingRecord<T>> = Vec::new();
         // The next record of each key in the batch.
@@ -508,9 +553,9 @@ impl<T> Queue<T> {
             // The batch continues with the older of the first fresh record and the first successor.
             // A blocked record may join, because the record that holds its key is in this batch.
             let oldest = successors.keys().next().copied().unwrap_or(u64::MAX);
-            let next = match self.first_fresh() {
+            let next = match first_of(self) {
                 Some(fresh) if fresh.receipt.number < oldest && fresh.batch_limit == limit => {
-                    self.take_fresh(0)
+                    take(self, 0)
                 }
                 _ => successors
                     .pop_first()
@@ -552,6 +597,7 @@ impl<T> Queue<T> {
         let mut old = std::mem::replace(self, Self::new(self.dispatch));
         self.held_keys = old.held_keys;
         std::iter::from_fn(move || old.fresh.remove_nth(0))
+            .chain(std::iter::from_fn(move || old.timed_out.remove_nth(0)))
             .chain(old.arrived)
             .chain(old.retries.into_calls().flat_map(Batch::into_records))
             .chain(old.blocked.into_records())

@@ -104,7 +104,7 @@ pub use self::work::{Contact, Outcome, Retry, Work};
 use crate::budget::Budget;
 use crate::commit_metadata::MAX_METADATA_LENGTH;
 use crate::handler_time::HandlerTime;
-use crate::queue::{Batch, PendingRecord, Queue};
+use crate::queue::{Batch, Dispatch, PendingRecord, Queue};
 use crate::tracker::{FirstFailures, Tracker};
 
 /// A partition that becomes active counts as having used at most this much less slot time than the
@@ -551,6 +551,8 @@ impl<T> Scheduler<T> {
         }
         if route.is_sink() {
             self.write_ended(CallEnd { call, outcome, now });
+        } else if call.repeats_timeout {
+            self.timed_out_part_ended(call.route);
         }
         if outcome == Outcome::Succeeded {
             // If the success has ended a long outage, the records that failed in it skip their
@@ -612,7 +614,7 @@ impl<T> Scheduler<T> {
             }
             // A *suspect* was in a failed batch, which is retried in parts to find the bad record.
             if outcome == Outcome::Succeeded && batch.first.is_suspect() {
-                self.suspects_succeeded(id, &batch);
+                self.suspects_succeeded(id, call);
             }
             self.finished(id, end);
         } else if self.is_displaced(id, &batch) {
@@ -692,7 +694,11 @@ impl<T> Scheduler<T> {
     /// and nothing would wake it.
     fn derive(&mut self, id: usize) {
         let partition = &mut self.partitions[id];
-        let route = &self.routes[partition.route.0];
+        let route = &mut self.routes[partition.route.0];
+        // The parts of batches that have timed out count as fresh only while they may start.
+        if route.dispatch == Dispatch::Batch {
+            route.timed_out_parts.update(id, &mut partition.queue);
+        }
         // Between two calls of a long turn nothing else starts, and the turn's end derives the
         // state.
         if route.long_turn.is_between(id) {

@@ -18,6 +18,33 @@ impl<T> Queue<T> {
         self.suspects
     }
 
+    /// Whether a suspect of a batch that has timed out is fresh, whether or not it is held.
+    #[inline]
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.timed_out.len() > 0
+    }
+
+    /// Keeps the suspects of batches that have timed out from starting, or ends that. The records of
+    /// other keys pass them meanwhile.
+    pub(crate) const fn hold_timed_out(&mut self, is_held: bool) {
+        self.is_timed_out_held = is_held;
+    }
+
+    #[inline]
+    pub(super) fn may_start_timed_out(&self) -> bool {
+        self.suspects > 0 && !self.is_timed_out_held && self.has_timed_out()
+    }
+
+    pub(super) fn first_timed_out(&self) -> Option<&PendingRecord<T>> {
+        self.timed_out.values().next()
+    }
+
+    pub(super) fn take_timed_out(&mut self, index: usize) -> Option<PendingRecord<T>> {
+        let record = self.timed_out.remove_nth(index)?;
+        self.suspects -= 1;
+        Some(record)
+    }
+
     /// Returns a record of a call or of a delay to its place. Only a sink's record releases its
     /// key, because the next write takes the keys of its records again.
     pub(crate) fn put_back(&mut self, mut record: PendingRecord<T>) {
@@ -76,8 +103,12 @@ impl<T> Queue<T> {
         self.acquit_if(|_| true);
     }
 
-    /// Acquits only the suspects that the handler has not named.
+    /// Acquits only the suspects that the handler has not named, and that have not failed alone.
     pub(crate) fn acquit_unnamed(&mut self) {
+        // The second halves of failed batches wait among the retries.
+        self.put_back_retries_while(|record| {
+            record.is_delayed && record.is_suspect() && !record.is_isolated && !record.is_in_outage
+        });
         self.acquit_if(|record| !record.is_isolated);
     }
 
@@ -112,7 +143,7 @@ impl<T> Queue<T> {
         // The fresh records are taken out and inserted again, which updates the queue's counts.
         let mut taken = Vec::new();
         while left > 0
-            && let Some(mut record) = self.take_fresh(0)
+            && let Some(mut record) = self.take_timed_out(0).or_else(|| self.take_fresh(0))
         {
             if record.is_suspect() {
                 left -= 1;

@@ -95,11 +95,6 @@ impl FailedWrites {
         self.outages > 0
     }
 
-    /// Like `is_down`, but two ordinary errors suffice too.
-    pub(super) const fn may_be_down(&self) -> bool {
-        self.is_down() || self.errors > 1
-    }
-
     pub(super) const fn do_errors_suggest_outage(&self) -> bool {
         self.errors >= OUTAGE_FAILURES
     }

@@ -35,6 +35,11 @@ impl<T> Scheduler<T> {
         self.note_caught_up(id, now);
         let mut call = self.begin_call(route, purpose, batch.len(), now);
         let owner = self.run(id, &batch);
+        // The retry budget limits the retries instead.
+        if batch.first.is_timed_out_suspect() && purpose != Purpose::Retry {
+            call.repeats_timeout = true;
+            self.timed_out_part_started(route);
+        }
         let state = &mut self.routes[route.0];
         let records = waiting.max(state.fresh);
         call.turn_place = state.long_turn.call_started(id, call.number, records, now);

@@ -23,7 +23,7 @@ use super::crowding::{Relief, WhenFull};
 use super::dependency::{Dependency, Slots};
 use super::rate::{Limiter, Rate};
 use super::retry_backoff::RetryBackoff;
-use super::sink::{Collector, WriteLimits};
+use super::sink::{Collector, TimedOutParts, WriteLimits};
 use super::turns::current::LongTurn;
 use super::turns::{SlotClaim, SlotClaims, spare};
 use super::work::{Call, CallStage, Purpose};
@@ -178,6 +178,7 @@ pub(super) struct Route {
     pub(super) batch_size: usize,
     /// Decides when a sink's next write is due, and with which records.
     pub(super) collector: Collector,
+    pub(super) timed_out_parts: TimedOutParts,
     pub(super) backoff: RetryBackoff,
     /// The route's own rate limit.
     pub(super) limiter: Option<Limiter>,
@@ -237,6 +238,7 @@ impl Route {
                 (None, _) => Dispatch::Batch,
             },
             collector: Collector::new(writes, batch_size, defaults.source),
+            timed_out_parts: TimedOutParts::default(),
             batch_size,
             limits,
             adaptive: limits.target_call_time.map(adaptive),

@@ -23,6 +23,7 @@ use self::collector::Track;
 pub use self::collector::WriteLimits;
 pub(super) use self::collector::{Collector, Writer};
 pub use self::partial_writes::{Chain, RecordResult, Remains};
+pub(super) use self::search::TimedOutParts;
 use self::writes::WriteDraft;
 use super::drain::SchedulerPhase;
 use super::work::{CallEnd, Purpose};
@@ -52,9 +53,10 @@ impl<T> Scheduler<T> {
     /// Updates the search in one partition whose records a write or a batch has finished.
     pub(super) fn write_finished(&mut self, id: usize, end: CallEnd<'_>) {
         let CallEnd { call, outcome, .. } = end;
-        // The record was given up, which counts as a failure of that record alone.
+        // The record was given up, which counts as a failure.
         if outcome != Outcome::Succeeded {
-            return self.partitions[id].failed_alone(call);
+            self.partitions[id].writer.successes = 0;
+            return;
         }
         // A record that has failed before is now stored, so the store was at fault.
         if matches!(call.purpose, Purpose::Retry | Purpose::Confirmation) {

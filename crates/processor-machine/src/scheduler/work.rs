@@ -58,6 +58,8 @@ pub(super) struct Call {
     /// See [`Work::wants_workers`].
     pub(super) wants_workers: bool,
     pub(super) has_timed_out: bool,
+    /// The call repeats a part of a batch that has timed out.
+    pub(super) repeats_timeout: bool,
     /// The handler has marked the call's error as permanent.
     pub(super) has_permanent_error: bool,
     /// See [`Work::is_given_up_early`].
@@ -89,6 +91,7 @@ impl Call {
             turn_place: 0,
             wants_workers: false,
             has_timed_out: false,
+            repeats_timeout: false,
             has_permanent_error: false,
             is_given_up_early: false,
             retry: Retry::Backoff,

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use actor_kit::{Backoff, Jitter};
 use kafka_types::TopicPartition;
 
+use super::world::{self, SECOND, Setup, World, about};
 use crate::scheduler::invariants::check_invariants;
 use crate::{
     Arrival, Fault, Limits, OrderKey, Outcome, OverloadSignal, RecordResult, RouteId, RouteLimits,
@@ -150,15 +151,46 @@ fn a_bad_record_gets_its_attempts_and_costs_few_calls() {
 }
 
 #[test]
-fn a_record_that_hangs_holds_up_only_one_batch() {
+fn a_timeout_halves_a_batch() {
     for keys in KEYS {
         let run = Batches::new(keys, 3).run(|offsets, _| match offsets.contains(&77) {
             true => Response::TimedOut,
             false => Response::Stored,
         });
-        let timeouts = run.calls.iter().filter(|call| call.contains(&77)).count();
-        assert_eq!((timeouts, &run.given_up[..]), (1 + 3, &[77][..]));
+        let timeouts = run.calls.iter().filter(|call| call.contains(&77));
+        let sizes = Vec::from_iter(timeouts.map(Vec::len));
+        assert_eq!(sizes[..4], [128, 64, 32, 16]);
+        // The record is alone after seven halvings, and then has three attempts.
+        assert_eq!((sizes.len(), &run.given_up[..]), (7 + 3, &[77][..]));
     }
+}
+
+#[test]
+fn the_parts_of_batches_that_timed_out_leave_half_of_the_slots_to_other_records() {
+    let Batches {
+        mut scheduler, now, ..
+    } = Batches::new(RECORDS as u64, 3);
+    let start_all = |scheduler: &mut Scheduler<i64>, now| {
+        scheduler.end_backoffs(now);
+        Vec::from_iter(std::iter::from_fn(|| scheduler.start(RouteId::ONLY, now)))
+    };
+    let mut timeout = Fault::new("timed out", None, None, WallTime::from_nanos(0));
+    timeout.strain = Some(OverloadSignal::TimedOut);
+    for work in start_all(&mut scheduler, now) {
+        scheduler.failed(work, timeout, now);
+    }
+    let now = now + 2 * BACKOFF;
+    let mut parts = start_all(&mut scheduler, now);
+    assert_eq!(Vec::from_iter(parts.iter().map(Work::len)), [64, 64]);
+
+    let arrival = Arrival::new(RECORDS, RECORDS, None, None, 100);
+    scheduler.admit(&TopicPartition::new("t", 0), [arrival], now);
+    let others = start_all(&mut scheduler, now);
+    assert_eq!((others.len(), others[0].first.record), (1, RECORDS));
+
+    scheduler.settle(parts.remove(0), Outcome::Succeeded, now);
+    assert_eq!(start_all(&mut scheduler, now).len(), 1);
+    check_invariants(&scheduler);
 }
 
 #[test]
@@ -213,4 +245,26 @@ fn only_a_named_record_is_retried_alone() {
         assert_eq!((run.calls_alone(77), &run.given_up[..]), (3, &[77][..]));
         check!(run.calls.len(), <= 16);
     }
+}
+
+#[test]
+fn batches_return_to_their_rate_after_a_hang() {
+    let setup = Setup {
+        batch_size: 100,
+        maximum: 16,
+        partitions: 12,
+        max_attempts: u32::MAX,
+        timeout: Some(10 * SECOND),
+        failure: world::Response::TimedOut,
+        ..Setup::unlimited(about::<200>, 0)
+    };
+    let mut world = World::new(setup, 1);
+    world.join();
+    let before = world.run(1).rate;
+    world.setup.fails = |_| true;
+    world.run(60);
+    world.setup.fails = |_| false;
+    // The calls that are running take one more timeout, and the rest is less than a backoff.
+    world.run(10 + 10);
+    check!(world.run(1).rate, >= 0.9 * before);
 }

@@ -321,7 +321,11 @@ impl Model {
         }
         if self.failures == 2 && self.rng.u8(..5) == 0 {
             let delay = (self.rng.u8(..4) == 0).then(|| Duration::from_millis(self.rng.u64(1..80)));
-            let fault = Fault::new("failed", None, delay, WallTime::from_nanos(0));
+            let mut fault = Fault::new("failed", None, delay, WallTime::from_nanos(0));
+            // Half of the failed batches have timed out.
+            if work.len() > 1 && work.first.record.offset % 2 == 0 {
+                fault.strain = Some(crate::OverloadSignal::TimedOut);
+            }
             if let Some(work) = self.scheduler.failed(work, fault, self.now).given_up {
                 assert_eq!(
                     (work.len(), work.first.failures),

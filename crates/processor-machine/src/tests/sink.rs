@@ -87,23 +87,22 @@ fn records_behind_due_retries_leave_a_share_group_room_for_other_partitions() {
 }
 
 #[test]
-fn one_bad_record_acquits_the_other_suspects() {
+fn three_successes_in_a_row_acquit_the_other_suspects() {
     let mut sink = Sink::new(Source::Log, 64);
     sink.admit(0, 0..64);
     let writes = std::iter::from_fn(|| sink.write(|row| row == (0, 0)));
     let sizes = Vec::from_iter(writes.map(|rows| rows.len()));
-    assert_eq!(sizes, [64, 32, 16, 8, 4, 2, 1, 1, 62]);
+    assert_eq!(sizes, [64, 32, 16, 8, 4, 2, 1, 1, 2, 4, 56]);
 }
 
 #[test]
-fn many_bad_records_restart_the_search_only_once() {
+fn dense_bad_records_do_not_restart_the_search() {
     let mut sink = Sink::new(Source::Log, 256);
     sink.admit(0, 0..256);
     let writes = std::iter::from_fn(|| sink.write(|(_, offset)| offset % 4 == 0));
     let rows: usize = writes.map(|rows| rows.len()).sum();
-    // A search writes each record at most once at each of its nine sizes, and the first one has
-    // ended after 512 rows.
-    assert!(rows <= 9 * 256 + 512, "{rows}");
+    // A search writes each record at most once at each of its nine sizes.
+    assert!(rows <= 9 * 256, "{rows}");
 }
 
 #[test]

@@ -16,7 +16,6 @@ use std::time::{Duration, Instant};
 use actor_kit::earlier;
 
 use super::batch_size::BatchSize;
-use super::search::Halved;
 use crate::scheduler::Source;
 use crate::scheduler::dependency::FailedWrites;
 use crate::scheduler::index::Index;
@@ -89,21 +88,6 @@ pub(super) enum WriteFailures {
     Unexplained,
 }
 
-/// What a partition's search has found.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum FailedRecord {
-    /// No record has failed alone yet.
-    #[default]
-    Unknown,
-    /// One record has failed alone. It explains the failed writes, so the partition's next success
-    /// acquits the other suspects.
-    Found,
-    /// There may be more bad records: a second has failed alone, or the other suspects were
-    /// acquitted once already. Each acquittal would restart the search, so the suspects keep their
-    /// parts until it ends.
-    NotAlone,
-}
-
 /// The order of the partitions in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum WriteDue {
@@ -137,11 +121,8 @@ pub(in crate::scheduler) struct Writer {
     /// The partition's place in the queue of searches, where the lowest goes first. It is the
     /// number of the latest call when the partition moved to the end.
     pub(super) search_place: u64,
-    /// The partition's failed writes since it took that place.
-    pub(super) search_streak: u8,
-    pub(super) failed_record: FailedRecord,
-    /// The partition's latest failed write, if that had several records and no other partition.
-    pub(super) halved: Option<Halved>,
+    /// The calls of the partition's suspects that have succeeded since its latest failure.
+    pub(super) successes: u8,
     /// The index of the [`Batches`] that count the partition's records, with their number and their
     /// bytes.
     counted: Option<(usize, usize, u64)>,

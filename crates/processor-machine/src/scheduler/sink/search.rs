@@ -6,7 +6,11 @@
 //! delays the whole sink.
 //!
 //! A sink spaces its writes while they keep failing. The calls of `run_batches` run beside those of
-//! healthy partitions, so there only the failed records wait.
+//! healthy partitions, so there only the failed records wait. The parts of its batches that have
+//! timed out take at most half of the slots, because each halving can take another timeout.
+//!
+//! A partition's suspects join full batches again after three of their calls have succeeded in a
+//! row, or after a record that had failed alone has succeeded.
 //!
 //! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. This
 //! narrowing is a *search*. A *suspect* shares a call only with records of the same `batch_limit`,
@@ -17,92 +21,43 @@ use std::time::Duration;
 
 use actor_kit::Jitter;
 
-use super::collector::{Collector, FailedRecord, WriteFailures, WriteState, Writer};
-use crate::queue::{Batch, UNLIMITED};
-use crate::scheduler::dependency::FailedWrites;
+use super::collector::{Collector, WriteFailures, WriteState, Writer};
+use crate::queue::{Batch, Queue, UNLIMITED};
+use crate::scheduler::index::Index;
 use crate::scheduler::partition::Partition;
+use crate::scheduler::turns::half;
 use crate::scheduler::work::{Call, CallEnd, Purpose};
-use crate::scheduler::{Outcome, Retry, Scheduler};
+use crate::scheduler::{Outcome, Retry, RouteId, Scheduler};
 
-/// While no write succeeds, a partition's search continues through this many failed ones before
-/// another partition's turn. That reaches several single records, which the circuit breaker needs
-/// as evidence.
-const SEARCH_STREAK: u8 = 16;
+/// The successes in a row that acquit a partition's suspects. While a search approaches a bad
+/// record, every second of its calls fails. Among dense bad records, two often succeed in a row, and
+/// each acquittal would restart the search from a full batch.
+const ACQUITTING_SUCCESSES: u8 = 3;
 
-/// A failed write of one partition. If all its records succeed in smaller writes, none of them was
-/// at fault.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Halved {
-    /// The numbers of the write's first and last record. Other searches run beside this one, and
-    /// their successes prove nothing.
-    first: u64,
-    last: u64,
-    /// The write's records that have yet to succeed.
-    left: usize,
+/// The calls of `run_batches` that repeat a part of a batch that has timed out.
+#[derive(Debug, Default)]
+pub(in crate::scheduler) struct TimedOutParts {
+    running: usize,
+    /// The running parts have half of the slots, so no further one starts.
+    is_at_limit: bool,
+    /// The partitions in which such a part waits.
+    waiting: Index<()>,
 }
 
-impl Halved {
-    fn new<T>(batch: &Batch<T>) -> Self {
-        Self {
-            first: batch.first.receipt.number,
-            last: batch.rest.last().unwrap_or(&batch.first).receipt.number,
-            left: batch.len(),
-        }
-    }
-
-    /// Counts those records of a successful `batch` that were in the failed write.
-    fn succeeded<T>(&mut self, batch: &Batch<T>) {
-        let numbers = self.first..=self.last;
-        let own = batch
-            .records()
-            .filter(|record| numbers.contains(&record.receipt.number));
-        self.left = self.left.saturating_sub(own.count());
+impl TimedOutParts {
+    /// Applies the limit to a partition's queue, which may have changed.
+    pub(in crate::scheduler) fn update<T>(&mut self, id: usize, queue: &mut Queue<T>) {
+        queue.hold_timed_out(self.is_at_limit);
+        self.waiting.set(id, queue.has_timed_out().then_some(()));
     }
 }
 
 impl<T> Partition<T> {
     /// Notes that the sink has stored records of the partition, so that its next ones may share a
     /// write again.
-    pub(super) fn written(&mut self) {
-        let Self { writer, queue, .. } = self;
-        writer.write_state = WriteState::Clear;
-        writer.search_streak = 0;
-        writer.failures = WriteFailures::None;
-        // The record that has failed alone explains the failed write, so the other suspects are
-        // presumed good. That is presumed only once per search, which ends with its last suspect.
-        if writer.failed_record == FailedRecord::Found {
-            writer.failed_record = FailedRecord::NotAlone;
-            queue.acquit_unnamed();
-        } else if queue.suspects() == 0 {
-            writer.failed_record = FailedRecord::Unknown;
-        }
-    }
-
-    /// Moves the partition to `last_place`, the end of the queue of searches, after a failed write.
-    /// While the whole store may be down, a partition with suspects keeps its place for
-    /// `SEARCH_STREAK` failures. A search also keeps its turn while its parts succeed, so that a
-    /// partition without a faulty record soon shares writes again.
-    fn pass_search_on(&mut self, writes: &FailedWrites, last_place: u64) {
-        let Self { writer, queue, .. } = self;
-        if writes.may_be_down() && queue.suspects() > 0 && writer.search_streak < SEARCH_STREAK {
-            writer.search_streak += 1;
-        } else {
-            writer.search_place = last_place;
-            writer.search_streak = 0;
-        }
-    }
-
-    /// Notes that a record has failed in a call without others, or was given up. If that was its
-    /// first such call and suspects remain, it counts as a record that the search has found.
-    pub(super) fn failed_alone(&mut self, call: &Call) {
-        let Self { writer, queue, .. } = self;
-        writer.halved = None;
-        if call.purpose == Purpose::FirstAttempt && queue.suspects() > 0 {
-            writer.failed_record = match writer.failed_record {
-                FailedRecord::Unknown => FailedRecord::Found,
-                FailedRecord::Found | FailedRecord::NotAlone => FailedRecord::NotAlone,
-            };
-        }
+    pub(super) const fn written(&mut self) {
+        self.writer.write_state = WriteState::Clear;
+        self.writer.failures = WriteFailures::None;
     }
 }
 
@@ -147,20 +102,50 @@ impl Writer {
 }
 
 impl<T> Scheduler<T> {
-    /// Counts the successful records of a halved write, and acquits the partition's suspects once
-    /// all have succeeded. That continues until the partition's next failure, because some suspects
-    /// may return from a backoff only later.
+    /// Counts a successful call of the partition's suspects. Each further success acquits again,
+    /// because some suspects may return from a backoff only later.
     #[cold]
-    pub(in crate::scheduler) fn suspects_succeeded(&mut self, id: usize, batch: &Batch<T>) {
-        if let Some(halved) = &mut self.partitions[id].writer.halved {
-            halved.succeeded(batch);
-            if halved.left == 0 {
-                self.recovered(id);
-            }
+    pub(in crate::scheduler) fn suspects_succeeded(&mut self, id: usize, call: &Call) {
+        // The handler has rejected other records of this call.
+        if call.is_divided() {
+            return;
+        }
+        let Partition { writer, queue, .. } = &mut self.partitions[id];
+        writer.successes = writer.successes.saturating_add(1);
+        if writer.successes >= ACQUITTING_SUCCESSES {
+            queue.acquit_unnamed();
         }
     }
 
-    /// Acquits the partition's suspects once all records of a failed write have succeeded. The
+    /// Counts a call that repeats a part of a batch that has timed out.
+    #[cold]
+    pub(in crate::scheduler) fn timed_out_part_started(&mut self, route: RouteId) {
+        self.routes[route.0].timed_out_parts.running += 1;
+        self.limit_timed_out_parts(route);
+    }
+
+    #[cold]
+    pub(in crate::scheduler) fn timed_out_part_ended(&mut self, route: RouteId) {
+        self.routes[route.0].timed_out_parts.running -= 1;
+        self.limit_timed_out_parts(route);
+    }
+
+    /// Holds or releases the waiting parts, if the running ones have reached or left their limit.
+    fn limit_timed_out_parts(&mut self, route: RouteId) {
+        let route = &mut self.routes[route.0];
+        let limit = half(route.concurrency()).max(1);
+        let parts = &mut route.timed_out_parts;
+        let is_at_limit = parts.running >= limit;
+        if parts.is_at_limit == is_at_limit {
+            return;
+        }
+        parts.is_at_limit = is_at_limit;
+        for id in Vec::from_iter(parts.waiting.iter().map(|(_, id)| *id)) {
+            self.derive(id);
+        }
+    }
+
+    /// Acquits the partition's suspects after a record that had failed alone has succeeded. The
     /// store was at fault then, and probably for the other suspects too. If so many writes had
     /// failed that they suggested an outage, the searches of all the route's partitions end.
     pub(super) fn recovered(&mut self, id: usize) {
@@ -197,14 +182,14 @@ impl<T> Scheduler<T> {
             Outcome::Outage if [WriteFailures::None, outage].contains(failures) => outage,
             _ => WriteFailures::Unexplained,
         };
-        if call.purpose != Purpose::Retry {
-            partition.pass_search_on(&route.dependency.writes, self.last_call_id);
-        }
-        if outcome == Outcome::Failed && call.records == 1 {
-            partition.failed_alone(call);
-        }
+        partition.writer.successes = 0;
         let is_halved = outcome == Outcome::Failed && call.partitions == 1 && call.records > 1;
-        partition.writer.halved = is_halved.then(|| Halved::new(&batch));
+        // A search keeps its turn until a record has failed alone. If the searches took turns at
+        // each halving, the circuit breaker would wait long for such a record as evidence.
+        let keeps_turn = is_halved && batch.first.is_suspect();
+        if call.purpose != Purpose::Retry && !keeps_turn {
+            partition.writer.search_place = self.last_call_id;
+        }
         // The most records of the next write that has one of these records.
         let limit = match outcome {
             // A sink's named record gets a write of its own, which confirms that it is faulty.
@@ -221,9 +206,6 @@ impl<T> Scheduler<T> {
             // errors for an outage, may be wrong. The search then continues at the pace of the
             // probes.
             Outcome::Outage if !route.is_breaker_open() => UNLIMITED,
-            // Each halving would hold a slot until another timeout. A sink halves instead, because
-            // its size may be the cause.
-            _ if call.has_timed_out && !route.is_sink() => 1,
             _ => partition.writer.narrow_down(call),
         };
         let backoff = route.backoff;
@@ -237,6 +219,7 @@ impl<T> Scheduler<T> {
         for (index, mut record) in (0..batch.len()).rev().zip(batch.into_records().rev()) {
             self.record_failed(id, &mut record, is_in_outage, end);
             record.batch_limit = record.batch_limit.min(limit);
+            record.has_timed_out = is_halved_batch && call.has_timed_out;
             record.is_isolated |= outcome == Outcome::Named;
             let delay = match call.retry {
                 // The handler has chosen the delay.
