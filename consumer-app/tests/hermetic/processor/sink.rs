@@ -422,8 +422,10 @@ fn a_fast_store_that_hangs_above_a_size_rarely_gets_that_size() {
 }
 
 #[test]
-fn a_size_that_times_out_is_not_tried_again_and_a_hang_does_not_keep_the_batches_small() {
-    for (millis_per_row, hang, most_timeouts, largest) in [(10, 0, 2, 200), (1, 100, 60, 500)] {
+fn a_size_that_times_out_is_rarely_tried_and_a_hang_does_not_keep_the_batches_small() {
+    // In the first case, two halvings reach a size that works. Twice that size is tried at once,
+    // and again after each maximum backoff.
+    for (millis_per_row, hang, most_timeouts, largest) in [(10, 0, 4, 200), (1, 100, 60, 500)] {
         run(async {
             let (broker, end) = (keyed(1, 5000, 5000), Instant::now() + SECOND * hang);
             let (sizes, calls) = (Arc::new(Mutex::new(Vec::new())), Counter::default());
