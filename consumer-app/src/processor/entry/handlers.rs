@@ -75,14 +75,16 @@ impl<S: Future> Processor<S> {
     /// but not in two running batches.
     ///
     /// A failed batch is halved until the bad records are alone, and only then do they use
-    /// attempts. Once records that had failed succeed, the others join full batches again. A batch
-    /// that returns [`Outage`](crate::processor::Outage) is retried whole. With
+    /// attempts. The partition's other failed records join full batches again once three of their
+    /// calls have succeeded in a row. A batch that returns [`Outage`](crate::processor::Outage) is
+    /// retried whole. With
     /// [`BadRecords::others_written`](crate::processor::BadRecords::others_written), only the named
     /// records and those ordered after them are retried.
     ///
     /// The search begins after one backoff, and other keys and partitions continue meanwhile. A
-    /// batch that exceeds `handler_timeout` is retried record by record, because each halving would
-    /// take another timeout.
+    /// batch that exceeds `handler_timeout` is halved too, so a record that hangs in a batch of 500
+    /// costs nine timeouts before its first attempt. The parts of such batches take at most half of
+    /// the [`concurrency`](Self::concurrency), rounded up.
     ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery};
