@@ -384,12 +384,16 @@ impl<T> Queue<T> {
         self.blocked.behind_failures()
     }
 
-    /// Notes a failure of the record's key, and returns since when that key has been failing. For a
-    /// record without a key, that is `now`.
-    pub(crate) fn key_failed(&mut self, record: &PendingRecord<T>, now: Onset) -> Onset {
-        record
-            .key
-            .map_or(now, |key| self.blocked.key_failed(key, now))
+    /// Since when the record's key has been failing; `None` if it is not, or the record has no key.
+    pub(crate) fn onset(&self, record: &PendingRecord<T>) -> Option<Onset> {
+        self.blocked.onset(record.key?)
+    }
+
+    /// Counts the record's key as failing since `onset`.
+    pub(crate) fn key_failed(&mut self, record: &PendingRecord<T>, onset: Onset) {
+        if let Some(key) = record.key {
+            self.blocked.key_failed(key, onset);
+        }
     }
 
     /// Stops counting the record's key as failing.

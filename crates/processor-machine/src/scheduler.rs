@@ -226,6 +226,8 @@ pub struct Scheduler<T> {
     backoffs: Backoffs<T>,
     /// Spreads the backoffs, including a sink's waits between failed writes.
     jitter: Jitter,
+    /// The memory of the failed records, and of those that wait for them. `crowding` owns it.
+    stuck_bytes: u64,
 
     // The partitions whose next record is not due, which `delay` owns.
     delays: Delays,
@@ -274,6 +276,7 @@ impl<T> Scheduler<T> {
             backoffs: Backoffs::default(),
             delays: Delays::default(),
             jitter,
+            stuck_bytes: 0,
             budget: Budget::new(limits.bytes),
             staging: Staging::default(),
             written: Vec::new(),
@@ -716,13 +719,13 @@ impl<T> Scheduler<T> {
             let wanted = if is_probing { usize::MAX } else { 1 };
             partition.queue.examine(wanted);
         }
-        // The check for crowding, the gate and the intake all compare the partition's bytes with
-        // its share, so those bytes must be current before them.
+        // The check for crowding, the gate and the intake all read the partition's bytes, so those
+        // must be current before them.
         partition.charge_waste(&mut self.budget);
 
         // A partition that failed records have nearly filled requests an early retry. That request
         // can end its wait for a success, which decides how much room `request_records` requires.
-        if !partition.assigned.failures.is_empty() {
+        if !partition.assigned.failures.is_empty() || partition.counted_stuck_bytes > 0 {
             self.request_room(id);
         }
         // The gate precedes the permits, because a retry behind a closed gate requests no permit.

@@ -68,7 +68,11 @@ impl Attempt {
         let failed_at = self.shared.settings.wall_time();
         let mut fault = Fault::new(&error, failure.mark(), failure.delay(), failed_at);
         fault.strain = failure.strain();
-        fault.is_dropped = matches!(failure, Failure::Dropped);
+        let policy = self.shared.settings.policy_of(self.assignment().route);
+        fault.would_stop = matches!(
+            (&failure, policy.last_resort()),
+            (Failure::Dropped, LastResort::Skip)
+        );
         let Some(work) = self.work.take() else { return };
         let verdict = self.shared.with(|state| {
             let verdict = state.scheduler.failed(work, fault, actor_kit::now());

@@ -121,28 +121,39 @@ impl<S> Processor<S> {
     /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
     /// full partition.
     ///
-    /// Once failed records and those behind their keys take most of the partition's commit metadata
-    /// or share of the memory, the oldest gets a last attempt. If that fails, the record is skipped
-    /// or becomes a dead letter. **So do the good records of a dependency that is partly down,**
-    /// unless the handler returns [`Outage`](crate::processor::Outage) for them.
+    /// **The rule.** When failed records and those behind their keys are about to fill a
+    /// partition's commit metadata or the memory, the oldest one whose key has been failing for
+    /// 10 s gets a last attempt, and is given up if that fails. Each of the handler's latest 32
+    /// successes pays for one such attempt. Errors, timeouts, panics and dropped deliveries count
+    /// as failing, but [`Outage`](crate::processor::Outage),
+    /// [`Overloaded`](crate::processor::Overloaded) and
+    /// [`RetryAfter`](crate::processor::RetryAfter) do not.
     ///
-    /// Each of the handler's latest 32 successes pays for one such record, so a full outage costs
-    /// at most 32 in each member and route. The setting implies
-    /// [`FullMetadata::Wait`](crate::processor::FullMetadata::Wait). It needs a consumer group, and
-    /// [`dead_letter_topic`](Self::dead_letter_topic), [`dead_letter_sink`](Self::dead_letter_sink)
-    /// or [`skip_failed`](Self::skip_failed); a route that has none of them waits.
+    /// If an outage's first and last failed calls are less than 10 s apart, the setting therefore
+    /// gives up no record of a key that was healthy. A longer outage costs at most 32 records in
+    /// each member and route while no call succeeds. **While some calls succeed, its good records
+    /// are given up like bad ones,** unless the handler returns `Outage` for them.
     ///
-    /// An outage below 10 s costs none of the keys that were healthy. A partition still waits in
-    /// these cases:
+    /// The setting implies [`FullMetadata::Wait`](crate::processor::FullMetadata::Wait). It needs a
+    /// consumer group, and [`dead_letter_topic`](Self::dead_letter_topic),
+    /// [`dead_letter_sink`](Self::dead_letter_sink) or [`skip_failed`](Self::skip_failed); a route
+    /// that has none of them waits. Good records still wait in these cases:
     ///
+    /// - The failures of 10 s do not fit. By default, that is above about 150 failing records per
+    ///   second in a partition, or 2.5 MB per second in a member, with 500 bytes added for each
+    ///   record. The later records of a key that has been failing for 10 s do not count.
+    /// - The records fail with an error that does not count. With `skip_failed`, that includes
+    ///   dropped deliveries, which are never skipped.
     /// - A new owner needs a success of its own, and first reads the failed records again. If those
     ///   fill its partitions, it waits until a deadline passes or an operator gives one up. That
     ///   can happen if the previous owner lacked this setting, if one member takes over from
     ///   several, or if every key is failing, as with `Order::Partition`.
-    /// - A key must have been failing for a second, or for 10 s if no call has succeeded since.
-    ///   With `Order::Partition`, each bad record that follows a good one stops its partition for
-    ///   that long.
+    /// - With `Order::Partition`, each bad record that follows a good one stops its partition for
+    ///   10 s.
     /// - Each bad record needs two calls. If those hang, the slots may not suffice to keep up.
+    /// - A sink retries each bad record in a write of its own, so it gives up at most one in the
+    ///   time of two writes for each slot. Name bad records as
+    ///   [`Permanent`](crate::processor::Permanent) instead.
     /// - A key that receives records faster than its calls can handle them fills the partition too.
     ///   No setting prevents that.
     ///

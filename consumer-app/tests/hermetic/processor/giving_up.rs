@@ -1,7 +1,8 @@
 //! `give_up_when_full` keeps a partition running while some of its keys fail, and waits in a full
 //! outage.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use consumer_app::processor::{Outage, Output, RetryAfter};
@@ -152,6 +153,119 @@ fn a_full_outage_costs_no_more_than_the_latest_successes() {
     });
 }
 
+/// One of two replicas stops a second before the other, and returns a second after it.
+#[test]
+fn an_outage_below_ten_seconds_costs_no_record() {
+    run(async {
+        let broker = with_dead_letters(keyed(1, 3000, 3000));
+        let began = Arc::new(OnceLock::new());
+        let service = Service::start(giving_up(&broker), move |_| {
+            let began = *began.get_or_init(Instant::now);
+            async move {
+                sleep(SECOND / 100).await;
+                let is_down = match began.elapsed().as_millis() {
+                    200..1200 | 9000..10_000 => fastrand::bool(),
+                    1200..9000 => true,
+                    _ => false,
+                };
+                fail_if(is_down).await
+            }
+        });
+        until(|| committed(&broker, 0) == 3000).await;
+        assert_eq!((service.journal.len(), letters(&broker)), (3000, 0));
+    });
+}
+
+/// Runs a bad release in which `is_late` selects the records that fail for their first `time`.
+fn with_late_records(
+    processor: Processor,
+    is_bad: fn(&Delivery) -> bool,
+    is_late: fn(&Delivery) -> bool,
+    time: Duration,
+) -> Service {
+    let first_calls = std::sync::Mutex::new(BTreeMap::new());
+    Service::start(processor, move |record| {
+        let mut first_calls = first_calls.lock().unwrap();
+        let first_call = first_calls.entry((record.partition(), record.offset()));
+        let age = first_call.or_insert_with(Instant::now).elapsed();
+        async move {
+            sleep(SECOND / 100).await;
+            fail_if(is_bad(&record) || (is_late(&record) && age < time)).await
+        }
+    })
+}
+
+#[test]
+fn a_young_failure_is_kept_while_the_older_ones_are_running() {
+    run(async {
+        let broker = with_dead_letters(keyed(1, 2000, 10));
+        let is_late = |record: &Delivery| record.offset() % 400 == 1;
+        let service = with_late_records(giving_up(&broker), is_bad, is_late, SECOND * 3);
+        until(|| service.journal.len() == 1600 || letters(&broker) > 400).await;
+        assert!(offsets_of_letters(&broker).iter().all(|it| it % 5 == 0));
+    });
+}
+
+/// Each record is about as large as its partition's share of the memory.
+#[test]
+fn a_failed_record_is_kept_while_the_memory_has_room() {
+    run(async {
+        let broker = with_dead_letters(broker(20));
+        append(&broker, 0, [0], 45_000);
+        for partition in 1..20 {
+            (0..10).for_each(|key| append(&broker, partition, [key], 45_000));
+        }
+        let member = member(&broker).set("buffer.memory", "4194304");
+        let processor = member.processor(["t"]).local().retry_for(SECOND * 3600);
+        let processor = processor.dead_letter_topic("dead").give_up_when_full();
+        let is_late = |record: &Delivery| record.partition() == 0;
+        // The other partitions keep their shares full, because their calls are slow.
+        let processor = processor.rate_limit(5, SECOND);
+        let service = with_late_records(processor, |_| false, is_late, SECOND * 30);
+        until(|| service.journal.len() == 191 || letters(&broker) > 0).await;
+        assert_eq!(letters(&broker), 0);
+    });
+}
+
+/// Drops the bad deliveries, as a task does that panics.
+async fn drop_bad_deliveries(processor: Processor) -> Result<(), ProcessorError> {
+    let mut deliveries = processor.stream().await?;
+    while let Some(delivery) = futures_util::StreamExt::next(&mut deliveries).await {
+        let delivery = delivery?;
+        if !is_bad(&delivery) {
+            delivery.ack();
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn dropped_deliveries_become_dead_letters_to_make_room() {
+    run(async {
+        let broker = with_dead_letters(keyed(1, 1000, 1000));
+        let processor = giving_up(&broker);
+        let handle = processor.handle();
+        spawn_local(drop_bad_deliveries(processor));
+        until(|| handle.metrics().succeeded == 800).await;
+        assert!(offsets_of_letters(&broker).iter().all(|it| it % 5 == 0));
+    });
+}
+
+/// A dropped delivery is never skipped, so giving it up would stop the processor.
+#[test]
+fn dropped_deliveries_keep_their_deadline_without_dead_letters() {
+    run(async {
+        let broker = keyed(1, 1000, 1000);
+        let processor = processor(&broker).retry_for(SECOND * 3600).skip_failed();
+        let processor = processor.max_commit_metadata(400).give_up_when_full();
+        let handle = processor.handle();
+        let task = spawn_local(drop_bad_deliveries(processor));
+        sleep(SECOND * 30).await;
+        assert!(!task.is_finished());
+        assert_eq!(handle.metrics().skipped, 0);
+    });
+}
+
 #[test]
 fn bad_keys_that_open_the_breaker_are_still_given_up() {
     run(async {
@@ -249,14 +363,14 @@ fn an_error_that_passes_is_retried_although_its_key_fills_the_partition() {
 }
 
 #[test]
-fn a_delay_that_the_handler_has_chosen_is_kept() {
+fn records_with_a_delay_that_the_handler_has_chosen_are_kept() {
     run(async {
         let broker = with_dead_letters(keyed(1, 1000, 1000));
         let _service = Service::start(giving_up(&broker), async |record| match is_bad(&record) {
             true => Err(RetryAfter::new("locked", SECOND * 20).into()),
             false => Ok(()),
         });
-        sleep(SECOND * 19).await;
+        sleep(SECOND * 45).await;
         assert_eq!(letters(&broker), 0);
     });
 }

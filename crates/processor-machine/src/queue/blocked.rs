@@ -12,9 +12,11 @@ use super::{OrderKey, PendingRecord};
 /// When a key began to fail.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Onset {
-    pub(crate) at: Instant,
     /// The number of the latest call that had started by then.
     pub(crate) latest_call: u64,
+    /// The first of the ordinary failures that have followed each other until now; `None` if the
+    /// key's latest failure was of another kind.
+    pub(crate) errors_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -114,14 +116,14 @@ impl<T> Blocked<T> {
         }
     }
 
-    /// Notes a failure of the key, and returns since when it has been failing.
-    pub(super) fn key_failed(&mut self, key: OrderKey, now: Onset) -> Onset {
-        match self.failing.entry(key) {
-            Entry::Occupied(entry) => *entry.get(),
-            Entry::Vacant(entry) => {
-                self.behind_failures += self.lists.get(&key).map_or(0, VecDeque::len);
-                *entry.insert(now)
-            }
+    pub(super) fn onset(&self, key: OrderKey) -> Option<Onset> {
+        self.failing.get(&key).copied()
+    }
+
+    /// Counts the key as failing since `onset`.
+    pub(super) fn key_failed(&mut self, key: OrderKey, onset: Onset) {
+        if self.failing.insert(key, onset).is_none() {
+            self.behind_failures += self.lists.get(&key).map_or(0, VecDeque::len);
         }
     }
 

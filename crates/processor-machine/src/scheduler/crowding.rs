@@ -2,24 +2,24 @@
 //!
 //! A record is *stuck* if it has failed, or waits for a key that is failing. Stuck records cost the
 //! healthy ones nothing until they exhaust the partition's memory or its commit metadata. A
-//! partition is *crowded* when they take most of its part of either.
+//! partition is *crowded* when they are about to keep it from admitting or committing.
 //!
 //! The retry budget alone would let that happen whenever records fail faster than it retries them.
 //! While other calls succeed, a crowded partition therefore *hurries* its oldest retry if that
 //! record's end is near: the retry starts next, and needs no permit.
 //!
-//! With [`WhenFull::GiveUp`], it otherwise *sacrifices* its oldest failed record: it hurries that,
-//! even out of a backoff, and makes the call the record's last. Giving the record up without a call
-//! would lose those that an outage has left behind, although they would succeed by now.
+//! With [`WhenFull::GiveUp`], it otherwise *sacrifices* its oldest failed record whose key has been
+//! failing for [`GRACE`]: it hurries that, even out of a backoff, and makes the call the record's
+//! last. Giving the record up without a call would lose those that an outage has left behind,
+//! although they would succeed by now.
 //!
 //! A *permit* is the retry budget's consent to one call that is likely to fail. The *overdraft* is
 //! the one record that the processor may hold beyond its memory budget. A key's *onset* is the time
 //! of its first failure since its last success.
 //!
-//! A partition's *share* is its own part of the memory budget. A record is *staged* from the end of
-//! its last handler call until its outputs are durable. A partition's *gate* limits which of its
-//! records may start while outputs fill the memory. A *slot* is the right to run one of a route's
-//! concurrent handler calls.
+//! A record is *staged* from the end of its last handler call until its outputs are durable. A
+//! partition's *gate* limits which of its records may start while outputs fill the memory. A *slot*
+//! is the right to run one of a route's concurrent handler calls.
 
 mod failures;
 mod relief;
@@ -41,22 +41,20 @@ use crate::tracker::Tracker;
 /// records that pass them.
 const METADATA_PART: (usize, usize) = (3, 4);
 
-/// Stuck records crowd a partition at this fraction of its share of the memory. The shares are half
-/// of the memory, so a member also has room for the stuck records of another member. It must read
-/// all of those before a record can succeed.
-const MEMORY_PART: (u64, u64) = (2, 3);
+/// The stuck records of all partitions may take one part in this many of the memory. A member then
+/// has room for those of another member too. It must read all of them before a record can succeed.
+const STUCK_MEMORY_PARTS: u64 = 3;
+
+/// Stuck records are the reason why a partition is full if they are this fraction of its records.
+const FULL_PART: (usize, usize) = (2, 3);
 
 /// A record's end is near if it has at most this many attempts left. Many more are a way to wait
 /// for a recovery, like a deadline.
 const FEW_ATTEMPTS: u32 = 16;
 
-/// No record is given up early until its key has been failing for this long. A backlog of few keys
-/// always fills the memory, and an error that passes must still get its retries.
-const GRACE: Duration = Duration::from_secs(1);
-
-/// Replaces [`GRACE`] if no call has succeeded since the key began to fail. That suggests an
-/// outage, but it is also how a bad record stops the only key.
-const LONG_GRACE: Duration = Duration::from_secs(10);
+/// No record is given up early until its key has been failing for this long, so a shorter outage
+/// costs none. The price is that a partition must hold the failures of this time, or else wait.
+const GRACE: Duration = Duration::from_secs(10);
 
 /// What a route does when failures are about to fill a partition.
 #[doc(hidden)]
@@ -102,6 +100,13 @@ impl<T> Partition<T> {
         self.assigned.failures.staying() + self.queue.behind_failures()
     }
 
+    /// The memory of the stuck records, and of the staged ones that wait for them. Each is taken to
+    /// have the partition's average size.
+    fn stuck_bytes(&self) -> u64 {
+        let stuck = self.stuck_records() + self.stage.behind_unfinished();
+        self.bytes.saturating_mul(stuck as u64) / self.records().max(1) as u64
+    }
+
     /// Whether the holes of the stuck records crowd commit metadata of this length. A *hole* is a
     /// gap between the ranges of finished offsets that the metadata lists.
     fn is_metadata_crowded(&self, limit: usize) -> bool {
@@ -126,17 +131,23 @@ impl<T> Scheduler<T> {
         }
         let failures = &mut partition.assigned.failures;
         let number = record.receipt.number;
-        let mut earlier = failures.get(number).map(|failed| failed.onset);
-        // The time of a reported outage does not count towards the grace.
-        if setback.fault.mark == Some(Mark::Outage) {
-            earlier = None;
-            partition.queue.forget_failure(record);
-        }
-        let onset = Onset {
-            at: now,
+        let own = failures.get(number).map(|failed| failed.onset);
+        let mut onset = partition.queue.onset(record).or(own).unwrap_or(Onset {
             latest_call: self.last_call_id,
-        };
-        let onset = partition.queue.key_failed(record, earlier.unwrap_or(onset));
+            errors_since: None,
+        });
+        // A failure that the handler has explained suggests no bad record, so the grace begins
+        // again with the key's next ordinary one.
+        if setback.fault.is_ordinary() {
+            onset.errors_since.get_or_insert(now);
+        } else {
+            onset.errors_since = None;
+        }
+        // After a reported outage, only a later success shows that the dependency works.
+        if setback.fault.mark == Some(Mark::Outage) {
+            onset.latest_call = self.last_call_id;
+        }
+        partition.queue.key_failed(record, onset);
         let route = &mut self.routes[partition.route.0];
         route.relief.failed(&work.call, now);
         // `ends_from` is the time from which the record's end is near.
@@ -147,12 +158,9 @@ impl<T> Scheduler<T> {
             // The failure is not known to be the record's fault, so it brings the end no nearer.
             Blame::Undecided | Blame::Outage => None,
         };
-        let status = match route.limits.when_full {
-            // A failure is ordinary unless the handler has marked its cause, such as an outage, or
-            // the delivery was dropped without a result. Only an ordinary one suggests a bad
-            // record.
-            WhenFull::GiveUp if setback.fault.is_ordinary() => GiveUpStatus::Expendable,
-            WhenFull::GiveUp | WhenFull::Wait => GiveUpStatus::Protected,
+        let status = match (route.limits.when_full, onset.errors_since) {
+            (WhenFull::GiveUp, Some(since)) => GiveUpStatus::Expendable(since + GRACE),
+            (WhenFull::GiveUp, None) | (WhenFull::Wait, _) => GiveUpStatus::Protected,
         };
         let failed = Failed {
             onset,
@@ -166,35 +174,36 @@ impl<T> Scheduler<T> {
         self.partitions[id].is_metadata_crowded(self.limits.metadata) || self.is_memory_crowded(id)
     }
 
-    /// Whether stuck records crowd the partition's memory. That memory is its share, or more while
-    /// the others leave theirs unused.
+    /// Whether stuck records keep the partition from admitting, or take more of the memory than all
+    /// partitions together may lose to them.
     fn is_memory_crowded(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
-        let budget = &self.budget;
-        let staged = partition.stage.behind_unfinished();
         // Outputs that wait for a stuck record keep the partition's other records from starting.
-        if staged > 0 && self.gate(id) != Backpressure::Open {
+        if partition.stage.behind_unfinished() > 0 && self.gate(id) != Backpressure::Open {
             return true;
         }
-        let free = if self.is_full(id) {
-            0
-        } else {
-            // Beyond its share, the partition counts on memory only while all partitions together
-            // use less than a third of the budget.
-            let unused = (self.limits.bytes / 3).saturating_sub(budget.used());
-            budget.reserved(partition.bytes).max(unused)
-        };
-        let stuck = (partition.stuck_records() + staged) as u64;
-        // The overdraft has no size in the budget.
-        let bytes = partition.bytes.max(1);
-        // Each stuck record is taken to have the partition's average size.
-        let stuck_bytes = bytes.saturating_mul(stuck) / partition.records().max(1) as u64;
-        stuck_bytes.saturating_mul(MEMORY_PART.1) >= (bytes + free).saturating_mul(MEMORY_PART.0)
+        if self.is_full(id) {
+            let stuck = partition.stuck_records() + partition.stage.behind_unfinished();
+            return stuck * FULL_PART.1 >= partition.records().max(1) * FULL_PART.0;
+        }
+        let most = self.limits.bytes / STUCK_MEMORY_PARTS;
+        // A partition with less than an equal part has not caused the shortage, and giving its
+        // records up would free little.
+        let equal_part = most / self.partitions.len() as u64;
+        self.stuck_bytes >= most && partition.stuck_bytes() >= equal_part
     }
 
-    /// Lets a crowded partition wait for its turn to hurry a retry.
+    /// Counts the partition's stuck records, and lets it wait for its turn to hurry a retry if they
+    /// crowd it.
     #[cold]
     pub(super) fn request_room(&mut self, id: usize) {
+        let partition = &mut self.partitions[id];
+        self.stuck_bytes -= std::mem::take(&mut partition.counted_stuck_bytes);
+        if partition.assigned.failures.is_empty() {
+            return;
+        }
+        partition.counted_stuck_bytes = partition.stuck_bytes();
+        self.stuck_bytes += partition.counted_stuck_bytes;
         let Partition {
             assigned,
             queue,
@@ -294,7 +303,10 @@ impl<T> Scheduler<T> {
     /// Takes the oldest record that may be given up early, if a success pays for it.
     fn sacrifice(&mut self, id: usize, now: Instant) -> Result<Hurried<T>, Obstacle> {
         let Partition {
-            assigned, queue, ..
+            assigned,
+            queue,
+            route,
+            ..
         } = &mut self.partitions[id];
         // A partition that is being handed back needs no more room.
         if !assigned.is_open || assigned.is_draining {
@@ -302,12 +314,18 @@ impl<T> Scheduler<T> {
         }
         let is_waiting =
             |number, due| self.backoffs.contains_key(&(due, number)) || queue.has_retry_of(number);
-        let candidate = assigned.failures.oldest_candidate(is_waiting);
-        let (number, due) = candidate.ok_or(Obstacle::NoRecord)?;
+        let candidate = assigned.failures.oldest_candidate(now, is_waiting);
+        let Some((number, due)) = candidate else {
+            // Nothing else may happen in a full partition until a long backoff ends.
+            if let Some(end) = assigned.failures.next_grace_end() {
+                self.routes[route.0].relief.await_grace(id, end);
+            }
+            return Err(Obstacle::NoRecord);
+        };
         let mut failed = assigned.failures.get(number).ok_or(Obstacle::NoRecord)?;
         // A record is paid for only once.
         if failed.status != GiveUpStatus::Sacrificed {
-            self.pay_for_sacrifice(id, failed.onset, now)?;
+            self.pay_for_sacrifice(id, failed.onset)?;
             failed.status = GiveUpStatus::Sacrificed;
         }
         let partition = &mut self.partitions[id];
@@ -323,18 +341,11 @@ impl<T> Scheduler<T> {
         Ok(Hurried { batch, calls: 2 })
     }
 
-    /// Spends the credit of one success, if the key has been failing for long enough to be given
-    /// up.
-    fn pay_for_sacrifice(&mut self, id: usize, onset: Onset, now: Instant) -> Result<(), Obstacle> {
-        if now < onset.at + GRACE {
-            return Err(Obstacle::NoRecord);
-        }
+    /// Spends the credit of one success.
+    fn pay_for_sacrifice(&mut self, id: usize, onset: Onset) -> Result<(), Obstacle> {
         let route = &mut self.routes[self.partitions[id].route.0];
-        // Without a later success, the failures may be an outage. Only the long grace overrules
-        // that, and only while the circuit breaker is closed.
-        let may_be_bad = route.relief.has_overtaken(onset)
-            || (now >= onset.at + LONG_GRACE && !route.is_breaker_open());
-        if !may_be_bad {
+        // An open breaker takes the failures for an outage, unless a later call has succeeded.
+        if route.is_breaker_open() && !route.relief.has_overtaken(onset) {
             return Err(Obstacle::NoSuccess);
         }
         let is_paid = route.relief.spend();

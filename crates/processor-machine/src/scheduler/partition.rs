@@ -94,6 +94,8 @@ pub(super) struct Partition<T> {
     pub(super) is_active: bool,
     /// The records that the partition contributes to `Route::fresh`.
     pub(super) counted_fresh: usize,
+    /// The bytes that the partition contributes to `Scheduler::stuck_bytes`.
+    pub(super) counted_stuck_bytes: u64,
     /// The partition's part in a sink's writes, and in the retries of a failed batch.
     pub(super) writer: Writer,
 }
@@ -158,6 +160,7 @@ impl<T> Partition<T> {
             gate: Backpressure::Open,
             is_active: false,
             counted_fresh: 0,
+            counted_stuck_bytes: 0,
             writer: Writer::default(),
         }
     }

@@ -513,7 +513,7 @@ impl Route {
         }
         next = earlier(next, self.long_turn.next_check());
         next = earlier(next, self.next_permit());
-        next = earlier(next, self.relief.next_turn());
+        next = earlier(next, self.relief.next_check());
         if let Some(adaptive) = &self.adaptive {
             next = earlier(next, adaptive.next_check());
         }

@@ -38,9 +38,9 @@ pub struct Fault<'a> {
     pub strain: Option<OverloadSignal>,
     /// When the failure occurred, for [`RouteLimits::retry_for`](super::RouteLimits::retry_for).
     pub at: WallTime,
-    /// The delivery was dropped without a result, so its record is not given up early.
+    /// Giving the record up for this failure would stop the processor, which makes no room.
     #[doc(hidden)]
-    pub is_dropped: bool,
+    pub would_stop: bool,
 }
 
 impl<'a> Fault<'a> {
@@ -56,14 +56,15 @@ impl<'a> Fault<'a> {
             mark,
             delay,
             strain: None,
-            is_dropped: false,
+            would_stop: false,
             at,
         }
     }
 
-    /// Whether the call has ended with an error, a panic or a timeout whose cause is unknown.
+    /// Whether the failure counts towards giving its record up early: it is an error, a panic, a
+    /// timeout or a dropped delivery, and the handler has neither marked it nor chosen a delay.
     pub(super) const fn is_ordinary(&self) -> bool {
-        self.mark.is_none() && !self.is_dropped
+        self.mark.is_none() && self.delay.is_none() && !self.would_stop
     }
 }
 

@@ -25,8 +25,8 @@ pub(super) enum GiveUpStatus {
     /// The record's route gives nothing up early, or its latest failure was no ordinary error of
     /// its own.
     Protected,
-    /// The record may be given up early.
-    Expendable,
+    /// The record may be given up early from this time, at which its key's grace ends.
+    Expendable(Instant),
     /// The record's next call is its last.
     Sacrificed,
 }
@@ -38,6 +38,8 @@ pub(in crate::scheduler) struct Failures {
     /// The records that may be given up early, with the ends of their backoffs. An entry stays when
     /// its retry starts, until it is examined.
     candidates: BTreeMap<u64, Instant>,
+    /// The same for the records that may still be in their grace, by the end of that.
+    in_grace: BTreeMap<(Instant, u64), Instant>,
     /// How many of `records` are sacrificed.
     sacrificed: usize,
     /// The partition would make room, if a call succeeded.
@@ -87,9 +89,12 @@ impl Failures {
 
     fn forget(&mut self, number: u64) {
         self.candidates.remove(&number);
-        let failed = self.records.remove(&number);
-        if failed.is_some_and(|failed| failed.status == GiveUpStatus::Sacrificed) {
-            self.sacrificed -= 1;
+        match self.records.remove(&number).map(|failed| failed.status) {
+            Some(GiveUpStatus::Sacrificed) => self.sacrificed -= 1,
+            Some(GiveUpStatus::Expendable(from)) => {
+                self.in_grace.remove(&(from, number));
+            }
+            Some(GiveUpStatus::Protected) | None => {}
         }
     }
 
@@ -116,24 +121,32 @@ impl Failures {
     /// Notes that the record waits for a retry at `due`. Unless the record is protected, that retry
     /// may be started earlier.
     pub(in crate::scheduler) fn awaits_retry(&mut self, number: u64, due: Instant) {
-        if self
-            .get(number)
-            .is_some_and(|failed| failed.status != GiveUpStatus::Protected)
-        {
-            self.candidates.insert(number, due);
-        }
+        match self.get(number).map(|failed| failed.status) {
+            Some(GiveUpStatus::Expendable(from)) => self.in_grace.insert((from, number), due),
+            Some(GiveUpStatus::Sacrificed) => self.candidates.insert(number, due),
+            Some(GiveUpStatus::Protected) | None => None,
+        };
     }
 
     pub(super) fn has_candidates(&self) -> bool {
-        !self.candidates.is_empty()
+        !self.candidates.is_empty() || !self.in_grace.is_empty()
     }
 
-    /// The number of the oldest record that may be given up early and `is_waiting`, and the end of
-    /// its backoff. It drops the older candidates, which no longer wait.
+    /// When the next record's grace ends.
+    pub(super) fn next_grace_end(&self) -> Option<Instant> {
+        self.in_grace.keys().next().map(|(end, _)| *end)
+    }
+
+    /// The number of the oldest record that may be given up early by `now` and `is_waiting`, and
+    /// the end of its backoff. It drops the older candidates, which no longer wait.
     pub(super) fn oldest_candidate(
         &mut self,
+        now: Instant,
         is_waiting: impl Fn(u64, Instant) -> bool,
     ) -> Option<(u64, Instant)> {
+        for ((_, number), due) in self.in_grace.extract_if(..=(now, u64::MAX), |_, _| true) {
+            self.candidates.insert(number, due);
+        }
         loop {
             let (&number, &due) = self.candidates.first_key_value()?;
             if is_waiting(number, due) {

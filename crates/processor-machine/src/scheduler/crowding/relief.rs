@@ -9,6 +9,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use actor_kit::earlier;
+
 use crate::queue::Onset;
 use crate::scheduler::work::{Call, Contact};
 
@@ -47,6 +49,8 @@ pub(in crate::scheduler) struct Relief {
     line: Rotation,
     /// The crowded partitions that need a success first. Each success returns one to the line.
     awaiting_success: Rotation,
+    /// The crowded partitions whose failures are too young, by when each returns to the line.
+    awaiting_grace: BTreeSet<(Instant, usize)>,
     /// When the next retry may be hurried; `None` before the first failure.
     next: Option<Instant>,
     /// How many records the recent successes allow to be given up early.
@@ -101,9 +105,21 @@ impl Relief {
         self.awaiting_success.partitions.insert(id);
     }
 
-    /// When the next partition of the line has its turn.
+    pub(super) fn await_grace(&mut self, id: usize, end: Instant) {
+        self.awaiting_grace.insert((end, id));
+    }
+
+    /// When to call [`take_turn`](Self::take_turn).
     #[inline]
-    pub(in crate::scheduler) fn next_turn(&self) -> Option<Instant> {
+    pub(in crate::scheduler) fn next_check(&self) -> Option<Instant> {
+        // No partition waits before the route's first failure.
+        self.next?;
+        let grace_end = self.awaiting_grace.first().map(|(end, _)| *end);
+        earlier(self.next_turn(), grace_end)
+    }
+
+    /// When the next partition of the line has its turn.
+    fn next_turn(&self) -> Option<Instant> {
         if self.line.partitions.is_empty() {
             None
         } else {
@@ -113,6 +129,13 @@ impl Relief {
 
     /// Removes the next partition from the line, if its turn has come.
     pub(super) fn take_turn(&mut self, now: Instant) -> Option<usize> {
+        if self.next_check()? > now {
+            return None;
+        }
+        let ended = self
+            .awaiting_grace
+            .extract_if(..=(now, usize::MAX), |_| true);
+        self.line.partitions.extend(ended.map(|(_, id)| id));
         if self.next_turn()? > now {
             return None;
         }
