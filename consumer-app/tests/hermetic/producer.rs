@@ -3,6 +3,7 @@
 mod aborts;
 mod admission;
 mod blocking;
+mod busy_executors;
 mod connections;
 mod failures;
 mod flushes;

@@ -106,6 +106,44 @@ fn a_sender_that_is_not_polled_blocks_no_other_and_keeps_its_order() {
     }
 }
 
+#[test]
+fn a_tasks_records_keep_their_order_if_its_later_sender_is_polled_first() {
+    use futures_util::poll;
+    run(async {
+        let broker = broker(1);
+        let producer = start(&broker, &[MEGABYTE]);
+        let filler = enqueue(&producer, sized(0, 900_000));
+        let mut first = Box::pin(producer.enqueue(numbered(1)));
+        let mut second = Box::pin(producer.enqueue(numbered(2)));
+        assert!(poll!(&mut first).is_pending());
+        assert!(poll!(&mut second).is_pending());
+        filler.await.unwrap();
+        let third = producer.enqueue(numbered(3));
+        let (third, second, first) = tokio::join!(biased; third, second, first);
+        assert!(first.is_ok() && second.is_ok() && third.is_ok());
+        producer.flush().await.unwrap();
+        assert_eq!(numbers(&broker), [0, 1, 2, 3]);
+    });
+}
+
+#[test]
+fn a_dropped_sender_returns_its_grant() {
+    run(async {
+        let broker = broker(2);
+        let producer = start(&broker, &[MEGABYTE]);
+        let filler = enqueue(&producer, sized(0, 900_000));
+        let mut dropped = Box::pin(producer.enqueue(sized(-1, 900_000)));
+        assert!(futures_util::poll!(&mut dropped).is_pending());
+        filler.await.unwrap();
+        let other = sized(1, 900_000).partition(1);
+        let rejected = producer.try_enqueue(other.clone());
+        assert_eq!(failure(rejected).0, SendErrorKind::Full);
+        drop(dropped);
+        enqueue(&producer, other).await.unwrap();
+        assert_eq!(numbers(&broker), [0]);
+    });
+}
+
 /// Keeps the producer full with records for all partitions of `t`.
 fn flood(producer: &Producer, partitions: i32) {
     let producer = producer.clone();

@@ -6,17 +6,19 @@
 //! ascending ids, and a *run* is the part of one that is consecutive in a batch. An *output* is a
 //! record that a processor writes for an input record, which its *ticket* names.
 
+mod line;
 mod outputs;
 mod waiters;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::task::Waker;
+use std::task::{Poll, Waker};
 use std::time::Instant;
 
 use actor_kit::earlier;
 use kafka_types::Address;
 
+use self::line::Task;
 pub(crate) use self::waiters::SenderKind;
 pub(super) use self::waiters::WaiterId;
 use self::waiters::Waiters;
@@ -107,7 +109,7 @@ impl Intake {
             return Err(Cause::Aborted);
         }
         let writer = &mut self.machine.writer;
-        let precedence = self.waiters.precedence(writer, record, sender);
+        let precedence = self.waiters.precedence(&writer.cluster, record, sender);
         let promise = |set| Promise::new(set, record.topic, &self.unreported);
         let admitted = writer.admit(record, precedence, promise);
         // The memory is full, and lingering records would only delay its release.
@@ -118,6 +120,55 @@ impl Intake {
         self.counts.admitted += 1;
         self.needs_actor(due);
         Ok(receipt)
+    }
+
+    /// Like [`admit`](Self::admit), but waits for memory. A caller that stops waiting must
+    /// [`leave`](Self::leave) with its `waiter_id`.
+    pub(super) fn poll_admit(
+        &mut self,
+        record: &View<'_>,
+        waiter_id: &mut Option<WaiterId>,
+        (task, waker): (Task, &Waker),
+    ) -> Poll<Result<Receipt, Cause>> {
+        let own = match *waiter_id {
+            Some(own) if self.waiters.polled(own, waker) => own,
+            // The sender's entry is gone, because it has waited for `max.block.ms`.
+            Some(_) => return Poll::Ready(Err(Cause::Full)),
+            None => {
+                let result = self.admit(record, SenderKind::New);
+                let writer = &mut self.machine.writer;
+                if !matches!(result, Err(Cause::Full)) || writer.config.intake.max_block.is_zero() {
+                    return Poll::Ready(result);
+                }
+                *waiter_id.insert(self.waiters.join(record, (task, waker), writer))
+            }
+        };
+        let result = self.admit(record, SenderKind::Waiting(own));
+        let writer = &mut self.machine.writer;
+        let poll = if matches!(result, Err(Cause::Full)) {
+            self.waiters.stay(own, writer, &mut self.woken);
+            Poll::Pending
+        } else {
+            *waiter_id = None;
+            self.waiters.leave(own, writer, &mut self.woken);
+            Poll::Ready(result)
+        };
+        if poll.is_pending() && self.waiters.is_any_blocked() {
+            self.hurry();
+        }
+        // The actor keeps the time, because the caller may have no runtime.
+        self.needs_actor(self.waiters.next_timeout());
+        poll
+    }
+
+    /// Removes a sender whose future has been dropped.
+    pub(super) fn leave(&mut self, waiter_id: WaiterId) {
+        let writer = &mut self.machine.writer;
+        self.waiters.leave(waiter_id, writer, &mut self.woken);
+        // The sender's grant may be what another line waits for.
+        if self.waiters.oldest().is_some() {
+            self.needs_actor(Some(self.machine.writer.now));
+        }
     }
 
     /// Ends the linger of all records so far, and returns the set that follows them.
@@ -212,8 +263,8 @@ impl Intake {
             return false;
         }
         let writer = &mut self.machine.writer;
-        let is_any_blocked = self.waiters.serve(writer, &mut self.woken);
-        if !is_any_blocked {
+        self.waiters.serve(writer, &mut self.woken);
+        if !self.waiters.is_any_blocked() {
             return false;
         }
         writer.note_shortage()
@@ -225,7 +276,8 @@ impl Intake {
             Effect::Settle(settled) if settled.tickets.is_empty() => self.settle(settled),
             Effect::Settle(settled) => self.settle_outputs(settled),
             Effect::Repartitioned(topic) => {
-                self.waiters.regroup(&self.machine.writer.cluster, &topic)
+                let cluster = &self.machine.writer.cluster;
+                self.waiters.regroup(cluster, &topic, &mut self.woken);
             }
             // A flush in the new transaction reports only that transaction's failures.
             Effect::Opened(_) => {

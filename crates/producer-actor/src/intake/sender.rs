@@ -146,9 +146,10 @@ impl Sender {
             core: &self.core,
             waiter_id: None,
         };
-        poll_fn(|task| {
+        poll_fn(|context| {
+            let caller = (tokio::task::try_id(), context.waker());
             self.core
-                .with(|intake| intake.poll_admit(record, &mut guard.waiter_id, task.waker()))
+                .with(|intake| intake.poll_admit(record, &mut guard.waiter_id, caller))
         })
         .await
     }

@@ -159,12 +159,6 @@ impl Cluster {
         self.topics.get(topic)?.count()
     }
 
-    /// The partition that was chosen for the topic's latest record without a key.
-    pub(crate) fn spread_partition(&self, topic: &str) -> Option<i32> {
-        let topic = self.topics.get(topic)?;
-        topic.spread.latest(topic.leaders.len())
-    }
-
     /// Whether the partition is known to exist.
     pub(super) fn has(&self, to: &Destination) -> bool {
         self.leader_and_epoch(to).is_some()

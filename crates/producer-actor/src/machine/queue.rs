@@ -294,10 +294,6 @@ impl Queues {
         self.all.len()
     }
 
-    pub(super) fn count_of(&self, topic: &str) -> usize {
-        self.topics.get(topic).map_or(0, |it| it.ids.len())
-    }
-
     pub(super) fn of_topic(&self, topic: &str) -> impl Iterator<Item = QueueId> {
         let topic = self.topics.get(topic).into_iter();
         topic.flat_map(|it| it.ids.values().copied())

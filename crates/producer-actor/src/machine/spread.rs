@@ -117,11 +117,6 @@ impl Spread {
         best_partition
     }
 
-    /// The partition of the latest record; `None` if it is not one of `count` partitions.
-    pub(super) fn latest(&self, count: usize) -> Option<i32> {
-        (self.current < count).then_some(self.current as i32)
-    }
-
     /// Makes the next record begin a turn.
     pub(super) const fn end_turn(&mut self) {
         self.turn = None;

@@ -15,14 +15,17 @@ use std::time::Instant;
 use kafka_types::{ErrorCode, NodeId};
 use record_batch::encode::HEADER_BYTES;
 
-use super::{MAX_REQUEST_BYTES, Precedence, Writer};
+use super::{MAX_REQUEST_BYTES, Precedence, Reserved, Writer};
 use crate::intake::Receipt;
 use crate::intake::results::Promise;
 use crate::machine::CallId;
 use crate::machine::batch::{Batch, Entry, Indices};
 use crate::machine::queue::{Destination, Queue, QueueId};
 use crate::machine::spread::Availability;
-use crate::{Cause, Message, Outcome, PackedMessages, ProduceError, Prospect, Ticket, View};
+use crate::{
+    Cause, Message, Outcome, PackedMessages, Partitioner, Placement, ProduceError, Prospect,
+    Ticket, View,
+};
 
 /// The size of the batches of a topic without a partition count. They are never sent, and are
 /// decoded one at a time when their records move to their partitions.
@@ -71,12 +74,15 @@ impl Writer {
             "buffer.memory",
         )?;
 
-        // An earlier sender that waits for memory must be admitted first.
-        let Precedence::After(reserved) = precedence else {
-            return Err(Cause::Full);
+        let (reserved, chosen) = match precedence {
+            Precedence::After(reserved) => (reserved, None),
+            Precedence::Granted(partition) => (Reserved::default(), partition),
+            // An earlier sender that waits for memory must be admitted first.
+            Precedence::Behind => return Err(Cause::Full),
         };
+        let placement = chosen.map_or(record.placement, Placement::Exact);
         let mut entry = Entry::new(*record, self.open_sets.end, 0, (self.now, self.wall));
-        let (id, limit) = self.place(record, size);
+        let (id, limit) = self.place(record.topic, placement, record.key, size);
         let queue = &self.queues[id];
         let run = &mut entry.run;
         let batch = queue.open_for(size, limit);
@@ -88,13 +94,9 @@ impl Writer {
         let cost = Batch::cost(batch, size, continued.is_none());
         if !self.fits(queue.memory(), cost, reserved) {
             self.is_full = true;
-            // Another partition may have room, so the next record without a key tries that.
-            if let Some(topic) = self.cluster.topics.get_mut(record.topic)
-                && topic
-                    .count()
-                    .is_some_and(|count| record.placement.partition(record.key, count).is_none())
-            {
-                topic.spread.end_turn();
+            let count = self.cluster.count(record.topic);
+            if count.is_some_and(|count| placement.partition(record.key, count).is_none()) {
+                self.end_turn(record.topic);
             }
             return Err(Cause::Full);
         }
@@ -215,7 +217,8 @@ impl Writer {
 
     /// Appends a record to the queue of its partition, regardless of the memory.
     pub(super) fn append(&mut self, entry: Entry<'_>) -> (QueueId, Option<Instant>) {
-        let (id, limit) = self.place(&entry.record, entry.record.size());
+        let record = entry.record;
+        let (id, limit) = self.place(record.topic, record.placement, record.key, record.size());
         (id, self.push(id, entry, limit))
     }
 
@@ -230,8 +233,13 @@ impl Writer {
 
     /// Chooses the record's partition, if the topic's partition count is known. Returns the queue,
     /// and the size limit of its batches.
-    fn place(&mut self, record: &View<'_>, size: usize) -> (QueueId, usize) {
-        let name = record.topic;
+    fn place(
+        &mut self,
+        name: &Arc<str>,
+        placement: Placement,
+        key: Option<&[u8]>,
+        size: usize,
+    ) -> (QueueId, usize) {
         let now = self.now;
         let unused = self.open_sets.end;
         let topic = self.cluster.topics.get_mut(name);
@@ -256,7 +264,7 @@ impl Writer {
                 None => Availability::Available,
             }
         };
-        let partition = match record.placement.partition(record.key, count) {
+        let partition = match placement.partition(key, count) {
             Some(partition) => partition,
             None => topic.spread(now, size, availability),
         };
@@ -264,6 +272,20 @@ impl Writer {
             self.queues.open(name, Some(partition), unused),
             topic.batch_size,
         )
+    }
+
+    /// Chooses the partition for a record without a key; `None` if the partition count is unknown.
+    pub(super) fn spread(&mut self, topic: &Arc<str>, size: usize) -> Option<i32> {
+        self.cluster.count(topic)?;
+        let (id, _) = self.place(topic, Placement::ByKey(Partitioner::Random), None, size);
+        self.queues[id].destination.partition
+    }
+
+    /// Makes the topic's next record without a key try another partition, which may have room.
+    pub(super) fn end_turn(&mut self, topic: &str) {
+        if let Some(topic) = self.cluster.topics.get_mut(topic) {
+            topic.spread.end_turn();
+        }
     }
 
     /// Ends the linger of an application's records so far, so that later ones form new sets.

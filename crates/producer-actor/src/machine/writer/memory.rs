@@ -33,6 +33,9 @@ pub(crate) struct Reserved {
 pub(crate) enum Precedence {
     /// The record may take whatever these reservations leave.
     After(Reserved),
+    /// The sender has got a grant, which has respected the reservations. A record without a key goes
+    /// to this partition, if one was chosen for it.
+    Granted(Option<i32>),
     /// Another sender must be admitted first.
     Behind,
 }
@@ -56,8 +59,12 @@ impl Limit {
 /// Whether a waiting sender's record fits now, soon, or at no foreseeable time.
 #[derive(Debug)]
 pub(crate) enum Room {
-    /// The record takes at most this much.
-    Free(usize),
+    /// The record fits, and takes about this much. `partition` is the choice for a record without a
+    /// key.
+    Free {
+        bytes: usize,
+        partition: Option<i32>,
+    },
     /// Responses will release enough, if later records observe this limit.
     Coming(Limit),
     /// The record's partition must release memory first, or a stalled one must.
@@ -76,34 +83,43 @@ impl Writer {
             && reserved.share.is_none_or(|share| own + cost <= share)
     }
 
-    /// The room for a waiting sender's record of `size` bytes. One without a key goes to the
-    /// `likely` partition, or else to the best.
+    /// The room for a waiting sender's record of `size` bytes, after the `granted` bytes of its
+    /// line.
     pub(crate) fn room(
         &mut self,
         to: &Destination,
-        likely: Option<i32>,
+        granted: usize,
         size: usize,
         reserved: Reserved,
     ) -> Room {
-        let is_spread = to.partition.is_none() && self.cluster.count(&to.topic).is_some();
-        let queue = match (is_spread, likely) {
-            (true, Some(_)) => self.queues.get(&Destination::new(&to.topic, likely)),
-            (true, None) => self.queue_for_spread(&to.topic, size, reserved),
-            (false, _) => self.queues.get(to),
+        let partition = match to.partition {
+            Some(_) => None,
+            None => self.spread(&to.topic, size),
         };
-        let batch = queue.and_then(|it| it.open_for(size, self.batch_limit(&it.destination)));
-        let own = queue.map_or(0, Queue::memory);
-        let cost = Batch::cost(batch, size, true);
+        let is_spread = partition.is_some();
+        let target = Destination::new(&to.topic, to.partition.or(partition));
+        let queue = self.queues.get(&target);
+        let batch = queue.and_then(|it| it.open_for(size, self.batch_limit(&target)));
+        let own = queue.map_or(0, Queue::memory) + granted;
+        // The open batch may have been sent or filled by the time that the sender is polled.
+        let cost = Batch::cost(batch, size, true).max(Batch::cost(None, size, true));
         if self.fits(own, cost, reserved) {
-            return Room::Free(cost);
+            return Room::Free {
+                bytes: cost,
+                partition,
+            };
+        }
+        let is_stalled = queue.is_some_and(|queue| self.is_stalled(queue));
+        self.is_full = true;
+        if is_spread {
+            self.end_turn(&to.topic);
         }
         // A partition drains while its line waits. A record without a key is in no such line.
-        if queue.is_some_and(|queue| self.is_stalled(queue) || (own > 0 && !is_spread)) {
+        if is_stalled || (own > 0 && !is_spread) {
             return Room::Withheld;
         }
         // The record can wait only for memory that responses will release.
-        let attainable = self.config.intake.memory.saturating_sub(self.stalled());
-        match attainable.checked_sub(cost) {
+        match self.attainable().checked_sub(cost) {
             // Half of an equal share lets the backlogs shrink, and still admits the small records
             // of prompt partitions.
             Some(rest) => Room::Coming(Limit {
@@ -116,16 +132,13 @@ impl Writer {
         }
     }
 
-    /// The best queue for a record without a key; `None` if one of the topic's partitions has none.
-    fn queue_for_spread(&self, topic: &str, size: usize, reserved: Reserved) -> Option<&Queue> {
-        if self.queues.count_of(topic) < self.cluster.count(topic)? as usize {
-            return None;
-        }
-        let queues = || self.queues.of_topic(topic).map(|id| &self.queues[id]);
-        let has_room =
-            |it: &&Queue| self.fits(it.memory(), Batch::cost(None, size, true), reserved);
-        let emptiest = || queues().min_by_key(|it| (self.is_stalled(it), it.memory()));
-        queues().find(has_room).or_else(emptiest)
+    /// Whether a record of `size` bytes needs no memory of a stalled queue.
+    pub(crate) fn is_attainable(&mut self, size: usize) -> bool {
+        Batch::cost(None, size, true) <= self.attainable()
+    }
+
+    fn attainable(&mut self) -> usize {
+        self.config.intake.memory.saturating_sub(self.stalled())
     }
 
     /// Notes that a sender waits for room, which ends the linger of all records so far. Returns
