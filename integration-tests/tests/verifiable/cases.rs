@@ -12,11 +12,15 @@ use crate::consumer_ledger::Protocol::{Classic, Consumer};
 use crate::consumer_scenarios::*;
 use crate::consumers::Commits::{Automatic, Manual};
 use crate::consumers::Membership::{Dynamic, Static};
+use crate::copiers::Offsets::{GroupId, Metadata};
 use crate::protocol;
+use crate::replication_scenarios::{Failure, Target, Writes, replication_with_broker_failure};
 use crate::run::Bounce::{All, Rolling};
 use crate::run::Run;
 use crate::run::Shutdown::{Clean, Hard};
 use crate::share_scenarios::*;
+use crate::transaction_scenarios::Order::{Ordered, Unordered};
+use crate::transaction_scenarios::*;
 
 /// A `--fault` of our program, the variant that it runs in, and a part of the error that the
 /// scenario must return.
@@ -56,6 +60,8 @@ pub(crate) fn all() -> Vec<Case> {
     add_consumer_scenarios(&mut matrix);
     matrix.brokers = 3;
     add_share_scenarios(&mut matrix);
+    add_transaction_scenarios(&mut matrix);
+    add_replication_scenario(&mut matrix);
     matrix.cases
 }
 
@@ -249,6 +255,68 @@ fn add_share_scenarios(matrix: &mut Matrix) {
         share_consumer_failure,
         pairs(shutdowns, [1, 2]),
         [("accepts-early", (Hard, 1), LOST)],
+    );
+}
+
+fn add_transaction_scenarios(matrix: &mut Matrix) {
+    let variants = triples([Clean, Hard], [Metadata, GroupId], [Ordered, Unordered]);
+    add!(
+        matrix,
+        transactions_with_copier_bounce,
+        variants.clone(),
+        [
+            (
+                "skips-records",
+                (Hard, Metadata, Unordered),
+                "records were lost"
+            ),
+            (
+                "commits-instead-of-aborting",
+                (Clean, GroupId, Unordered),
+                "a record was repeated"
+            ),
+            (
+                "reverses-records",
+                (Clean, Metadata, Ordered),
+                "out of order"
+            ),
+        ],
+    );
+    add!(
+        matrix,
+        transactions_with_broker_bounce,
+        variants,
+        [],
+        outage = |(shutdown, ..)| shutdown,
+    );
+}
+
+fn add_replication_scenario(matrix: &mut Matrix) {
+    let targets = [Target::Leader, Target::Controller];
+    let failures = [Failure::Shutdown, Failure::Bounce];
+    let mut variants = Vec::new();
+    for (target, failure, shutdown) in triples(targets, failures, [Clean, Hard]) {
+        variants.push((target, failure, shutdown, Writes::Idempotent));
+        variants.push((target, failure, shutdown, Writes::Plain));
+    }
+    let broken = |writes| (Target::Leader, Failure::Shutdown, Clean, writes);
+    add!(
+        matrix,
+        replication_with_broker_failure,
+        variants,
+        [
+            (
+                "acknowledges-unsent",
+                broken(Writes::Plain),
+                "an acknowledged record was lost"
+            ),
+            (
+                "sends-twice",
+                broken(Writes::Idempotent),
+                "a record was repeated"
+            ),
+        ],
+        outage = |(target, failure, shutdown, _)| (target, failure, shutdown),
     );
 }
 

@@ -22,6 +22,8 @@ pub(crate) enum Client {
 pub(crate) enum Tool {
     Consumer,
     ShareConsumer,
+    Producer,
+    Copier,
 }
 
 impl Client {
@@ -37,6 +39,8 @@ impl Client {
         ours.arg(match tool {
             Tool::Consumer => "consumer",
             Tool::ShareConsumer => "share-consumer",
+            Tool::Producer => "producer",
+            Tool::Copier => "copier",
         });
         if let Self::Broken(fault) = self {
             ours.args(["--fault", fault]);
@@ -53,14 +57,17 @@ impl Client {
             return Err(anyhow!("cannot archive the Java classes: {error:#}"));
         }
         let mut command = self.command(tool)?;
-        connect(&mut command, run);
+        connect(&mut command, tool, run);
         Ok(command)
     }
 }
 
-fn connect(command: &mut Command, run: &Run) {
+fn connect(command: &mut Command, tool: Tool, run: &Run) {
     let servers = run.kafka().bootstrap_servers();
-    command.args(["--bootstrap-server", servers, "--topic", &run.name]);
+    command.args(match tool {
+        Tool::Copier => ["--broker-list", servers, "--output-topic", &run.name],
+        _ => ["--bootstrap-server", servers, "--topic", &run.name],
+    });
 }
 
 fn java(tool: Tool, archive_option: &str) -> Result<Command> {
@@ -75,6 +82,8 @@ fn java(tool: Tool, archive_option: &str) -> Result<Command> {
         .arg(match tool {
             Tool::Consumer => "org.apache.kafka.tools.VerifiableConsumer",
             Tool::ShareConsumer => "org.apache.kafka.tools.VerifiableShareConsumer",
+            Tool::Producer => "org.apache.kafka.tools.VerifiableProducer",
+            Tool::Copier => "org.apache.kafka.tools.TransactionalMessageCopier",
         });
     Ok(java)
 }
@@ -96,7 +105,7 @@ fn archive_classes(run: &Run) -> Result<()> {
         Tool::Consumer,
         &format!("-XX:ArchiveClassesAtExit={}", partial.display()),
     )?;
-    connect(&mut command, run);
+    connect(&mut command, Tool::Consumer, run);
     command.args(["--group-id", "archive", "--group-protocol", "consumer"]);
     command.args(["--reset-policy", "none"]);
     let log = run.folder.join("archive.log");

@@ -13,12 +13,13 @@ use crate::run::{LONG_SESSION_MS, wait};
 /// It has one partition, whose leader therefore coordinates every group.
 const OFFSETS: &str = "__consumer_offsets";
 const SHARE_STATE: &str = "__share_group_state";
+const TRANSACTION_STATE: &str = "__transaction_state";
+pub(crate) const CONTROLLER: i32 = 1;
 
 /// The clusters of two and of three brokers, each started on first use.
 static CLUSTERS: [RwLock<Option<Brokers>>; 2] = [RwLock::new(None), RwLock::new(None)];
 
-/// A cluster whose controller is a separate node that never fails, as in Kafka's `isolated_kraft`
-/// mode.
+/// A cluster whose controller is a separate node, as in Kafka's `isolated_kraft` mode.
 pub(crate) struct Brokers {
     pub(crate) kafka: Arc<Cluster>,
     count: i32,
@@ -70,6 +71,7 @@ impl Brokers {
             }
             Ok(())
         };
+        start(CONTROLLER)?;
         thread::scope(|scope| {
             let starts = Vec::from_iter(self.nodes().map(|node| scope.spawn(move || start(node))));
             starts
@@ -95,6 +97,10 @@ impl Brokers {
             .property("group.consumer.max.session.timeout.ms", LONG_SESSION_MS)
             .property("group.consumer.min.heartbeat.interval.ms", "500")
             .property("group.consumer.heartbeat.interval.ms", "500")
+            .property(
+                "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+                "1000",
+            )
             .short_share_timeouts()
             .property("group.share.heartbeat.interval.ms", "500")
             .start()?;
@@ -126,12 +132,12 @@ impl Brokers {
         for node in self.nodes() {
             running.extend(self.kafka.is_running(node)?.then_some(node));
         }
-        for topic in [topic, OFFSETS, SHARE_STATE] {
+        for topic in [topic, OFFSETS, SHARE_STATE, TRANSACTION_STATE] {
             wait(format_args!("{topic} to be in sync on {running:?}"), || {
                 let description = match self.kafka.describe_topic(topic) {
-                    // Only a share group creates its state topic.
+                    // The first share group or transaction creates its state topic.
                     Err(Error::Command { kind, .. }) if kind.contains("UnknownTopic") => {
-                        return Ok(topic == SHARE_STATE);
+                        return Ok([SHARE_STATE, TRANSACTION_STATE].contains(&topic));
                     }
                     description => description?,
                 };

@@ -38,6 +38,39 @@ pub(crate) enum ShareEvent {
     Other,
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(tag = "name", rename_all = "snake_case")]
+pub(crate) enum ReaderEvent {
+    RecordData(Record),
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(tag = "name", rename_all = "snake_case")]
+pub(crate) enum ProducerEvent {
+    ProducerSendSuccess(Record),
+    ProducerSendError {
+        message: Option<String>,
+    },
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct CopierStatus {
+    /// The number of records that the process has committed.
+    pub(crate) copied: Option<u64>,
+}
+
+#[derive(Debug, PartialEq, Eq, Hash, Deserialize)]
+pub(crate) struct Record {
+    pub(crate) partition: i32,
+    pub(crate) offset: i64,
+    pub(crate) key: Option<String>,
+    pub(crate) value: String,
+}
+
 /// A scenario has one topic, so the index identifies a partition.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Partition {

@@ -1,5 +1,5 @@
-//! A port of the consumer and share consumer scenarios of Apache Kafka's system tests
-//! (`consumer_test.py` and `share_consumer_test.py`).
+//! A port of scenarios of Apache Kafka's system tests: `consumer_test.py`,
+//! `share_consumer_test.py`, `transactions_test.py` and `replication_test.py`.
 //!
 //! A test's name begins with its client: `ours::`, `java::` for the control, or `broken::` for ours
 //! with a deliberate bug. The `protocol::` tests compare our program with the Java tools, and the
@@ -19,6 +19,14 @@
 //! - It adds killed consumers, which the original's code has but its matrix omits, except with
 //!   automatic commits under KIP-848. It also runs `share_broker_failure`, which Kafka has marked
 //!   as ignored in some versions.
+//! - The copiers move up to 12,000 records instead of 100,000. Their input is seeded in portions,
+//!   one before each restart, so that they are still busy then. They never join their group, as in
+//!   the original, and they use only version 2 of the transaction protocol.
+//! - The replication scenario also checks offsets, and with idempotence the order and that no send
+//!   fails. The original stops the controller only with ZooKeeper; here it is the only KRaft
+//!   controller.
+//! - The variants with ZooKeeper, TLS and SASL are left out. So is `acks=1`, which our producer
+//!   does not have. The readers of the producer's scenarios use only the classic group protocol.
 
 #![expect(
     clippy::disallowed_methods,
@@ -32,13 +40,17 @@ mod cohort;
 mod consumer_ledger;
 mod consumer_scenarios;
 mod consumers;
+mod copiers;
 mod events;
 mod gaps;
 mod members;
 mod protocol;
+mod reader;
+mod replication_scenarios;
 mod run;
 mod share_ledger;
 mod share_scenarios;
+mod transaction_scenarios;
 
 use std::process::ExitCode;
 

@@ -19,6 +19,11 @@ use crate::run::{Run, Shutdown, wait};
 pub(crate) trait Ledger {
     type Event: DeserializeOwned;
 
+    /// Turns a line of a member's output into an event with a name and a timestamp.
+    fn parse(line: &str) -> Result<Value> {
+        serde_json::from_str(line).with_context(|| format!("not an event: {line}"))
+    }
+
     fn apply(&mut self, member: usize, event: Self::Event) -> Result<()>;
 
     /// The member has shut down or was killed.
@@ -71,16 +76,16 @@ impl<L: Ledger> Members<L> {
         options: &[&str],
         properties: &str,
     ) -> Result<()> {
-        let output = run.folder.join(format!("{name}.json"));
-        let config = output.with_extension("properties");
-        fs::write(&config, format!("client.id={name}\n{properties}"))?;
-        fs::write(&output, "")?;
         let mut command = run.client.command_for(tool, run)?;
-        command
-            .args(["--group-id", &run.name])
-            .args(options)
-            .arg("--command-config")
-            .arg(config);
+        command.args(["--group-id", &run.name]).args(options);
+        run.configure(&mut command, name, properties)?;
+        self.add_command(run, name, command)
+    }
+
+    /// Like [`add`](Self::add), for a complete command line.
+    pub(crate) fn add_command(&mut self, run: &Run, name: &str, command: Command) -> Result<()> {
+        let output = run.folder.join(format!("{name}.json"));
+        fs::write(&output, "")?;
         self.members.push(Member {
             command,
             lines: Lines::follow(&output)?,
@@ -190,7 +195,7 @@ impl<L: Ledger> Members<L> {
         loop {
             let before = events.len();
             for (index, member) in self.members.iter_mut().enumerate() {
-                while let Some(event) = member.next_event()? {
+                while let Some(event) = member.next_event::<L>()? {
                     events.push((member.clock, index, event));
                 }
             }
@@ -204,7 +209,8 @@ impl<L: Ledger> Members<L> {
     fn apply(&mut self, index: usize, event: Value) -> Result<()> {
         let state = &mut self.members[index].state;
         match event["name"].as_str() {
-            Some("startup_complete") => *state = State::Running,
+            // A copier repeats this event, and can do so after a signal.
+            Some("startup_complete") if *state == State::Starting => *state = State::Running,
             Some("shutdown_complete") => {
                 ensure!(
                     *state == State::Stopping || self.may_shut_down,
@@ -220,12 +226,11 @@ impl<L: Ledger> Members<L> {
 }
 
 impl Member {
-    fn next_event(&mut self) -> Result<Option<Value>> {
+    fn next_event<L: Ledger>(&mut self) -> Result<Option<Value>> {
         let Some(line) = self.lines.next().transpose()? else {
             return Ok(None);
         };
-        let event: Value =
-            serde_json::from_str(&line).with_context(|| format!("not an event: {line}"))?;
+        let event = L::parse(&line)?;
         let timestamp = event["timestamp"]
             .as_u64()
             .context("an event has no timestamp")?;

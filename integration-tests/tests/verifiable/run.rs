@@ -3,16 +3,17 @@
 use std::fmt::Display;
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec, Production};
+use integration_tests::kafka::{Cluster, Offset, Partitioning, ProduceSpec, Production};
 
 use crate::clients::Client;
-use crate::clusters::Brokers;
+use crate::clusters::{Brokers, CONTROLLER};
 use crate::cohort::Rendezvous;
 
 /// The limit of every wait. It only ends a test that hangs.
@@ -23,6 +24,7 @@ pub(crate) const SHORT_SESSION_MS: &str = "10000";
 pub(crate) const LONG_SESSION_MS: &str = "240000";
 /// The number of records that the producer writes at a time.
 pub(crate) const ROUND: u64 = 200;
+const MIN_IN_SYNC: (&str, &str) = ("min.insync.replicas", "2");
 
 /// How a member or a broker ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +86,15 @@ impl<'a> Run<'a> {
     /// Creates the topic on all brokers. The group coordinator leads partition 0, so that one
     /// failure hits both.
     pub(crate) fn create_topic(&self, partitions: usize) -> Result<()> {
+        self.create(&self.name, partitions, &[])
+    }
+
+    /// Like [`create_topic`](Self::create_topic), for a topic whose writes need two replicas.
+    pub(crate) fn create_durable_topic(&self, topic: &str, partitions: usize) -> Result<()> {
+        self.create(topic, partitions, &[MIN_IN_SYNC])
+    }
+
+    fn create(&self, topic: &str, partitions: usize, configs: &[(&str, &str)]) -> Result<()> {
         let mut order = self.brokers.coordinator_first()?;
         let mut replicas = Vec::new();
         for _ in 0..partitions {
@@ -91,7 +102,29 @@ impl<'a> Run<'a> {
             order.rotate_left(1);
         }
         let replicas = Vec::from_iter(replicas.iter().map(Vec::as_slice));
-        Ok(self.kafka().create_topic_on(&self.name, &replicas, &[])?)
+        Ok(self.kafka().create_topic_on(topic, &replicas, configs)?)
+    }
+
+    /// Passes `properties` to a tool in a file. `name` is its client id and names the file.
+    pub(crate) fn configure(
+        &self,
+        command: &mut Command,
+        name: &str,
+        properties: &str,
+    ) -> Result<()> {
+        let config = self.folder.join(format!("{name}.properties"));
+        fs::write(&config, format!("client.id={name}\n{properties}"))?;
+        command.arg("--command-config").arg(config);
+        Ok(())
+    }
+
+    /// Waits until `topic` has no open transaction. A commit returns before its markers are
+    /// written.
+    pub(crate) fn await_markers(&self, topic: &str) -> Result<()> {
+        wait(format_args!("the markers in {topic}"), || {
+            let stable = self.kafka().list_offsets(topic, Offset::LatestStable)?;
+            Ok(stable == self.kafka().list_offsets(topic, Offset::Latest)?)
+        })
     }
 
     /// Starts to produce up to 500 records per second, the rate of the original.
@@ -129,6 +162,36 @@ impl<'a> Run<'a> {
             self.stop_broker(node, shutdown)?;
             Ok(self.kafka().start_node(node)?)
         })?;
+        self.brokers.await_in_sync(&self.name)
+    }
+
+    /// Waits for the other runs of the cohort.
+    pub(crate) fn await_cohort(&self) -> Result<()> {
+        self.rendezvous.together(|| Ok(()))
+    }
+
+    /// Stops a node, once all runs of the cohort are ready for that, and waits until its
+    /// partitions have new leaders.
+    pub(crate) fn take_down(&self, node: i32, shutdown: Shutdown) -> Result<()> {
+        self.rendezvous
+            .together(|| self.stop_broker(node, shutdown))?;
+        self.brokers.await_in_sync(&self.name)
+    }
+
+    /// Starts a node again, once all runs of the cohort are ready for that, and waits until it is
+    /// in sync. The run's topic must be [durable](Self::create_durable_topic).
+    pub(crate) fn bring_up(&self, node: i32) -> Result<()> {
+        self.rendezvous
+            .together(|| Ok(self.kafka().start_node(node)?))?;
+        if node == CONTROLLER {
+            // Only an active controller accepts a configuration, even an unchanged one.
+            let (key, value) = MIN_IN_SYNC;
+            let configs = [(key, Some(value))];
+            wait("the controller", || {
+                let altered = self.kafka().alter_topic_configs(&self.name, &configs);
+                Ok(altered.is_ok())
+            })?;
+        }
         self.brokers.await_in_sync(&self.name)
     }
 

@@ -55,6 +55,20 @@ pub(crate) enum Event<'a> {
         #[serde(skip_serializing_if = "Option::is_none")]
         ack_type_counts: Option<BTreeMap<String, usize>>,
     },
+    ProducerSendSuccess {
+        topic: &'a str,
+        key: Option<String>,
+        value: String,
+        partition: i32,
+        offset: i64,
+    },
+    ProducerSendError {
+        topic: &'a str,
+        key: Option<String>,
+        value: String,
+        exception: String,
+        message: String,
+    },
 }
 
 impl<'a> Event<'a> {

@@ -40,6 +40,26 @@ pub(crate) enum ShareFault {
     SkipsOnFailover,
 }
 
+/// A bug of a producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum ProducerFault {
+    /// Reports one record as written without sending it.
+    AcknowledgesUnsent,
+    /// Sends one record twice.
+    SendsTwice,
+}
+
+/// A bug of a copier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum CopierFault {
+    /// Loses the last record of each transaction.
+    SkipsRecords,
+    /// Writes the records of each transaction in reverse order.
+    ReversesRecords,
+    /// Commits the records of a transaction that it should abort, but not their offsets.
+    CommitsInsteadOfAborting,
+}
+
 /// Detects leader changes by the leader epochs of records. A new topic has epoch 0.
 #[derive(Debug, Default)]
 pub(crate) struct Failovers(BTreeMap<TopicPartition, i32>);

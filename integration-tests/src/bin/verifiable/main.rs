@@ -1,10 +1,11 @@
-//! This client behind the command lines and JSON events of Apache Kafka's `VerifiableConsumer` and
-//! `VerifiableShareConsumer`, which Kafka's system tests drive.
+//! This client behind the command lines and JSON events of Apache Kafka's `VerifiableConsumer`,
+//! `VerifiableShareConsumer`, `VerifiableProducer` and `TransactionalMessageCopier`, which Kafka's
+//! system tests drive.
 //!
-//! It prints one event per line on stdout. SIGTERM or SIGINT closes the consumer. `RUST_LOG`
+//! It prints one event per line on stdout. SIGTERM or SIGINT closes the client. `RUST_LOG`
 //! controls the log on stderr.
 //!
-//! To use the program in Apache's system tests, build it with `cargo build --release -p
+//! To use the consumers in Apache's system tests, build it with `cargo build --release -p
 //! integration-tests --features real-kafka --bin verifiable`, copy it to each worker, and pass this
 //! file to ducktape's `--globals`. **This has not been run.** Those tests need ssh and kill
 //! processes by name, so give them machines of their own.
@@ -24,13 +25,16 @@
 //!
 //! Unlike the Java tools, the program ignores the JAAS file in `KAFKA_OPTS`, rejects unknown keys
 //! in its configuration file, and supports `--offset-reset-strategy` only on a `PLAINTEXT`
-//! listener. It does not print a renewed record a second time.
+//! listener. It does not print a renewed record a second time. The producer and the copier have
+//! only the options and fields that our suite uses, and both run until they receive a signal.
 
 mod consumer;
+mod copier;
 mod events;
 mod faults;
 mod group_config;
 mod options;
+mod producer;
 mod share;
 
 use std::io;
@@ -45,6 +49,8 @@ use crate::events::Event;
 use crate::options::Tool;
 
 const POLL: Duration = Duration::from_secs(1);
+/// The time limit for closing the clients of the producer and the copier.
+const CLOSE: Duration = Duration::from_secs(30);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -66,6 +72,8 @@ async fn main() -> Result<()> {
     match Tool::parse() {
         Tool::Consumer(options) => consumer::run(&options, shutdown).await,
         Tool::ShareConsumer(options) => share::run(&options, shutdown).await,
+        Tool::Producer(options) => producer::run(&options, shutdown).await,
+        Tool::Copier(options) => copier::run(&options, shutdown).await,
     }
 }
 

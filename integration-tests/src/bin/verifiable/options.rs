@@ -1,13 +1,15 @@
 //! The command lines, with the options and defaults of the Java tools.
 
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{Args, Parser, ValueEnum};
+use consumer_app::producer::{Producer, ProducerBuilder};
 use consumer_app::share::AcknowledgeType;
 use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig};
 
-use crate::faults::{Fault, ShareFault};
+use crate::faults::{CopierFault, Fault, ProducerFault, ShareFault};
 
 /// A client for Apache Kafka's system tests. It prints its events as JSON.
 #[derive(Debug, Parser)]
@@ -17,6 +19,10 @@ pub(crate) enum Tool {
     Consumer(ConsumerOptions),
     /// Acts as VerifiableShareConsumer.
     ShareConsumer(ShareOptions),
+    /// Acts as VerifiableProducer.
+    Producer(ProducerOptions),
+    /// Acts as TransactionalMessageCopier.
+    Copier(CopierOptions),
 }
 
 #[derive(Debug, Args)]
@@ -206,5 +212,92 @@ impl ShareOptions {
             builder = builder.set("share.acknowledgement.mode", "explicit");
         }
         Ok(builder)
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ProducerOptions {
+    /// The brokers, as HOST:PORT,...
+    #[arg(long)]
+    bootstrap_server: String,
+    /// The topic to write to.
+    #[arg(long)]
+    pub(crate) topic: String,
+    /// The number of records per second.
+    #[arg(long)]
+    pub(crate) throughput: NonZeroU32,
+    /// A properties file.
+    #[arg(long)]
+    command_config: Option<PathBuf>,
+    /// Breaks the client deliberately, to check a test.
+    #[arg(long)]
+    pub(crate) fault: Option<ProducerFault>,
+}
+
+impl ProducerOptions {
+    pub(crate) fn builder(&self) -> Result<ProducerBuilder> {
+        let mut builder = Producer::builder();
+        if let Some(path) = &self.command_config {
+            builder = builder.config(&ConsumerConfig::from_properties_file(path)?);
+        }
+        Ok(builder.bootstrap_servers(&self.bootstrap_server))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CopierOptions {
+    /// The brokers, as HOST:PORT,...
+    #[arg(long)]
+    broker_list: String,
+    /// The topic to read.
+    #[arg(long)]
+    pub(crate) input_topic: String,
+    /// The partition to read. Its records go to the output partition with the same index.
+    #[arg(long)]
+    pub(crate) input_partition: i32,
+    /// The topic to write to.
+    #[arg(long)]
+    pub(crate) output_topic: String,
+    /// The group that holds the input's offsets.
+    #[arg(long)]
+    pub(crate) consumer_group: String,
+    /// The producer's transactional.id.
+    #[arg(long)]
+    pub(crate) transactional_id: String,
+    /// The most records in a transaction.
+    #[arg(long, default_value = "200")]
+    transaction_size: String,
+    /// The transaction timeout in milliseconds.
+    #[arg(long, default_value = "60000")]
+    transaction_timeout: String,
+    /// Aborts a third of the transactions.
+    #[arg(long)]
+    pub(crate) enable_random_aborts: bool,
+    /// Commits the offsets with the consumer's identity, instead of only the group's id.
+    #[arg(long)]
+    pub(crate) use_group_metadata: bool,
+    /// Breaks the client deliberately, to check a test.
+    #[arg(long)]
+    pub(crate) fault: Option<CopierFault>,
+}
+
+impl CopierOptions {
+    pub(crate) fn consumer(&self) -> ConsumerBuilder {
+        Consumer::builder()
+            .bootstrap_servers(&self.broker_list)
+            .group_id(&self.consumer_group)
+            .set("isolation.level", "read_committed")
+            .set("enable.auto.commit", "false")
+            .set("auto.offset.reset", "earliest")
+            .set("max.poll.records", &self.transaction_size)
+    }
+
+    /// As in Java, the batches are small, so that a transaction has several in flight.
+    pub(crate) fn producer(&self) -> ProducerBuilder {
+        Producer::builder()
+            .bootstrap_servers(&self.broker_list)
+            .set("transactional.id", &self.transactional_id)
+            .set("transaction.timeout.ms", &self.transaction_timeout)
+            .set("batch.size", "512")
     }
 }
