@@ -35,6 +35,7 @@ public final class Helper {
         Topics topics = new Topics(clients);
         Leaders leaders = new Leaders(clients);
         Producing producing = new Producing(clients);
+        Recovering recovering = new Recovering(clients);
         Consuming consuming = new Consuming(clients);
         Polling polling = new Polling(clients);
         Groups groups = new Groups(clients);
@@ -60,6 +61,8 @@ public final class Helper {
             Map.entry("produce", producing::produce),
             Map.entry("produce_records", producing::produceRecords),
             Map.entry("end_transaction", producing::endTransaction),
+            Map.entry("send", recovering::send),
+            Map.entry("transact", recovering::transact),
             Map.entry("consume", consuming::consume),
             Map.entry("offsets", consuming::offsets),
             Map.entry("texts", consuming::texts),

@@ -54,6 +54,7 @@ mod process;
 mod produce;
 mod production;
 mod properties;
+mod recovering;
 mod tools;
 mod topics;
 
@@ -75,4 +76,5 @@ pub use produce::{
     ProducedPartition, Transactions, Value,
 };
 pub use production::{Acknowledged, Production};
+pub use recovering::{Ending, Rounds};
 pub use topics::{Committed, Offset, PartitionDescription, TopicDescription};

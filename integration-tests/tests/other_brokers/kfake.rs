@@ -1,7 +1,12 @@
-//! Seeks, fetch sessions, leader moves, processors and exactly-once pipelines on kfake.
+//! Seeks, fetch sessions, leader moves, processors and exactly-once pipelines on kfake. The
+//! submodules inject errors into a producer's requests.
 //!
 //! A test named `limit_` shows a fault of kfake with the Java client as the control. It fails once
 //! kfake is corrected.
+
+mod injection;
+mod send_errors;
+mod transaction_errors;
 
 use std::collections::BTreeMap;
 use std::fs;
