@@ -94,6 +94,7 @@ mod laggards;
 mod planner;
 mod queue;
 mod released;
+mod retries;
 mod scheduler;
 mod seen_metadata;
 mod segments;

@@ -14,22 +14,19 @@
 //! capacity behind that the budget does not count.
 
 mod blocked;
-mod retries;
 mod suspects;
 mod writes;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 use std::num::NonZeroU64;
-use std::time::Duration;
 
 use self::blocked::Blocked;
 pub(crate) use self::blocked::Onset;
-use self::retries::Retries;
-pub(crate) use self::retries::{Rank, Ranks};
 pub(crate) use self::suspects::UNLIMITED;
 use self::writes::Unclaimed;
 pub(crate) use self::writes::{Pick, WriteRoom};
+use crate::retries::{DueRetries, FailedRecord};
 use crate::segments::Receipt;
 use crate::sorted::{SortedMap, shrink};
 
@@ -74,24 +71,15 @@ pub struct PendingRecord<T> {
     pub(crate) key: Option<OrderKey>,
     /// What the record counts against the budget.
     pub(crate) bytes: u64,
-    /// Failures that count towards `max_attempts`.
+    /// Failures that count towards `max_attempts`. This is a copy for the caller.
     pub failures: u32,
-    /// All failures, which set the backoff.
-    pub(crate) retries: u32,
-    /// The record's part of the time for which its latest failed call held a slot. A `Duration`
-    /// would enlarge every record.
-    pub(crate) slot_micros: u32,
+    /// `None` until the record's first failure.
+    pub(crate) failed: Option<Box<FailedRecord>>,
     /// The later records of the key wait until this one releases it. In a call with several records
     /// of a key, only one holds it.
     pub(crate) holds_key: bool,
-    /// The record has failed alone, or the handler has named it as faulty.
-    pub(crate) is_isolated: bool,
     /// In a share group, a call has ended without finishing the record.
     pub(crate) is_failing: bool,
-    /// The record counts as a failing key of its topic.
-    pub(crate) is_in_outage: bool,
-    /// The handler chose the length of the record's latest backoff.
-    pub(crate) has_delay: bool,
     /// After its backoff, the record joins a call with others. In a sink, it does not hold its key
     /// meanwhile.
     pub(crate) is_delayed: bool,
@@ -99,8 +87,6 @@ pub struct PendingRecord<T> {
     pub(crate) has_timed_out: bool,
     /// The most records of a call that includes this record; `UNLIMITED` unless it is a suspect.
     pub(crate) batch_limit: u32,
-    /// The number of the record's first failed call, for the circuit breaker; 0 if there was none.
-    pub(crate) first_failure: u64,
 }
 
 impl<T> PendingRecord<T> {
@@ -116,17 +102,12 @@ impl<T> PendingRecord<T> {
             key,
             bytes,
             failures: 0,
-            retries: 0,
-            slot_micros: 0,
+            failed: None,
             holds_key: false,
-            is_isolated: false,
             is_failing: false,
-            is_in_outage: false,
-            has_delay: false,
             is_delayed: false,
             has_timed_out: false,
             batch_limit: UNLIMITED,
-            first_failure: 0,
         }
     }
 
@@ -138,10 +119,6 @@ impl<T> PendingRecord<T> {
     /// Whether the record is a suspect of a batch that has timed out.
     pub(crate) const fn is_timed_out_suspect(&self) -> bool {
         self.has_timed_out && self.is_suspect()
-    }
-
-    pub(crate) const fn slot_time(&self) -> Duration {
-        Duration::from_micros(self.slot_micros as u64)
     }
 }
 
@@ -229,7 +206,7 @@ pub(crate) struct Queue<T> {
     /// follow each other find no key held.
     arrived: VecDeque<PendingRecord<T>>,
     /// Failed calls whose backoff has ended.
-    retries: Retries<T>,
+    retries: DueRetries<T>,
     blocked: Blocked<T>,
     /// Keys with a record that is ready, running or in backoff.
     held_keys: Keys,
@@ -253,7 +230,7 @@ impl<T> Queue<T> {
             timed_out: SortedMap::new(),
             is_timed_out_held: false,
             arrived: VecDeque::new(),
-            retries: Retries::new(),
+            retries: DueRetries::new(),
             blocked: Blocked::new(),
             held_keys: Keys::default(),
             dispatch,

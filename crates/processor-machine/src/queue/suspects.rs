@@ -99,7 +99,7 @@ impl<T> Queue<T> {
     /// as one of its keys is down.
     pub(crate) fn acquit(&mut self) {
         let is_sink = self.dispatch == Dispatch::Sink;
-        self.put_back_retries_while(|record| is_sink || !record.is_in_outage);
+        self.put_back_retries_while(|record| is_sink || !record.is_in_outage());
         self.acquit_if(|_| true);
     }
 
@@ -107,9 +107,12 @@ impl<T> Queue<T> {
     pub(crate) fn acquit_unnamed(&mut self) {
         // The second halves of failed batches wait among the retries.
         self.put_back_retries_while(|record| {
-            record.is_delayed && record.is_suspect() && !record.is_isolated && !record.is_in_outage
+            record.is_delayed
+                && record.is_suspect()
+                && !record.is_isolated()
+                && !record.is_in_outage()
         });
-        self.acquit_if(|record| !record.is_isolated);
+        self.acquit_if(|record| !record.is_isolated());
     }
 
     /// Dissolves the retries that are due into waiting records, up to the first that is not wanted.

@@ -82,7 +82,7 @@ impl Pick {
         match self {
             Self::Oldest => true,
             Self::Unsuspected => !record.is_suspect(),
-            Self::Untried => !record.is_suspect() && record.retries == 0,
+            Self::Untried => !record.is_suspect() && record.retries() == 0,
         }
     }
 }

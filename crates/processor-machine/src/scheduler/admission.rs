@@ -37,6 +37,7 @@ use super::route::Route;
 use super::{Due, Limits, LogView, Scheduler, Source, Wait};
 use crate::budget::Budget;
 use crate::queue::PendingRecord;
+use crate::retries::Attempts;
 use crate::segments::Receipt;
 use crate::tracker::Position;
 
@@ -93,13 +94,11 @@ pub(super) struct Overdraft {
 }
 
 /// A failed overdraft whose copy was dropped. The consumer offers the record again, and it then
-/// continues with these counters of its `PendingRecord`.
+/// continues with its attempts.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DeferredRecord {
     receipt: Receipt,
-    failures: u32,
-    retries: u32,
-    first_failure: u64,
+    attempts: Attempts,
     /// The end of the record's backoff; `None` once that has passed.
     pub(super) retry_at: Option<Instant>,
 }
@@ -522,9 +521,7 @@ impl<T> Scheduler<T> {
                 }
                 partition.assigned.deferred = Some(DeferredRecord {
                     receipt: record.receipt,
-                    failures: record.failures,
-                    retries: record.retries,
-                    first_failure: record.first_failure,
+                    attempts: record.attempts(),
                     retry_at: overdraft.retry_at,
                 });
             }

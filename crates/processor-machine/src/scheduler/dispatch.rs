@@ -29,7 +29,7 @@ impl<T> Scheduler<T> {
         let (batch, purpose) = partition.pop(state.batch_size, has_rate)?;
         // A retry, or a first attempt that follows a failed one, is no sign that the partition
         // advances.
-        if batch.first.retries == 0 && !partition.permits.is_failing() {
+        if batch.first.retries() == 0 && !partition.permits.is_failing() {
             partition.advanced_at = Some(now);
         }
         self.note_caught_up(id, now);

@@ -40,7 +40,7 @@ impl<T> Scheduler<T> {
         let backoff = self.route_of(id).backoff;
         let backoff = match outcome {
             Outcome::Abandoned => backoff.longest(self.jitter.next()),
-            _ => backoff.delay(batch.first.retries, self.jitter.next()),
+            _ => backoff.delay(batch.first.retries(), self.jitter.next()),
         };
         let delay = match retry {
             Retry::Backoff => backoff,
@@ -49,9 +49,10 @@ impl<T> Scheduler<T> {
         };
         let due = now + delay;
         for record in batch.records_mut() {
-            record.retries = record.retries.saturating_add(1);
-            record.has_delay = matches!(retry, Retry::After(_));
-            record.is_isolated |= matches!(outcome, Outcome::Failed | Outcome::Named);
+            record.count_backoff(matches!(retry, Retry::After(_)));
+            if matches!(outcome, Outcome::Failed | Outcome::Named) {
+                record.isolate();
+            }
             // Only the first unfinished record of a key *holds* it, so each key counts once in an
             // outage.
             let is_outage = outcome == Outcome::Outage && record.holds_key;
@@ -71,7 +72,7 @@ impl<T> Scheduler<T> {
     #[cold]
     pub(super) fn retry_all(&mut self, route: RouteId) {
         let waiting = self.extract_backoffs(|_, partition, batch| {
-            partition.route == route && batch.first.is_in_outage && !batch.first.has_delay
+            partition.route == route && batch.first.is_in_outage() && !batch.first.has_delay()
         });
         for (id, batch) in waiting {
             self.partitions[id].queue.push_retry(batch);

@@ -163,7 +163,7 @@ impl<T> Scheduler<T> {
             None => false,
         };
         let time_left = self.partitions[id].time_left(&work, route, fault.at);
-        let attempt = work.first.failures.saturating_add(1);
+        let attempt = work.first.attempts().used.saturating_add(1);
         let is_spent = fault.mark == Some(Mark::Permanent) || attempt >= route.limits.max_attempts;
         // Why this attempt is the record's last, if the failure is blamed on the record.
         let last = match time_left {
@@ -230,7 +230,7 @@ impl<T> Scheduler<T> {
                 };
             }
             Blame::Record => {
-                work.first.failures = attempt;
+                work.first.use_attempt();
                 (Next::Backoff, Outcome::Failed)
             }
         };

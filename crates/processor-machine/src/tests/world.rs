@@ -350,7 +350,7 @@ impl World {
             if work.is_metered() {
                 member.scheduler.entered(RouteId::ONLY, self.now);
             }
-            member.untried -= work.jobs().filter(|job| job.retries == 0).count();
+            member.untried -= work.jobs().filter(|job| job.retries() == 0).count();
             self.measured.calls += 1;
             self.call(index, work);
         }
@@ -446,7 +446,7 @@ impl World {
         if matches!(response, Response::Served | Response::Cached(_)) {
             self.succeeded += call.work.len();
             measured.rates[call.member] += call.work.len() as f64;
-            if call.work.first.retries == 0 {
+            if call.work.first.retries() == 0 {
                 let wait = call.started - member.admitted[call.work.first.record];
                 measured.longest_wait = measured.longest_wait.max(wait);
             }

@@ -222,12 +222,8 @@ impl<T> Scheduler<T> {
         let mut record = PendingRecord::new(arrival.record, receipt, arrival.key, arrival.bytes);
         // A deferred record continues with the attempts that it had used as the overdraft.
         if let Some(earlier) = deferred {
-            record.failures = earlier.failures;
-            record.retries = earlier.retries;
-            record.first_failure = earlier.first_failure;
-            // A record that has used an attempt is retried alone.
-            record.is_isolated = earlier.failures > 0;
-            record.batch_limit = if record.is_isolated { 1 } else { UNLIMITED };
+            record.resume(earlier.attempts);
+            record.batch_limit = if record.is_isolated() { 1 } else { UNLIMITED };
         }
         self.budget.charge(&mut partition.bytes, record.bytes);
         partition.pending += 1;

@@ -103,7 +103,7 @@ impl Failures {
         // A record that `is_delayed` joins a call with others after its backoff.
         if batch.len() == 1 && !batch.first.is_delayed {
             // A delay that the handler has chosen is never cut short.
-            if !batch.first.has_delay {
+            if !batch.first.has_delay() {
                 self.awaits_retry(batch.first.receipt.number, due);
             }
             return;

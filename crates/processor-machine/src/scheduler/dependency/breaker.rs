@@ -118,8 +118,8 @@ impl Breaker {
             return Blame::Outage;
         }
         // Only the record's failures since that outage count. Without any failure, the field is 0.
-        if record.first_failure <= self.recovery {
-            record.first_failure = call;
+        if record.attempts().first_call <= self.recovery {
+            record.failed_mut().attempts.first_call = call;
         }
         if self.is_open() {
             return Blame::Outage;
@@ -133,7 +133,7 @@ impl Breaker {
             self.last_success
         };
         // A later call has succeeded while this record kept failing, so the record is singled out.
-        if record.first_failure < evidence {
+        if record.attempts().first_call < evidence {
             if let Some(key) = key
                 && suspect.is_none()
             {
@@ -231,7 +231,7 @@ impl Route {
         let tracker = partition.tracker();
         let received = tracker.and_then(|tracker| tracker.received_at(work.first.receipt));
         let grace = self.limits.retry_for.unwrap_or_default().min(LONG_OUTAGE);
-        let is_overtaken = work.first.first_failure < breaker.last_success;
+        let is_overtaken = work.first.attempts().first_call < breaker.last_success;
         match last {
             Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,
             // No later call has succeeded yet, but first attempts are waiting or running. Their

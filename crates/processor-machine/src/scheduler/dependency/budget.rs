@@ -32,7 +32,8 @@ use actor_kit::earlier;
 
 use super::OUTAGE_FAILURES;
 use super::pacing::{Probes, RetryShare};
-use crate::queue::{PendingRecord, Queue, Rank, Ranks};
+use crate::queue::{PendingRecord, Queue};
+use crate::retries::{Rank, Ranks};
 use crate::scheduler::partition::Partition;
 use crate::scheduler::retry_backoff::RetryBackoff;
 use crate::scheduler::route::Route;
@@ -418,11 +419,11 @@ impl<T> Scheduler<T> {
             _ => now.saturating_duration_since(call.started).max(least),
         };
         // The record's part of the call's time is the expected cost of its retry.
-        record.slot_micros =
+        record.failed_mut().slot_micros =
             u32::try_from(time.as_micros() / u128::from(call.size)).unwrap_or(u32::MAX);
         let budget = &mut route.dependency.budget;
         budget.share.begin(now);
-        let was_outage = std::mem::replace(&mut record.is_in_outage, is_outage);
+        let was_outage = std::mem::replace(&mut record.failed_mut().is_in_outage, is_outage);
         match (was_outage, is_outage) {
             (false, true) => budget.key_failed(topic, now),
             (true, false) => budget.key_left(topic),
@@ -446,7 +447,7 @@ impl<T> Scheduler<T> {
         route.key_succeeded(id, record);
         route.relief.succeeded(call);
         partition.queue.forget_failure(record);
-        if record.retries > 0 {
+        if record.retries() > 0 {
             let capacity = u32::try_from(route.capacity()).unwrap_or(u32::MAX);
             route
                 .dependency
@@ -464,7 +465,8 @@ impl<T> Scheduler<T> {
     /// Stops counting the key of a record that has finished or was discarded as failing.
     #[inline]
     pub(in crate::scheduler) fn record_left(&mut self, id: usize, record: &mut PendingRecord<T>) {
-        if std::mem::take(&mut record.is_in_outage) {
+        if record.is_in_outage() {
+            record.failed_mut().is_in_outage = false;
             let Partition { route, topic, .. } = self.partitions[id];
             self.routes[route.0].dependency.budget.key_left(topic);
         }

@@ -339,7 +339,7 @@ impl<T> Partition<T> {
             // Records that return from a backoff wait for a batch again, or each of many would
             // cause a write of its own. So does the rest of a share group's full batch, to which
             // nothing could be added while that was written.
-            let waits_again = oldest.retries > 0 || source == Source::ShareGroup;
+            let waits_again = oldest.retries() > 0 || source == Source::ShareGroup;
             let rest = if waits_again { wait } else { Duration::ZERO };
             Some(received + wait).max(served_at.map(|at| at + rest))
         };

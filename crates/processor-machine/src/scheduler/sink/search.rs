@@ -211,7 +211,7 @@ impl<T> Scheduler<T> {
         let backoff = route.backoff;
         let is_in_outage = outcome == Outcome::Unavailable;
         let is_halved_batch = is_halved && !route.is_sink();
-        let is_first_failure = batch.first.retries == 0;
+        let is_first_failure = batch.first.retries() == 0;
         // The records of one write get the same jitter, so that they can share the next.
         let jitter = Jitter::new(call.number).next();
         // In reverse order, each record returns to the front of its key's list, so no other record
@@ -220,11 +220,13 @@ impl<T> Scheduler<T> {
             self.record_failed(id, &mut record, is_in_outage, end);
             record.batch_limit = record.batch_limit.min(limit);
             record.has_timed_out = is_halved_batch && call.has_timed_out;
-            record.is_isolated |= outcome == Outcome::Named;
+            if outcome == Outcome::Named {
+                record.isolate();
+            }
             let delay = match call.retry {
                 // The handler has chosen the delay.
                 Retry::After(delay) => delay,
-                _ if is_in_outage => backoff.delay(record.retries, jitter),
+                _ if is_in_outage => backoff.delay(record.retries(), jitter),
                 // A failure of a few milliseconds would otherwise reach the single records, and use
                 // their attempts.
                 _ if is_halved_batch && is_first_failure => backoff.delay(0, jitter),
@@ -238,13 +240,11 @@ impl<T> Scheduler<T> {
                     continue;
                 }
             };
-            record.has_delay = matches!(call.retry, Retry::After(_));
-            if record.has_delay || is_in_outage {
-                record.retries = record.retries.saturating_add(1);
+            let has_delay = matches!(call.retry, Retry::After(_));
+            if has_delay || is_in_outage {
+                record.count_backoff(has_delay);
             } else {
-                // A search counts as one retry, or the record that it finds would begin with the
-                // longest backoff.
-                record.retries = record.retries.max(1);
+                record.count_search();
             }
             // A record that waits for an earlier one of its key needs no timer.
             if let Some(delayed) = self.partitions[id].queue.delay(record) {

@@ -74,7 +74,7 @@ impl<'a, T> WriteDraft<'a, T> {
             partitions[*id]
                 .queue
                 .next_retry()
-                .map(|record| record.retries)
+                .map(|record| record.retries())
         };
         let id = retries.iter().map(|(_, id)| *id).min_by_key(failures)?;
         let batch = self.scheduler.partitions[id].pop_retry()?;
@@ -90,7 +90,7 @@ impl<'a, T> WriteDraft<'a, T> {
         self.add(id, Pick::Oldest);
         let (_, batch) = self.parts.first()?;
         // The sink has named this record as faulty, and a write without others tests that.
-        if batch.first.is_isolated && batch.len() == 1 {
+        if batch.first.is_isolated() && batch.len() == 1 {
             Some(Purpose::Confirmation)
         } else {
             Some(Purpose::FirstAttempt)

@@ -119,7 +119,7 @@ fn ordinary_errors_do_not_count() {
     let fast = Setup {
         maximum: 64,
         backlog: 4000,
-        bypass: |_, work| (work.first.retries < 2).then_some(Response::Error),
+        bypass: |_, work| (work.first.retries() < 2).then_some(Response::Error),
         ..waves(1000)
     };
     for mut world in worlds(fast) {

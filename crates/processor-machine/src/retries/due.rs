@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Batch;
+use crate::queue::Batch;
 use crate::segments::Receipt;
 
 /// The first retry after an ordinary error counts for this fraction of its time. Most errors pass
@@ -81,12 +81,12 @@ impl Ranks {
 impl<T> Batch<T> {
     /// The time for which the batch's latest call held a slot.
     fn slot_micros(&self) -> u64 {
-        u64::from(self.first.slot_micros) * self.len() as u64
+        self.first.slot_time().as_micros() as u64 * self.len() as u64
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Retries<T> {
+pub(crate) struct DueRetries<T> {
     calls: BTreeMap<Rank, Batch<T>>,
     /// The rank of each call, by the number of its first record.
     by_age: BTreeMap<u64, Rank>,
@@ -95,8 +95,8 @@ pub(super) struct Retries<T> {
     ranks: Ranks,
 }
 
-impl<T> Retries<T> {
-    pub(super) fn new() -> Self {
+impl<T> DueRetries<T> {
+    pub(crate) fn new() -> Self {
         Self {
             calls: BTreeMap::new(),
             by_age: BTreeMap::new(),
@@ -105,36 +105,36 @@ impl<T> Retries<T> {
         }
     }
 
-    pub(super) const fn records(&self) -> usize {
+    pub(crate) const fn records(&self) -> usize {
         self.records
     }
 
     /// The failed calls, in the order of their retries.
-    pub(super) fn calls(&self) -> impl Iterator<Item = &Batch<T>> {
+    pub(crate) fn calls(&self) -> impl Iterator<Item = &Batch<T>> {
         self.calls.values()
     }
 
-    pub(super) fn into_calls(self) -> impl Iterator<Item = Batch<T>> {
+    pub(crate) fn into_calls(self) -> impl Iterator<Item = Batch<T>> {
         self.calls.into_values()
     }
 
-    pub(super) fn next_cost(&self) -> u64 {
+    pub(crate) fn next_cost(&self) -> u64 {
         self.calls.keys().next().map_or(0, |rank| rank.cost)
     }
 
     /// The record that was admitted first.
-    pub(super) fn oldest(&self) -> Option<Receipt> {
+    pub(crate) fn oldest(&self) -> Option<Receipt> {
         let rank = self.by_age.values().next()?;
         Some(self.calls.get(rank)?.first.receipt)
     }
 
-    pub(super) fn contains(&self, number: u64) -> bool {
+    pub(crate) fn contains(&self, number: u64) -> bool {
         self.by_age.contains_key(&number)
     }
 
     /// Queues a call whose backoff has ended. Its retry is expected to take as long as its failure.
-    pub(super) fn push(&mut self, batch: Batch<T>) {
-        let cost = if batch.first.retries <= 1 && !batch.first.is_in_outage {
+    pub(crate) fn push(&mut self, batch: Batch<T>) {
+        let cost = if batch.first.retries() <= 1 && !batch.first.is_in_outage() {
             batch.slot_micros() / FIRST_RETRY_PARTS
         } else {
             batch.slot_micros()
@@ -144,13 +144,13 @@ impl<T> Retries<T> {
     }
 
     /// Queues a call ahead of all others. There can be only one such call at a time.
-    pub(super) fn hurry(&mut self, batch: Batch<T>) {
+    pub(crate) fn hurry(&mut self, batch: Batch<T>) {
         assert!(self.hurried().is_none(), "it would replace another call");
         self.insert(Rank::FIRST, batch);
     }
 
     /// The first record of the call that was passed to `hurry`, while it is queued.
-    pub(super) fn hurried(&self) -> Option<Receipt> {
+    pub(crate) fn hurried(&self) -> Option<Receipt> {
         Some(self.calls.get(&Rank::FIRST)?.first.receipt)
     }
 
@@ -161,14 +161,14 @@ impl<T> Retries<T> {
     }
 
     /// Takes the next retry, and moves the others closer to the front.
-    pub(super) fn pop(&mut self) -> Option<Batch<T>> {
+    pub(crate) fn pop(&mut self) -> Option<Batch<T>> {
         let (&rank, next) = self.calls.first_key_value()?;
         self.ranks.serve(rank, self.calls.len());
         self.take(next.first.receipt.number)
     }
 
     /// Takes the call whose first record has this number.
-    pub(super) fn take(&mut self, number: u64) -> Option<Batch<T>> {
+    pub(crate) fn take(&mut self, number: u64) -> Option<Batch<T>> {
         let rank = self.by_age.remove(&number)?;
         let batch = self.calls.remove(&rank)?;
         self.records -= batch.len();
