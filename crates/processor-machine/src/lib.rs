@@ -70,8 +70,8 @@
 //! | Why does a call not start? A new reason is a new variant; its file lists the steps | [`Wait`] | `scheduler/wait.rs` |
 //! | How many calls may run at once? | [`OverloadSignal`] | `scheduler/route.rs`, `scheduler/adaptive.rs`; per partition `scheduler/turns.rs` |
 //! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
-//! | What follows a failed call? | [`Verdict`] | `scheduler/verdict.rs`, `scheduler/dependency.rs` |
-//! | Which retries make room in a partition that failures fill? | `Scheduler::make_room` | `scheduler/crowding.rs` |
+//! | What follows a failed call? | [`Verdict`] | `retries.rs`, `retries/verdict.rs`; `scheduler/failures.rs` calls them |
+//! | Which retries make room in a partition that failures fill? | `Retries::relieve` | `retries/crowding.rs` |
 //! | For how many calls does a partition keep its turn? | `Scheduler::keep_turn` | `scheduler/turns/current.rs` |
 //! | Where is an unfinished record, and in which state? | [`Receipt`] | `segments.rs`, `state.rs` |
 //! | How many records may a partition take? | [`Quota`] | `scheduler/admission.rs`, `budget.rs`, `scheduler/pauses.rs` |

@@ -22,11 +22,10 @@ use std::hash::{BuildHasherDefault, Hasher};
 use std::num::NonZeroU64;
 
 use self::blocked::Blocked;
-pub(crate) use self::blocked::Onset;
 pub(crate) use self::suspects::UNLIMITED;
 use self::writes::Unclaimed;
 pub(crate) use self::writes::{Pick, WriteRoom};
-use crate::retries::{DueRetries, FailedRecord};
+use crate::retries::{DueRetries, FailedRecord, Onset};
 use crate::segments::Receipt;
 use crate::sorted::{SortedMap, shrink};
 
@@ -415,9 +414,9 @@ impl<T> Queue<T> {
         self.retries.hurried()
     }
 
-    /// Whether the record with this number is the first of a retry.
-    pub(crate) fn has_retry_of(&self, number: u64) -> bool {
-        self.retries.contains(number)
+    /// The retry whose first record has this number.
+    pub(crate) fn retry_of(&self, number: u64) -> Option<&Batch<T>> {
+        self.retries.get(number)
     }
 
     /// Takes the retry whose first record has this number.

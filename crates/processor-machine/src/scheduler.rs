@@ -34,12 +34,12 @@ mod acquisition;
 mod adaptive;
 mod admission;
 mod changes;
-mod crowding;
 mod delay;
 mod dependency;
 mod dispatch;
 mod drain;
 mod ends;
+mod failures;
 mod index;
 #[cfg(test)]
 pub(crate) mod invariants;
@@ -47,14 +47,11 @@ mod partition;
 mod pauses;
 mod rate;
 mod report;
-mod retries;
-mod retry_backoff;
 mod rounds;
 mod route;
 mod sink;
 mod staging;
 mod turns;
-mod verdict;
 mod wait;
 mod waiters;
 mod withdrawal;
@@ -75,19 +72,18 @@ use self::admission::Overdraft;
 pub use self::admission::{Arrival, Incoming, Oversized, Quota};
 use self::changes::Changes;
 pub use self::changes::Sweep;
-pub use self::crowding::WhenFull;
 use self::delay::Delays;
 pub use self::delay::{Due, LogId, LogView};
 use self::drain::{Closing, SchedulerPhase};
 pub use self::drain::{Drain, Stop};
 pub use self::ends::{Cut, Lookup, Progress};
+pub use self::failures::Verdict;
 use self::partition::Partition;
 use self::pauses::Reviews;
 pub use self::pauses::Shortage;
 use self::rate::Limiter;
 pub use self::rate::Rate;
 pub use self::report::{OldestRecord, Report, RouteReport};
-use self::retries::Backoffs;
 use self::rounds::Backlog;
 use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
@@ -95,7 +91,6 @@ pub use self::sink::{Chain, RecordResult, Remains, WriteLimits};
 use self::staging::Staging;
 pub use self::staging::{Refill, Selection, Taken, Written};
 use self::turns::SlotClaim;
-pub use self::verdict::{Fault, Mark, Next, Verdict};
 pub use self::wait::{Intent, Wait};
 use self::waiters::Waiters;
 pub use self::withdrawal::Withdrawal;
@@ -105,6 +100,8 @@ use crate::budget::Budget;
 use crate::commit_metadata::MAX_METADATA_LENGTH;
 use crate::handler_time::HandlerTime;
 use crate::queue::{Batch, Dispatch, PendingRecord, Queue};
+pub use crate::retries::{Fault, Mark, Next, WhenFull};
+use crate::retries::{PartitionRetries, Retries, Space};
 use crate::tracker::{FirstFailures, Tracker};
 
 /// A partition that becomes active counts as having used at most this much less slot time than the
@@ -222,12 +219,10 @@ pub struct Scheduler<T> {
     /// them.
     recalled: Vec<(u64, TopicPartition)>,
 
-    // The failed calls in backoff, which `retries` owns.
-    backoffs: Backoffs<T>,
+    // The failed records. `failures` routes the events to them.
+    retries: Retries<T>,
     /// Spreads the backoffs, including a sink's waits between failed writes.
     jitter: Jitter,
-    /// The memory of the failed records, and of those that wait for them. `crowding` owns it.
-    stuck_bytes: u64,
 
     // The partitions whose next record is not due, which `delay` owns.
     delays: Delays,
@@ -261,6 +256,13 @@ impl<T> Scheduler<T> {
         jitter: Jitter,
     ) -> Self {
         let routes = routes.into_iter().map(|route| Route::new(route, &limits));
+        let routes = Vec::from_iter(routes);
+        // A share group acquires records only as fast as its calls end, and it has no metadata.
+        let space = (limits.source == Source::Log).then_some(Space {
+            bytes: limits.bytes,
+            metadata: limits.metadata,
+        });
+        let retries = Retries::new(routes.iter().map(Route::policy), space);
         Self {
             limits,
             partitions: Slab::new(),
@@ -271,12 +273,11 @@ impl<T> Scheduler<T> {
             reviews: Reviews::default(),
             recalled: Vec::new(),
             last_topic_id: 0,
-            routes: routes.collect(),
+            routes,
             limiter: limits.rate.map(Limiter::new),
-            backoffs: Backoffs::default(),
+            retries,
             delays: Delays::default(),
             jitter,
-            stuck_bytes: 0,
             budget: Budget::new(limits.bytes),
             staging: Staging::default(),
             written: Vec::new(),
@@ -355,7 +356,8 @@ impl<T> Scheduler<T> {
             }
         };
         let queue = Queue::new(self.routes[route.0].dispatch);
-        entry.insert(Partition::new(name.clone(), topic, route, queue));
+        let retries = PartitionRetries::new(id, name.clone(), topic, route);
+        entry.insert(Partition::new(name.clone(), topic, route, queue, retries));
         self.by_name.insert(name, id);
         id
     }
@@ -560,7 +562,7 @@ impl<T> Scheduler<T> {
         if outcome == Outcome::Succeeded {
             // If the success has ended a long outage, the records that failed in it skip their
             // backoffs.
-            if self.routes[call.route.0].dependency.succeeded(call, now) {
+            if self.retries.call_succeeded(call.route, &call.ended(now)) {
                 self.retry_all(call.route);
             }
             self.routes[call.route.0].adapt_to_success(call, now);
@@ -606,7 +608,7 @@ impl<T> Scheduler<T> {
         } else if outcome.is_finish() {
             for record in batch.records_mut() {
                 if outcome == Outcome::Succeeded {
-                    self.record_succeeded(id, record, call);
+                    self.record_succeeded(id, record, end);
                 }
                 self.partitions[id].finish(record.receipt, now);
                 self.remove(id, record);
@@ -671,13 +673,13 @@ impl<T> Scheduler<T> {
     /// overdraft.
     fn uncount(&mut self, id: usize, record: &mut PendingRecord<T>) {
         // The retry budget may still count the record's key as failing.
-        self.record_left(id, record);
+        self.retries
+            .record_left(&mut self.partitions[id].retries, record);
         if let Some(acquisition) = &mut self.acquisition {
             acquisition.removed(&mut self.partitions[id].acquired, record);
         }
         let partition = &mut self.partitions[id];
         partition.pending -= 1;
-        partition.assigned.failures.remove(record.receipt.number);
         self.budget.release(&mut partition.bytes, record.bytes);
     }
 
@@ -715,7 +717,7 @@ impl<T> Scheduler<T> {
         // A long turn skips this step. Its running call would block the records of its key,
         // although that call ends before the next one starts.
         if route.long_turn.partition() != Some(id) {
-            let is_probing = partition.permits.is_probing();
+            let is_probing = partition.retries.is_probing();
             let wanted = if is_probing { usize::MAX } else { 1 };
             partition.queue.examine(wanted);
         }
@@ -725,7 +727,7 @@ impl<T> Scheduler<T> {
 
         // A partition that failed records have nearly filled requests an early retry. That request
         // can end its wait for a success, which decides how much room `request_records` requires.
-        if !partition.assigned.failures.is_empty() || partition.counted_stuck_bytes > 0 {
+        if partition.retries.may_be_crowded() {
             self.request_room(id);
         }
         // The gate precedes the permits, because a retry behind a closed gate requests no permit.

@@ -5,19 +5,9 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Instant;
 
 use super::{OrderKey, PendingRecord};
-
-/// When a key began to fail.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Onset {
-    /// The number of the latest call that had started by then.
-    pub(crate) latest_call: u64,
-    /// The first of the ordinary failures that have followed each other until now; `None` if the
-    /// key's latest failure was of another kind.
-    pub(crate) errors_since: Option<Instant>,
-}
+use crate::retries::Onset;
 
 #[derive(Debug)]
 pub(super) struct Blocked<T> {

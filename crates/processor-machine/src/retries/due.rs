@@ -20,7 +20,7 @@ const FIRST_RETRY_PARTS: u64 = 16;
 
 /// A position in a fair queue. The lowest is served first.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rank {
+pub(super) struct Rank {
     /// The queue's progress when the entry joined, plus its cost.
     finish: u64,
     /// Orders the entries of equal `finish` by their arrival.
@@ -31,13 +31,13 @@ pub(crate) struct Rank {
 
 impl Rank {
     /// Precedes every rank that `Ranks::join` returns.
-    pub(crate) const FIRST: Self = Self {
+    pub(super) const FIRST: Self = Self {
         finish: 0,
         ticket: 0,
         cost: 0,
     };
     /// Follows every rank that `Ranks::join` returns.
-    pub(crate) const LAST: Self = Self {
+    pub(super) const LAST: Self = Self {
         finish: u64::MAX,
         ticket: u64::MAX,
         cost: 0,
@@ -46,7 +46,7 @@ impl Rank {
 
 /// Ranks the entries of a fair queue. Entries of equal cost keep the order of their arrival.
 #[derive(Debug, Default)]
-pub(crate) struct Ranks {
+pub(super) struct Ranks {
     /// The cost that each entry would have been served, if all were served at once.
     progress: u64,
     /// The number of entries that have joined so far.
@@ -55,7 +55,7 @@ pub(crate) struct Ranks {
 
 impl Ranks {
     /// Returns the rank of a new entry with this cost.
-    pub(crate) const fn join(&mut self, cost: u64) -> Rank {
+    pub(super) const fn join(&mut self, cost: u64) -> Rank {
         self.tickets += 1;
         Rank {
             finish: self.progress.saturating_add(cost),
@@ -65,12 +65,12 @@ impl Ranks {
     }
 
     /// Whether an entry of this cost would precede `rank` if it joined now.
-    pub(crate) const fn would_precede(&self, cost: u64, rank: Rank) -> bool {
+    pub(super) const fn would_precede(&self, cost: u64, rank: Rank) -> bool {
         self.progress.saturating_add(cost) < rank.finish
     }
 
     /// Advances the progress when the first of this many `entries`, which has `rank`, is served.
-    pub(crate) fn serve(&mut self, rank: Rank, entries: usize) {
+    pub(super) fn serve(&mut self, rank: Rank, entries: usize) {
         let shared = self.progress + rank.cost.div_ceil(entries as u64);
         // Many long retries can have the same finish. If the progress reached that, a short one
         // would have to wait for all of them.
@@ -128,8 +128,9 @@ impl<T> DueRetries<T> {
         Some(self.calls.get(rank)?.first.receipt)
     }
 
-    pub(crate) fn contains(&self, number: u64) -> bool {
-        self.by_age.contains_key(&number)
+    /// The call whose first record has this number.
+    pub(crate) fn get(&self, number: u64) -> Option<&Batch<T>> {
+        self.calls.get(self.by_age.get(&number)?)
     }
 
     /// Queues a call whose backoff has ended. Its retry is expected to take as long as its failure.

@@ -7,34 +7,38 @@
 
 use std::time::Duration;
 
+use super::crowding::LoneFailure;
 use crate::queue::PendingRecord;
 
 /// A record's failed calls. They outlast a copy of the record that is dropped and read again.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Attempts {
     /// The failures that count towards `max_attempts`.
-    pub(crate) used: u32,
+    pub(super) used: u32,
     /// All failures, which set the backoff.
-    pub(crate) retries: u32,
+    pub(super) retries: u32,
     /// The number of the first failed call, for the circuit breaker; 0 if it has judged none.
-    pub(crate) first_call: u64,
+    pub(super) first_call: u64,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct FailedRecord {
-    pub(crate) attempts: Attempts,
+    pub(super) attempts: Attempts,
     /// The record's part of the time for which its latest failed call held a slot.
-    pub(crate) slot_micros: u32,
+    pub(super) slot_micros: u32,
     /// The record has failed alone, or the handler has named it as faulty.
-    pub(crate) is_isolated: bool,
+    pub(super) is_isolated: bool,
     /// The record counts as a failing key of its topic.
-    pub(crate) is_in_outage: bool,
+    pub(super) is_in_outage: bool,
     /// The handler chose the length of the record's latest backoff.
-    pub(crate) has_delay: bool,
+    pub(super) has_delay: bool,
+    /// Set from the record's first failure in a call of its own. It has its own allocation, because
+    /// the many records of a failed batch need none.
+    pub(super) alone: Option<Box<LoneFailure>>,
 }
 
 impl<T> PendingRecord<T> {
-    pub(crate) fn failed_mut(&mut self) -> &mut FailedRecord {
+    pub(super) fn failed_mut(&mut self) -> &mut FailedRecord {
         self.failed.get_or_insert_default()
     }
 
@@ -99,7 +103,7 @@ impl<T> PendingRecord<T> {
     }
 
     /// Counts a failure towards `max_attempts`.
-    pub(crate) fn use_attempt(&mut self) {
+    pub(super) fn use_attempt(&mut self) {
         let attempts = &mut self.failed_mut().attempts;
         attempts.used = attempts.used.saturating_add(1);
         self.failures = attempts.used;

@@ -23,7 +23,6 @@ use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-use super::dependency::OUTAGE_FAILURES;
 use super::index::Index;
 use super::partition::Partition;
 use super::rate::Limiter;
@@ -31,6 +30,7 @@ use super::route::Route;
 use super::turns::{UNSEEN, half};
 use super::{Outcome, RouteId, Scheduler, Wait};
 use crate::queue::{Batch, PendingRecord};
+use crate::retries::OUTAGE_FAILURES;
 
 /// The shortest run of failing records that holds a partition back while others succeed.
 const RUN: usize = OUTAGE_FAILURES as usize;
@@ -98,7 +98,7 @@ impl<T> Partition<T> {
 
     /// The failing records that wait for a slot, and not for the retry budget.
     fn due_retries(&self) -> usize {
-        if self.permits.allows_retry() {
+        if self.retries.allows_retry() {
             self.queue.len().saturating_sub(self.untried())
         } else {
             // Without the retry budget's consent, only the failing records that are queued like
@@ -152,7 +152,7 @@ fn allowed_calls(route: &Route, shared: Option<&Limiter>) -> usize {
 impl Acquisition {
     /// How many records the recent failures allow to be untried or on trial; `usize::MAX` if they
     /// set no limit.
-    fn window(&self, route: &Route) -> usize {
+    fn window(&self, route: &Route, is_breaker_open: bool) -> usize {
         let failing = self.failing;
         let latest_outcome = self.latest_outcome;
         let is_store_down = route.is_sink() && latest_outcome == Some(Outcome::Outage);
@@ -165,7 +165,7 @@ impl Acquisition {
         if is_store_down && failing.records > 0 {
             // A shutdown would release further records unwritten. An open breaker may be wrong,
             // which only another record can show.
-            return if route.is_breaker_open() { 1 } else { 0 };
+            return if is_breaker_open { 1 } else { 0 };
         }
         if failing.run == 0 {
             return usize::MAX;
@@ -273,7 +273,8 @@ impl<T> Scheduler<T> {
             .saturating_mul(batch_size)
             .saturating_sub(apart.min(route.capacity() / 2));
         let running = on_trial.min(route.first_attempts.saturating_mul(batch_size));
-        let window = acquisition.map_or(usize::MAX, |acquisition| acquisition.window(route));
+        let is_breaker_open = self.retries.is_breaker_open(RouteId::ONLY);
+        let window = acquisition.map_or(usize::MAX, |own| own.window(route, is_breaker_open));
         // The records on trial and the waiting ones are already acquired.
         room.min(window.saturating_sub(running))
             .saturating_sub(waiting)
@@ -369,7 +370,7 @@ impl<T> Scheduler<T> {
             && budget.used() >= budget.free();
         // The partition's writes keep failing, and its first attempts depend on the retry budget.
         let has_failing_writes =
-            failing.records > 0 && partition.has_failed_writes() && partition.permits.is_failing();
+            failing.records > 0 && partition.has_failed_writes() && partition.retries.is_failing();
         failing.run >= longest_run
             || is_hoarding
             || partition.is_at_allowance(route)

@@ -17,8 +17,8 @@ use std::time::{Duration, Instant};
 
 use self::round::{Median, Round};
 use self::target::{Change, Target};
-use super::dependency::QUOTA_PERIOD;
 use super::work::{Call, Contact, Purpose};
+use crate::retries::QUOTA_PERIOD;
 
 /// The limit at the start and after an outage, unless the maximum is lower.
 const INITIAL: usize = 4;

@@ -132,7 +132,7 @@ impl<T> Partition<T> {
         let share = budget.share();
         let awaited = if self.records() == 0 {
             needed
-        } else if self.assigned.failures.awaits_success {
+        } else if self.retries.awaits_success() {
             // Only a new record's success can pay for more room.
             needed
         } else if self.assigned.is_paused {
@@ -200,7 +200,7 @@ impl<T> Scheduler<T> {
         };
         // Below this many records, the partition may use the whole pool.
         let fewest = if route.has_outputs { 1 } else { needed };
-        if route.has_outputs && partition.queue.fresh() > 0 && !partition.permits.is_probing() {
+        if route.has_outputs && partition.queue.fresh() > 0 && !partition.retries.is_probing() {
             // The records that are ready need the pool for their outputs.
             self.budget.pool()
         } else if partition.records() < fewest {
@@ -241,7 +241,7 @@ impl<T> Scheduler<T> {
     pub(super) fn can_overdraw(&self) -> bool {
         self.overdraft.is_none_or(|overdraft| {
             let partition = &self.partitions[overdraft.partition];
-            let is_ready = partition.queue.fresh() > 0 || partition.permits.allows_retry();
+            let is_ready = partition.queue.fresh() > 0 || partition.retries.allows_retry();
             !partition.is_busy() && (!is_ready || self.route_of(overdraft.partition).is_stopped())
         })
     }
@@ -270,7 +270,7 @@ impl<T> Scheduler<T> {
         let partition = &self.partitions[id];
         partition.is_reading()
             && (partition.queue.fresh() < self.route_of(id).low_water(&self.limits)
-                || partition.permits.is_probing())
+                || partition.retries.is_probing())
             && !self.is_full(id)
     }
 
@@ -301,7 +301,7 @@ impl<T> Scheduler<T> {
             is_empty || self.route_of(id).fresh < self.route_of(id).low_water(&self.limits);
         // New records could not start during an outage, or while unacknowledged writes fill the
         // memory.
-        is_empty && !partition.permits.is_probing() && partition.wait != Some(Wait::SideWrites)
+        is_empty && !partition.retries.is_probing() && partition.wait != Some(Wait::SideWrites)
     }
 
     /// Whether the intake should begin a round.
@@ -500,12 +500,11 @@ impl<T> Scheduler<T> {
         // The record is in backoff, or else it is the only one in its partition's queue.
         let in_backoff = overdraft
             .retry_at
-            .and_then(|due| self.backoffs.remove(&(due, overdraft.number)));
+            .and_then(|due| self.retries.take_backoff(due, overdraft.number));
         let queue = &mut self.partitions[id].queue;
-        let batch = match in_backoff {
-            Some((_, batch)) => Some(batch),
-            None => queue.pop_retry().or_else(|| queue.pop_nth(0)),
-        };
+        let batch = in_backoff
+            .or_else(|| queue.pop_retry())
+            .or_else(|| queue.pop_nth(0));
         let Some(mut record) = batch.map(|batch| batch.first) else {
             return;
         };

@@ -29,7 +29,7 @@ impl<T> Scheduler<T> {
         let (batch, purpose) = partition.pop(state.batch_size, has_rate)?;
         // A retry, or a first attempt that follows a failed one, is no sign that the partition
         // advances.
-        if batch.first.retries() == 0 && !partition.permits.is_failing() {
+        if batch.first.retries() == 0 && !partition.retries.is_failing() {
             partition.advanced_at = Some(now);
         }
         self.note_caught_up(id, now);
@@ -87,7 +87,9 @@ impl<T> Scheduler<T> {
         // A share group's record has spent a delivery attempt, so its first call needs no permit.
         let is_first = end.call.purpose != Purpose::Retry && self.acquisition.is_none();
         if end.outcome == Outcome::Outage && is_first {
-            self.partitions[id].permits.failed(end.call.size);
+            self.partitions[id]
+                .retries
+                .first_attempts_failed(end.call.size);
         }
     }
 

@@ -22,9 +22,7 @@ use kafka_types::TopicPartition;
 
 use super::acquisition::Acquired;
 use super::admission::DeferredRecord;
-use super::crowding::Failures;
 use super::delay::Delay;
-use super::dependency::{Attempt, Permits};
 use super::drain::Closing;
 use super::ends::End;
 use super::rounds::Backlog;
@@ -34,6 +32,7 @@ use super::work::Purpose;
 use super::{Limits, RouteId, Wait};
 use crate::budget::Budget;
 use crate::queue::{Batch, PendingRecord, Queue};
+use crate::retries::{Attempt, PartitionRetries};
 use crate::segments::{Receipt, Segments, Stored};
 use crate::tracker::Tracker;
 
@@ -57,7 +56,8 @@ pub(super) struct Partition<T> {
     pub(super) revocations: u64,
     /// The records that wait for a call, except those in backoff.
     pub(super) queue: Queue<T>,
-    pub(super) permits: Permits,
+    /// The partition's permits, and the counts of its failed records.
+    pub(super) retries: PartitionRetries,
     /// The records that are waiting, running or in backoff.
     pub(super) pending: usize,
     /// What the partition counts against the budget.
@@ -94,8 +94,6 @@ pub(super) struct Partition<T> {
     pub(super) is_active: bool,
     /// The records that the partition contributes to `Route::fresh`.
     pub(super) counted_fresh: usize,
-    /// The bytes that the partition contributes to `Scheduler::stuck_bytes`.
-    pub(super) counted_stuck_bytes: u64,
     /// The partition's part in a sink's writes, and in the retries of a failed batch.
     pub(super) writer: Writer,
 }
@@ -118,7 +116,6 @@ pub(super) struct Assigned {
     pub(super) delay: Delay,
     /// The offset and the error of the partition's lowest failing record.
     pub(super) last_error: Option<(i64, String)>,
-    pub(super) failures: Failures,
     /// Whether the consumer has fetched records of the partition that it has yet to deliver.
     pub(super) backlog: Backlog,
     /// The scheduler's sequence number when the partition last took records.
@@ -133,7 +130,13 @@ pub(super) struct Assigned {
 }
 
 impl<T> Partition<T> {
-    pub(super) fn new(name: TopicPartition, topic: usize, route: RouteId, queue: Queue<T>) -> Self {
+    pub(super) fn new(
+        name: TopicPartition,
+        topic: usize,
+        route: RouteId,
+        queue: Queue<T>,
+        retries: PartitionRetries,
+    ) -> Self {
         Self {
             name,
             topic,
@@ -141,7 +144,7 @@ impl<T> Partition<T> {
             assigned: Assigned::default(),
             revocations: 0,
             queue,
-            permits: Permits::default(),
+            retries,
             pending: 0,
             bytes: 0,
             waste: 0,
@@ -160,7 +163,6 @@ impl<T> Partition<T> {
             gate: Backpressure::Open,
             is_active: false,
             counted_fresh: 0,
-            counted_stuck_bytes: 0,
             writer: Writer::default(),
         }
     }
@@ -228,7 +230,7 @@ impl<T> Partition<T> {
         self.revocations += 1;
         self.writer.clear();
         self.objects.clear();
-        self.permits.forget_failures();
+        self.retries.revoke();
         self.queue.take_all()
     }
 
@@ -251,7 +253,7 @@ impl<T> Partition<T> {
         match tracker.room(limit) {
             room if room > limit / STEP => room,
             // Only a new record's success can pay for more room.
-            room @ 1.. if self.assigned.failures.awaits_success => room,
+            room @ 1.. if self.retries.awaits_success() => room,
             // A single record overtakes nothing, so it needs no metadata.
             _ if self.pending + self.stage.writing == 0 => 1,
             _ => 0,
@@ -274,7 +276,7 @@ impl<T> Partition<T> {
     /// The first attempts that may start.
     pub(super) fn startable_fresh(&self) -> usize {
         match self.gate {
-            Backpressure::Open if self.permits.allows_first_attempt() => self.queue.fresh(),
+            Backpressure::Open if self.retries.allows_first_attempt() => self.queue.fresh(),
             Backpressure::OldestFresh => 1,
             Backpressure::Open | Backpressure::OldestRetry | Backpressure::Closed => 0,
         }
@@ -286,7 +288,7 @@ impl<T> Partition<T> {
             && self.queue.has_retry()
     }
 
-    /// Whether the retry that the gate lets pass is [hurried](super::crowding).
+    /// Whether the retry that the gate lets pass is hurried, to make room.
     fn is_retry_hurried(&self) -> bool {
         self.queue.hurried_retry().is_some_and(|hurried| {
             self.gate == Backpressure::Open || self.queue.oldest_retry() == Some(hurried)
@@ -294,13 +296,13 @@ impl<T> Partition<T> {
     }
 
     pub(super) fn has_startable_retry(&self) -> bool {
-        self.has_due_retry() && (self.permits.allows_retry() || self.is_retry_hurried())
+        self.has_due_retry() && (self.retries.allows_retry() || self.is_retry_hurried())
     }
 
     /// Takes the retry that [may start](Self::has_startable_retry).
     pub(super) fn pop_retry(&mut self) -> Option<Batch<T>> {
         if !self.is_retry_hurried() {
-            self.permits.spend(Attempt::Retry);
+            self.retries.spend(Attempt::Retry);
         }
         match self.gate {
             Backpressure::OldestRetry => self.queue.pop_oldest_retry(),
@@ -313,7 +315,7 @@ impl<T> Partition<T> {
     #[inline]
     pub(super) fn pop(&mut self, batch_size: usize, has_rate: bool) -> Option<(Batch<T>, Purpose)> {
         // A probe takes the newest record that can start.
-        if self.permits.is_probing() {
+        if self.retries.is_probing() {
             self.queue.examine(usize::MAX);
         }
         if self.gate == Backpressure::OldestFresh {
@@ -325,13 +327,13 @@ impl<T> Partition<T> {
         // `newest` is the index of the last fresh record. Without one, nothing can start.
         let newest = self.startable_fresh().checked_sub(1)?;
         let batch = match batch_size {
-            1 if self.permits.is_probing() => self.queue.pop_nth(newest),
+            1 if self.retries.is_probing() => self.queue.pop_nth(newest),
             // Under a rate limit, one key's backlog would otherwise get all calls.
             1 if has_rate => self.queue.pop_alternating(),
             1 => self.queue.pop_single(),
             _ => self.queue.pop_fresh(batch_size),
         };
-        self.permits.spend(Attempt::First);
+        self.retries.spend(Attempt::First);
         Some((batch?, Purpose::FirstAttempt))
     }
 

@@ -193,7 +193,7 @@ impl Starved {
                 let lacks_records = partition.assigned.backlog == Backlog::None
                     && !partition.assigned.is_paused
                     && partition.queue.len() < route.batch_size.max(2)
-                    && !partition.permits.is_probing()
+                    && !partition.retries.is_probing()
                     && scheduler.wants_records(id);
                 if !lacks_records {
                     continue;

@@ -82,8 +82,16 @@ pub struct RouteReport {
 impl<T> Scheduler<T> {
     /// The keys of all topics whose latest call met an outage. A sink's batch counts as one.
     pub fn failing_keys(&self) -> usize {
-        let routes = self.routes.iter();
-        routes.map(|route| route.dependency.failing_keys()).sum()
+        let mut total = 0;
+        for (index, route) in self.routes.iter().enumerate() {
+            let keys = self.retries.failing_keys(RouteId(index));
+            total += if route.failed_writes.is_down() {
+                keys.max(1)
+            } else {
+                keys
+            };
+        }
+        total
     }
 
     /// Keeps the error of each partition's lowest failing record, which is the one that can block
@@ -125,7 +133,7 @@ impl<T> Scheduler<T> {
         let Some((highest_finished, finished_at)) = partition.assigned.last_finish else {
             return false;
         };
-        let is_stopped = self.is_full(id) || partition.permits.is_probing();
+        let is_stopped = self.is_full(id) || partition.retries.is_probing();
         oldest < highest_finished && (!is_stopped || finished_at >= since)
     }
 
@@ -224,8 +232,9 @@ impl<T> Scheduler<T> {
                 next_due: next_due[index],
                 running: route.running,
                 is_paused: route.is_paused(),
-                is_breaker_open: route.is_breaker_open() && self.has_unfinished(RouteId(index)),
-                crowded_since: route.dependency.crowded_since(now),
+                is_breaker_open: self.retries.is_breaker_open(RouteId(index))
+                    && self.has_unfinished(RouteId(index)),
+                crowded_since: self.retries.crowded_since(RouteId(index), now),
             }
         });
         Report {

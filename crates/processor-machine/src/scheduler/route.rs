@@ -19,10 +19,8 @@ use actor_kit::{Backoff, earlier};
 
 use super::acquisition::last_deliveries::RecordId;
 use super::adaptive::{Adaptive, OverloadSignal};
-use super::crowding::{Relief, WhenFull};
-use super::dependency::{Dependency, Slots};
+use super::dependency::FailedWrites;
 use super::rate::{Limiter, Rate};
-use super::retry_backoff::RetryBackoff;
 use super::sink::{Collector, TimedOutParts, WriteLimits};
 use super::turns::current::LongTurn;
 use super::turns::{SlotClaim, SlotClaims, spare};
@@ -30,6 +28,7 @@ use super::work::{Call, CallStage, Purpose};
 use super::{Limits, Scheduler, Source};
 use crate::handler_time::HandlerTime;
 use crate::queue::Dispatch;
+use crate::retries::{Policy, RetryBackoff, Slots, WhenFull};
 
 /// The most routes of a processor. [`RouteSet`] is a `u64` with one bit per route.
 pub const MAX_ROUTES: usize = u64::BITS as usize;
@@ -182,11 +181,7 @@ pub(super) struct Route {
     pub(super) backoff: RetryBackoff,
     /// The route's own rate limit.
     pub(super) limiter: Option<Limiter>,
-    /// What the calls have shown about the service behind the handler, and which retries may
-    /// therefore start.
-    pub(super) dependency: Dependency,
-    /// Paces the retries that make room in partitions that failed records have nearly filled.
-    pub(super) relief: Relief,
+    pub(super) failed_writes: FailedWrites,
     source: Source,
     /// The application has paused this route. Resuming the whole processor does not end this pause.
     is_route_paused: bool,
@@ -244,8 +239,7 @@ impl Route {
             adaptive: limits.target_call_time.map(adaptive),
             backoff: RetryBackoff(limits.backoff),
             limiter: limits.rate.map(Limiter::new),
-            dependency: Dependency::new(limits.has_breaker),
-            relief: Relief::default(),
+            failed_writes: FailedWrites::default(),
             source: defaults.source,
             is_route_paused: false,
             is_processor_paused: false,
@@ -264,6 +258,18 @@ impl Route {
             requested: 0,
             last_call: 0,
             long_turn: LongTurn::NONE,
+        }
+    }
+
+    /// The route's settings for failed records.
+    pub(super) const fn policy(&self) -> Policy {
+        Policy {
+            backoff: self.backoff,
+            max_attempts: self.limits.max_attempts,
+            retry_for: self.limits.retry_for,
+            has_breaker: self.limits.has_breaker,
+            when_full: self.limits.when_full,
+            batch_size: self.batch_size,
         }
     }
 
@@ -430,11 +436,12 @@ impl Route {
     }
 
     /// Reports a call that has failed under load to an adaptive limit. Returns whether a lower
-    /// limit is the remedy.
+    /// limit is the remedy. `rejected` notes a rejection, and returns until when the route may wait.
     pub(super) fn adapt_to_overload(
         &mut self,
         call: &Call,
         cause: OverloadSignal,
+        rejected: impl FnOnce() -> Option<Instant>,
         now: Instant,
     ) -> bool {
         let Some(adaptive) = &mut self.adaptive else {
@@ -446,7 +453,7 @@ impl Route {
             return true;
         }
         let slots_left = adaptive.rejected(call, now);
-        let wait_until = self.dependency.rejected(call, now);
+        let wait_until = rejected();
         if slots_left > 0 {
             return true;
         }
@@ -512,8 +519,6 @@ impl Route {
             next = earlier(Some(hold.until), next);
         }
         next = earlier(next, self.long_turn.next_check());
-        next = earlier(next, self.next_permit());
-        next = earlier(next, self.relief.next_check());
         if let Some(adaptive) = &self.adaptive {
             next = earlier(next, adaptive.next_check());
         }

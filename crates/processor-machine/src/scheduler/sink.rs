@@ -37,7 +37,7 @@ impl<T> Scheduler<T> {
     /// Takes a slot and the records of the first track that is due.
     pub(super) fn start_write(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
         let state = &self.routes[route.0];
-        for track in state.collector.track_order(&state.dependency.writes) {
+        for track in state.collector.track_order(&state.failed_writes) {
             let collector = &self.routes[route.0].collector;
             if !collector.is_due(track, self.is_write_urgent()) {
                 continue;
@@ -72,7 +72,7 @@ impl<T> Scheduler<T> {
         let route = &mut self.routes[call.route.0];
         route.collector.write_ended(end);
         // While the whole store may be failing, all writes wait for a backoff.
-        if let Some(step) = route.dependency.writes.ended(call, outcome) {
+        if let Some(step) = route.failed_writes.ended(call, outcome) {
             let until = now + route.backoff.delay(step, self.jitter.next());
             route.hold(until, outcome == Outcome::Outage);
         } else if outcome == Outcome::Succeeded {

@@ -303,7 +303,7 @@ impl<T> Scheduler<T> {
         self.end_part(id, &mut batch, end);
         let mut record = batch.first;
         if outcome == Outcome::Succeeded {
-            self.record_succeeded(id, &record, call);
+            self.record_succeeded(id, &record, end);
         }
         self.uncount(id, &mut record);
         self.close_unfounded_breaker(route);

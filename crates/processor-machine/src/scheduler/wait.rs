@@ -173,7 +173,7 @@ impl<T> Partition<T> {
             None
         } else if self.gate != Backpressure::Open {
             Some(for_outputs)
-        } else if self.permits.is_probing() {
+        } else if self.retries.is_probing() {
             Some(Wait::Outage)
         } else if !self.is_busy() && self.pending > 0 {
             Some(Wait::Backoff)
@@ -312,8 +312,7 @@ impl<T> Scheduler<T> {
         let is_paced = is_limited && route.calls_are_ending(now);
         // An outage of a sink's whole store explains the partition's error, and is over. The
         // partition only awaits its turn.
-        let has_outlived_error =
-            !route.dependency.writes.is_down() && partition.has_only_past_errors();
+        let has_outlived_error = !route.failed_writes.is_down() && partition.has_only_past_errors();
         let wait = match self.wait_of(id) {
             Some(Wait::NoRecord) if has_outlived_error => Wait::Turn,
             wait => wait.unwrap_or(Wait::Turn),

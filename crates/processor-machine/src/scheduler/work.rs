@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::RouteId;
 use crate::queue::{Batch, PendingRecord};
+use crate::retries::EndedCall;
 use crate::state::Finish;
 
 /// The records of one handler call. They count as running until it is passed to
@@ -96,6 +97,19 @@ impl Call {
             is_given_up_early: false,
             retry: Retry::Backoff,
             contact: Contact::Likely,
+        }
+    }
+
+    /// Describes the call for the failure policy.
+    #[inline]
+    pub(super) const fn ended(&self, now: Instant) -> EndedCall {
+        EndedCall {
+            number: self.number,
+            started: self.started,
+            ended: now,
+            size: self.size,
+            contact: self.contact,
+            needs_dependency: self.needs_dependency(),
         }
     }
 

@@ -356,7 +356,7 @@ impl<T> Partition<T> {
     /// because its next records may be as bad.
     pub(super) fn write_state(&self) -> WriteState {
         // The partition's records have met an outage since its latest success.
-        if self.permits.is_failing() {
+        if self.retries.is_failing() {
             return WriteState::Down;
         }
         match self.writer.write_state {

@@ -103,10 +103,7 @@ impl<T> Scheduler<T> {
         let mut outcome = Outcome::Succeeded;
         // The call as a whole has failed only if it has stored no record.
         if !results.contains(&RecordResult::Written) {
-            let route = &mut self.routes[work.call.route.0];
-            route
-                .dependency
-                .failed(&work.call, route.concurrency(), now);
+            self.call_failed(&work.call, now);
             outcome = Outcome::Named;
         }
         self.end_call(&mut work.call, outcome, now);
@@ -162,7 +159,7 @@ impl<T> Scheduler<T> {
             self.settle(single, outcome, now);
         }
         for (id, records) in failing {
-            self.partitions[id].permits.failed(records);
+            self.partitions[id].retries.first_attempts_failed(records);
             self.refresh(id);
         }
         Remains { finished, chains }

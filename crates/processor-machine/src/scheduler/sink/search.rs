@@ -152,11 +152,7 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         partition.queue.acquit();
         let route = partition.route;
-        if self.routes[route.0]
-            .dependency
-            .writes
-            .repeated_successfully()
-        {
+        if self.routes[route.0].failed_writes.repeated_successfully() {
             self.end_searches(route);
         }
     }
@@ -173,7 +169,7 @@ impl<T> Scheduler<T> {
         let CallEnd { call, outcome, now } = end;
         let partition = &mut self.partitions[id];
         let route = &self.routes[call.route.0];
-        let outage = WriteFailures::OneOutage(route.dependency.writes.recoveries);
+        let outage = WriteFailures::OneOutage(route.failed_writes.recoveries);
         partition.writer.is_acquitted = false;
         let failures = &mut partition.writer.failures;
         // An outage explains the partition's failures only if all of them have met that same
@@ -205,7 +201,7 @@ impl<T> Scheduler<T> {
             // No record is at fault in an outage. But an open circuit breaker, which takes ordinary
             // errors for an outage, may be wrong. The search then continues at the pace of the
             // probes.
-            Outcome::Outage if !route.is_breaker_open() => UNLIMITED,
+            Outcome::Outage if !self.retries.is_breaker_open(call.route) => UNLIMITED,
             _ => partition.writer.narrow_down(call),
         };
         let backoff = route.backoff;

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use super::collector::{Collector, Track, WriteState};
 use crate::queue::{Batch, Pick, WriteRoom};
-use crate::scheduler::dependency::Attempt;
+use crate::retries::Attempt;
 use crate::scheduler::work::{Owner, Purpose};
 use crate::scheduler::{RouteId, Scheduler, Work};
 
@@ -152,7 +152,7 @@ impl<'a, T> WriteDraft<'a, T> {
         };
         partition.advanced_at = Some(self.now);
         // In an outage, a partition needs the retry budget's consent for each write.
-        partition.permits.spend(Attempt::First);
+        partition.retries.spend(Attempt::First);
         let owner = scheduler.run(id, &batch);
         self.parts.push((owner, batch));
         scheduler.derive(id);

@@ -199,7 +199,7 @@ impl<T> Scheduler<T> {
             && !self.is_suspended
             && self.closing.is_empty()
             && partition.assigned.is_open
-            && !partition.permits.is_in_use()
+            && !partition.retries.uses_permits()
             && !partition.queue.has_retry()
             && self.gate(id) == Backpressure::Open;
         let work = if may_continue {

@@ -21,7 +21,6 @@
 //!   *writes*.
 //! - A record is *fresh* if it waits for its first attempt, and no earlier record of its key blocks
 //!   it.
-//! - The *overdraft* is the one record that the processor may hold beyond its memory budget.
 //! - A key is *failing* if its latest call has met an outage.
 
 use std::collections::BTreeMap;
@@ -30,15 +29,11 @@ use std::time::{Duration, Instant};
 
 use actor_kit::earlier;
 
-use super::OUTAGE_FAILURES;
-use super::pacing::{Probes, RetryShare};
+use super::due::{Rank, Ranks};
+use super::pacing::{Probes, RetryShare, Slots};
+use super::{EndedCall, OUTAGE_FAILURES, PartitionRetries, Retries, RetryBackoff};
 use crate::queue::{PendingRecord, Queue};
-use crate::retries::{Rank, Ranks};
-use crate::scheduler::partition::Partition;
-use crate::scheduler::retry_backoff::RetryBackoff;
-use crate::scheduler::route::Route;
-use crate::scheduler::work::{Call, CallEnd, Contact, Outcome};
-use crate::scheduler::{RouteId, Scheduler};
+use crate::{Contact, RouteId};
 
 /// The first attempts for which a successful record pays. A topic keeps its speed while one new
 /// record in 16 succeeds.
@@ -49,7 +44,7 @@ const CREDIT_PER_SUCCESS: u32 = 16;
 const MAX_CREDIT: u32 = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::scheduler) enum Attempt {
+pub(crate) enum Attempt {
     First,
     Retry,
 }
@@ -90,7 +85,7 @@ enum Permit {
 
 /// A partition's part of the budget.
 #[derive(Debug, Default)]
-pub(in crate::scheduler) struct Permits {
+pub(super) struct Permits {
     /// The partition's first attempts that have failed in its topic's outage, since its latest
     /// success.
     failures: u32,
@@ -98,46 +93,73 @@ pub(in crate::scheduler) struct Permits {
     permits: [Permit; 2],
 }
 
-impl Permits {
-    /// Whether the partition has failures, or has or awaits a permit.
+/// Which kinds of call a partition could start, if it had the permit.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Waiting {
+    pub(crate) first_attempt: bool,
+    pub(crate) retry: bool,
+}
+
+/// A partition whose turn in a line has come. The caller passes it to [`Retries::grant`].
+#[derive(Debug)]
+pub(crate) struct BudgetTurn {
+    pub(crate) partition: usize,
+    line: TurnLine,
+}
+
+#[derive(Debug)]
+enum TurnLine {
+    /// The partition has left a [`Line::Outage`].
+    Outage { attempt: Attempt, is_probe: bool },
+    /// The partition is the first in [`Line::Share`].
+    Share(Place),
+}
+
+impl PartitionRetries {
+    /// Whether the partition has failed first attempts, or has or awaits a permit.
     #[inline]
-    pub(in crate::scheduler) const fn is_in_use(&self) -> bool {
-        self.is_failing() || !matches!(self.permits, [Permit::Unwanted, Permit::Unwanted])
+    pub(crate) const fn uses_permits(&self) -> bool {
+        self.is_failing() || !matches!(self.permits.permits, [Permit::Unwanted, Permit::Unwanted])
     }
 
-    pub(in crate::scheduler) const fn is_failing(&self) -> bool {
-        self.failures > 0
+    /// Whether a first attempt has met the topic's outage since the partition's latest success.
+    pub(crate) const fn is_failing(&self) -> bool {
+        self.permits.failures > 0
     }
 
     /// Whether most of the partition's first attempts fail. A probe then takes the newest record,
     /// because the oldest are the most likely to fail in the same way.
-    pub(in crate::scheduler) const fn is_probing(&self) -> bool {
-        self.failures >= OUTAGE_FAILURES || !self.allows_first_attempt()
+    pub(crate) const fn is_probing(&self) -> bool {
+        self.permits.failures >= OUTAGE_FAILURES || !self.allows_first_attempt()
     }
 
     /// A first attempt needs a permit only after a failed one, so it is allowed unless the
     /// partition waits for that permit.
-    pub(in crate::scheduler) const fn allows_first_attempt(&self) -> bool {
-        !matches!(self.permits, [Permit::Waiting(_), _])
+    pub(crate) const fn allows_first_attempt(&self) -> bool {
+        !matches!(self.permits.permits, [Permit::Waiting(_), _])
     }
 
-    pub(in crate::scheduler) const fn allows_retry(&self) -> bool {
-        matches!(self.permits, [_, Permit::Granted])
+    pub(crate) const fn allows_retry(&self) -> bool {
+        matches!(self.permits.permits, [_, Permit::Granted])
     }
 
     /// Uses up the permit for a call that starts, if one was granted.
     #[inline]
-    pub(in crate::scheduler) fn spend(&mut self, attempt: Attempt) {
-        if self.permits[attempt as usize] == Permit::Granted {
-            self.permits[attempt as usize] = Permit::Unwanted;
+    pub(crate) fn spend(&mut self, attempt: Attempt) {
+        let permit = &mut self.permits.permits[attempt as usize];
+        if *permit == Permit::Granted {
+            *permit = Permit::Unwanted;
         }
     }
 
-    pub(in crate::scheduler) const fn failed(&mut self, records: u32) {
-        self.failures = self.failures.saturating_add(records);
+    /// Counts records whose first attempts have met an outage, so that the next ones need a permit.
+    pub(crate) const fn first_attempts_failed(&mut self, records: u32) {
+        self.permits.failures = self.permits.failures.saturating_add(records);
     }
+}
 
-    pub(in crate::scheduler) const fn forget_failures(&mut self) {
+impl Permits {
+    pub(super) const fn forget_failures(&mut self) {
         self.failures = 0;
     }
 }
@@ -198,7 +220,7 @@ impl RetryBudget {
 
     /// Notes that a key of the topic `index` is no longer failing.
     #[cold]
-    fn key_left(&mut self, index: usize) {
+    pub(super) fn key_left(&mut self, index: usize) {
         let topic = self.topics.entry(index).or_default();
         if topic.failing_keys == OUTAGE_FAILURES {
             // The topic's outage ends, so its waiting calls need no credit.
@@ -215,7 +237,7 @@ impl RetryBudget {
 
     /// Gives the topic `index` the credit for one successful record.
     #[cold]
-    fn earn(&mut self, index: usize, call: &Call) {
+    fn earn(&mut self, index: usize, call: &EndedCall) {
         if let Some(topic) = self.outage(index) {
             // A call that started before the outage does not show that the dependency works.
             if Some(call.started) < topic.outage_began {
@@ -267,9 +289,10 @@ impl RetryBudget {
     }
 
     /// Makes the partition join or leave the lines, so that it waits for exactly the permits that
-    /// it needs. With `is_exempt`, its first attempts need none.
+    /// it needs.
     #[cold]
-    fn request<T>(&mut self, id: usize, partition: &mut Partition<T>, is_exempt: bool) {
+    fn request<T>(&mut self, partition: &mut PartitionRetries, queue: &Queue<T>, waiting: Waiting) {
+        let id = partition.id;
         let topic = partition.topic;
         if self.outage(topic).is_none() {
             partition.permits.forget_failures();
@@ -279,10 +302,8 @@ impl RetryBudget {
         } else {
             Payer::Probe
         };
-        let has_fresh = partition.assigned.is_open && partition.queue.fresh() > 0;
-        let wants_first = partition.permits.is_failing() && has_fresh && !is_exempt;
-        let wants_retry = partition.assigned.is_open && partition.has_due_retry();
-        let queue = &partition.queue;
+        let wants_first = partition.is_failing() && waiting.first_attempt;
+        let wants_retry = waiting.retry;
         // Delayed records return to their sink's queue, where the permit for its next write covers
         // them.
         let rejoins = queue.next_retry().is_some_and(|record| record.is_delayed);
@@ -365,171 +386,157 @@ impl RetryBudget {
         }
         Some(self.probes.as_ref()?.next(backoff, slots))
     }
-}
 
-impl Route {
-    /// When to call [`Scheduler::grant_permits`].
+    /// When the next permit is due.
     #[inline]
-    pub(in crate::scheduler) fn next_permit(&self) -> Option<Instant> {
-        let budget = &self.dependency.budget;
-        if budget.waiting.is_empty() {
+    pub(super) fn next_permit(
+        &self,
+        backoff: RetryBackoff,
+        slots: impl FnOnce() -> Slots,
+    ) -> Option<Instant> {
+        if self.waiting.is_empty() {
             return None;
         }
-        let slots = self.slots();
-        let has_retry = budget.first_in(Line::Share).is_some();
+        let slots = slots();
+        let has_retry = self.first_in(Line::Share).is_some();
         let retry = if has_retry {
-            budget.share.next(slots)
+            self.share.next(slots)
         } else {
             None
         };
-        earlier(retry, budget.next_probe((self.backoff, slots.count)))
-    }
-}
-
-impl<T> Scheduler<T> {
-    /// Updates the permits that the partition waits for.
-    #[inline]
-    pub(in crate::scheduler) fn request_permits(&mut self, id: usize) {
-        // The overdraft's first attempt needs no permit.
-        let is_exempt = self.holds_overdraft(id);
-        let partition = &mut self.partitions[id];
-        if partition.permits.is_in_use() || partition.queue.has_retry() {
-            self.routes[partition.route.0]
-                .dependency
-                .budget
-                .request(id, partition, is_exempt);
-        }
+        earlier(retry, self.next_probe((backoff, slots.count)))
     }
 
-    /// Reports a record that must be retried. Under a rate limit, its call counts for as long as it
-    /// uses up that limit. With `is_outage`, its key counts as failing.
-    pub(in crate::scheduler) fn record_failed(
+    /// Notes a record of `topic` whose failed call has held a slot for `time`. With `is_outage`,
+    /// its key counts as failing.
+    pub(super) fn failed<T>(
         &mut self,
-        id: usize,
+        topic: usize,
         record: &mut PendingRecord<T>,
         is_outage: bool,
-        end: CallEnd<'_>,
+        time: Duration,
+        now: Instant,
     ) {
-        let CallEnd { call, now, .. } = end;
-        let topic = self.partitions[id].topic;
-        let route = &mut self.routes[call.route.0];
-        let least = route.spacing(self.limiter.as_ref()) * route.slots().count;
-        let time = match end.outcome {
-            Outcome::Abandoned => Duration::ZERO,
-            _ => now.saturating_duration_since(call.started).max(least),
-        };
-        // The record's part of the call's time is the expected cost of its retry.
-        record.failed_mut().slot_micros =
-            u32::try_from(time.as_micros() / u128::from(call.size)).unwrap_or(u32::MAX);
-        let budget = &mut route.dependency.budget;
-        budget.share.begin(now);
+        self.share.begin(now);
         let was_outage = std::mem::replace(&mut record.failed_mut().is_in_outage, is_outage);
         match (was_outage, is_outage) {
-            (false, true) => budget.key_failed(topic, now),
-            (true, false) => budget.key_left(topic),
+            (false, true) => self.key_failed(topic, now),
+            (true, false) => self.key_left(topic),
             _ => {}
         }
-        if is_outage && let Some(probes) = &mut budget.probes {
+        if is_outage && let Some(probes) = &mut self.probes {
             probes.failed(time);
         }
     }
 
-    /// Reports a record that has succeeded to the breaker, the crowded partitions and the budget.
+    /// Notes a successful record. `capacity` is the number of records that can be in the route's
+    /// calls at once.
     #[inline]
-    pub(in crate::scheduler) fn record_succeeded(
+    pub(super) fn succeeded<T>(
         &mut self,
-        id: usize,
+        partition: &mut PartitionRetries,
         record: &PendingRecord<T>,
-        call: &Call,
+        call: &EndedCall,
+        capacity: usize,
     ) {
-        let route = &mut self.routes[call.route.0];
-        let partition = &mut self.partitions[id];
-        route.key_succeeded(id, record);
-        route.relief.succeeded(call);
-        partition.queue.forget_failure(record);
         if record.retries() > 0 {
-            let capacity = u32::try_from(route.capacity()).unwrap_or(u32::MAX);
-            route
-                .dependency
-                .budget
-                .share
-                .succeeded(record.slot_time(), capacity);
+            let capacity = u32::try_from(capacity).unwrap_or(u32::MAX);
+            self.share.succeeded(record.slot_time(), capacity);
         }
         partition.permits.forget_failures();
         // In an outage, a success earns credit unless it did without the dependency.
-        if route.dependency.budget.probes.is_some() && call.contact != Contact::None {
-            route.dependency.budget.earn(partition.topic, call);
+        if self.probes.is_some() && call.contact != Contact::None {
+            self.earn(partition.topic, call);
         }
     }
 
-    /// Stops counting the key of a record that has finished or was discarded as failing.
-    #[inline]
-    pub(in crate::scheduler) fn record_left(&mut self, id: usize, record: &mut PendingRecord<T>) {
-        if record.is_in_outage() {
-            record.failed_mut().is_in_outage = false;
-            let Partition { route, topic, .. } = self.partitions[id];
-            self.routes[route.0].dependency.budget.key_left(topic);
+    /// The partition whose turn it is, first in the lines of outages and then in [`Line::Share`].
+    #[cold]
+    fn next_turn(&mut self, pace: Pace, now: Instant) -> Option<BudgetTurn> {
+        if let Some((partition, attempt, is_probe)) = self.next_paid(pace, now) {
+            let line = TurnLine::Outage { attempt, is_probe };
+            return Some(BudgetTurn { partition, line });
         }
+        let (place, partition) = self.first_in(Line::Share)?;
+        let line = TurnLine::Share(place);
+        Some(BudgetTurn { partition, line })
+    }
+}
+
+impl<T> Retries<T> {
+    /// Updates the permits that the partition waits for. This can be left out while the partition
+    /// neither [uses permits](PartitionRetries::uses_permits) nor has a due retry.
+    pub(crate) fn request_permits(
+        &mut self,
+        partition: &mut PartitionRetries,
+        queue: &Queue<T>,
+        waiting: Waiting,
+    ) {
+        let budget = &mut self.routes[partition.route.index()].budget;
+        budget.request(partition, queue, waiting);
     }
 
-    /// Grants the permits that the route's budget can pay for.
+    /// The route's next partition that may get a permit. `slots` is called only if one waits.
     #[inline]
-    pub(in crate::scheduler) fn grant_permits(&mut self, route: RouteId, now: Instant) {
-        // A partition that failures have nearly filled may start a retry without a permit.
-        self.make_room(route, now);
-        let budget = &mut self.routes[route.0].dependency.budget;
+    pub(crate) fn next_turn(
+        &mut self,
+        route: RouteId,
+        slots: impl FnOnce() -> Slots,
+        now: Instant,
+    ) -> Option<BudgetTurn> {
+        let dependency = &mut self.routes[route.index()];
+        let budget = &mut dependency.budget;
         if budget.waiting.is_empty() {
             budget.unblocked.clear();
-        } else {
-            self.advance_lines(route, now);
+            return None;
         }
+        budget.next_turn((dependency.policy.backoff, slots().count), now)
     }
 
-    /// Serves the partitions in [`Line::Outage`] and then in [`Line::Share`], until nothing pays
-    /// for the next one.
+    /// Serves the partition of `turn`. Returns `false` if nothing pays for its retry yet. No other
+    /// partition of the route can then be served either.
     #[cold]
-    fn advance_lines(&mut self, route: RouteId, now: Instant) {
-        loop {
-            let state = &mut self.routes[route.0];
-            let slots = state.slots();
-            let batch_size = state.batch_size;
-            let budget = &mut state.dependency.budget;
-            let pace = (state.backoff, slots.count);
-            let id = if let Some((id, attempt, is_probe)) = budget.next_paid(pace, now) {
-                let Partition { permits, queue, .. } = &mut self.partitions[id];
+    pub(crate) fn grant(
+        &mut self,
+        turn: BudgetTurn,
+        partition: &mut PartitionRetries,
+        queue: &mut Queue<T>,
+        slots: Slots,
+        now: Instant,
+    ) -> bool {
+        let dependency = &mut self.routes[partition.route.index()];
+        let batch_size = dependency.policy.batch_size;
+        let budget = &mut dependency.budget;
+        let permits = &mut partition.permits.permits;
+        match turn.line {
+            TurnLine::Outage { attempt, is_probe } => {
                 let records = match attempt {
                     Attempt::First => queue.fresh().min(batch_size),
                     Attempt::Retry => queue.next_retries(batch_size).count(),
                 };
-                permits.permits[attempt as usize] = budget.paid(attempt, id, queue);
+                permits[attempt as usize] = budget.paid(attempt, partition.id, queue);
                 if is_probe && let Some(probes) = &mut budget.probes {
                     probes.sent(u32::try_from(records).unwrap_or(u32::MAX), now);
                 }
-                id
-            } else if let Some((place, id)) = budget.first_in(Line::Share) {
-                let Partition { permits, queue, .. } = &mut self.partitions[id];
-                let time = queue
-                    .next_retries(batch_size)
-                    .map(PendingRecord::slot_time)
-                    .sum();
+            }
+            TurnLine::Share(place) => {
+                let records = queue.next_retries(batch_size);
+                let time = records.map(PendingRecord::slot_time).sum();
                 let is_paid = budget.share.take(time, slots, now);
                 if !is_paid {
-                    return;
+                    return false;
                 }
                 budget.ranks.serve(place.1, budget.waiting.len());
                 budget.waiting.remove(&place);
                 // Records that return to their sink's queue need no call of their own, and thus no
                 // permit.
-                permits.permits[Attempt::Retry as usize] = if queue.rejoin(batch_size) {
+                permits[Attempt::Retry as usize] = if queue.rejoin(batch_size) {
                     Permit::Unwanted
                 } else {
                     Permit::Granted
                 };
-                id
-            } else {
-                return;
-            };
-            self.refresh(id);
+            }
         }
+        true
     }
 }

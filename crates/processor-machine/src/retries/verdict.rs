@@ -1,18 +1,16 @@
 //! Decides what follows a failed call: a retry, or giving its record up.
 //!
-//! A *route* is a set of partitions that share a handler and its limits. A *slot* is the right to
-//! run one of a route's concurrent handler calls. The *dependency* is the service that a route's
-//! handler calls. A *hold* is a time in which a route starts no call.
+//! A *route* is a set of partitions that share a handler and its limits. The *dependency* is the
+//! service that a route's handler calls. A *hold* is a time in which a route starts no call.
 
 use std::time::{Duration, Instant};
 
+use super::breaker::{Blame, Last};
 use super::crowding::Setback;
-use super::dependency::{Blame, Last};
-use super::partition::Partition;
-use super::route::Route;
-use super::work::CallStage;
-use super::{Outcome, OverloadSignal, Retry, Scheduler, Work};
+use super::{EndedCall, PartitionRetries, Retries};
+use crate::queue::{PendingRecord, Queue};
 use crate::wall_time::WallTime;
+use crate::{Outcome, OverloadSignal, Retry};
 
 /// The cause with which the handler has marked its error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,7 +34,7 @@ pub struct Fault<'a> {
     pub delay: Option<Duration>,
     /// Set if the failure suggests that too many calls are running.
     pub strain: Option<OverloadSignal>,
-    /// When the failure occurred, for [`RouteLimits::retry_for`](super::RouteLimits::retry_for).
+    /// When the failure occurred, for [`RouteLimits::retry_for`](crate::RouteLimits::retry_for).
     pub at: WallTime,
     /// Giving the record up for this failure would stop the processor, which makes no room.
     #[doc(hidden)]
@@ -68,16 +66,6 @@ impl<'a> Fault<'a> {
     }
 }
 
-/// The result of [`Scheduler::failed`].
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Verdict<T> {
-    /// What happens to the records.
-    pub next: Next,
-    /// With [`Next::GiveUp`], the record. It still counts as running.
-    pub given_up: Option<Work<T>>,
-}
-
 /// What follows a failed call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -103,68 +91,70 @@ pub enum Next {
     GiveUp,
 }
 
-impl<T> Partition<T> {
+/// What the caller knows about a failed call, beside its error.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Circumstances {
+    pub(crate) call: EndedCall,
+    /// The number of records that have failed.
+    pub(crate) records: usize,
+    /// The number of the latest call that has started.
+    pub(crate) latest_call: u64,
+    /// The partition has been revoked since the call started.
+    pub(crate) is_revoked: bool,
+    /// The call has failed under load, and a lower limit or a hold is the remedy.
+    pub(crate) is_relieved: bool,
+    /// First attempts of the route are waiting or running.
+    pub(crate) has_first_attempts: bool,
+    /// When the call's first record was received.
+    pub(crate) received_at: Option<Instant>,
+    /// When that record's retry deadline began, possibly under an earlier owner.
+    pub(crate) failing_since: Option<WallTime>,
+}
+
+/// What follows a failed call.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Judgement {
+    pub(crate) next: Next,
+    /// How the call has ended.
+    pub(crate) outcome: Outcome,
+    pub(crate) retry: Retry,
+    /// The record is given up with attempts left, because its partition needs the room.
+    pub(crate) is_early: bool,
+    /// The record's retry deadline counts from this failure, unless it has begun earlier.
+    pub(crate) counts_for_deadline: bool,
+    /// Until when the route must start no call.
+    pub(crate) hold_until: Option<Instant>,
+}
+
+impl Circumstances {
     /// The rest of the record's retry deadline. A batch has none, because its records may not be at
     /// fault.
-    fn time_left(&self, work: &Work<T>, route: &Route, now: WallTime) -> Option<Duration> {
-        let limit = route.limits.retry_for?;
-        if work.len() != 1 {
+    fn time_left(&self, retry_for: Option<Duration>, now: WallTime) -> Option<Duration> {
+        let limit = retry_for?;
+        if self.records != 1 {
             return None;
         }
-        let tracker = self.tracker();
-        let since = tracker.and_then(|tracker| tracker.failing_since(work.first.receipt));
-        Some(limit.saturating_sub(now.since(since.unwrap_or(now))))
+        Some(limit.saturating_sub(now.since(self.failing_since.unwrap_or(now))))
     }
 }
 
-impl<T> Scheduler<T> {
-    /// Returns the call's slot while its record keeps running, as while the application stores its
-    /// dead letter. The result is always `true`.
-    pub fn detach(&mut self, work: &mut Work<T>, now: Instant) -> bool {
-        self.returned(work, now);
-        let id = work.owner.partition;
-        let call = &mut work.call;
-        if !call.is_detached {
-            call.is_detached = true;
-            self.charge_slot(id, now.saturating_duration_since(call.started));
-            self.partitions[id].detached += 1;
-        }
-        if call.stage == CallStage::Returned {
-            call.stage = CallStage::Detached;
-            self.routes[call.route.0].running -= 1;
-        }
-        self.refresh(id);
-        true
-    }
-
-    /// Ends a call that has failed, and schedules its retry unless its record must be given up.
-    pub fn failed(&mut self, mut work: Work<T>, fault: Fault<'_>, now: Instant) -> Verdict<T> {
-        self.returned(&mut work, now);
-        self.note_error(&work, fault.text);
-        work.call.has_timed_out = fault.strain == Some(OverloadSignal::TimedOut);
-        work.call.has_permanent_error = fault.mark == Some(Mark::Permanent);
-        let id = work.owner.partition;
-        let route = &mut self.routes[work.call.route.0];
-        route
-            .dependency
-            .failed(&work.call, route.concurrency(), now);
-        // The size of later batches adapts to the failure, unless the handler has reported an
-        // outage.
-        let batch_size = &mut route.collector.batch_size;
-        let retry_at = now + route.backoff.max();
-        if work.call.has_timed_out {
-            batch_size.timed_out(work.call.records, retry_at);
-        } else if fault.mark != Some(Mark::Outage) {
-            batch_size.failed(work.call.records, retry_at);
-        }
-        // An adaptive limit may take the failure as a sign of overload.
-        let is_relieved = match fault.strain {
-            Some(cause) => route.adapt_to_overload(&work.call, cause, now),
-            None => false,
-        };
-        let time_left = self.partitions[id].time_left(&work, route, fault.at);
-        let attempt = work.first.attempts().used.saturating_add(1);
-        let is_spent = fault.mark == Some(Mark::Permanent) || attempt >= route.limits.max_attempts;
+impl<T> Retries<T> {
+    /// Decides what follows the failed call that begins with `record`, and counts its attempt. The
+    /// caller then gives the record up, or retries the call's records.
+    pub(crate) fn judge(
+        &mut self,
+        partition: &mut PartitionRetries,
+        queue: &mut Queue<T>,
+        record: &mut PendingRecord<T>,
+        fault: Fault<'_>,
+        circumstances: &Circumstances,
+    ) -> Judgement {
+        let dependency = &mut self.routes[partition.route.index()];
+        let policy = dependency.policy;
+        let is_alone = circumstances.records == 1;
+        let time_left = circumstances.time_left(policy.retry_for, fault.at);
+        let attempt = record.attempts().used.saturating_add(1);
+        let is_spent = fault.mark == Some(Mark::Permanent) || attempt >= policy.max_attempts;
         // Why this attempt is the record's last, if the failure is blamed on the record.
         let last = match time_left {
             Some(Duration::ZERO) => Some(Last::Deadline),
@@ -172,12 +162,10 @@ impl<T> Scheduler<T> {
             Some(left) if fault.delay > Some(left) => Some(Last::Attempt),
             _ => is_spent.then_some(Last::Attempt),
         };
-        let failures = &self.partitions[id].assigned.failures;
         // A partition that failures have nearly filled can *sacrifice* a record, which makes this
         // call its last.
-        let is_sacrificed = work.len() == 1
-            && fault.is_ordinary()
-            && failures.is_sacrificed(work.first.receipt.number);
+        let is_sacrificed =
+            is_alone && fault.is_ordinary() && partition.failures.is_sacrificed(record);
         let is_early = is_sacrificed && last.is_none();
         let last = last.or(is_sacrificed.then_some(Last::Attempt));
         let blame = match fault.mark {
@@ -186,25 +174,17 @@ impl<T> Scheduler<T> {
             // The circuit breaker, if there is one, judges a failure that the handler has not
             // marked.
             None => {
-                let blame = route.blame(&mut work, &self.partitions[id], last, now);
+                let blame = dependency.blame(partition, record, circumstances, last);
                 // The bad records of a crowded partition open the breaker, and would keep out the
                 // records that could close it.
                 if is_sacrificed { Blame::Record } else { blame }
             }
         };
-        // The retry deadline counts from the first failure that is the record's fault. A commit can
-        // store that time, so the partition has changed.
-        if blame == Blame::Record
-            && time_left.is_some()
-            && let Some(tracker) = &mut self.partitions[id].assigned.tracker
-        {
-            tracker.failed(work.first.receipt, fault.at);
-            self.changes.add(id);
-        }
-        work.call.retry = match (fault.delay, time_left) {
+        let mut hold_until = None;
+        let retry = match (fault.delay, time_left) {
             // The hold delays this record too, and a resume can end it.
             (Some(delay), _) if fault.mark == Some(Mark::Outage) => {
-                route.hold(now + delay, false);
+                hold_until = Some(circumstances.call.ended + delay);
                 Retry::Within(delay)
             }
             (Some(delay), _) => Retry::After(delay),
@@ -214,40 +194,40 @@ impl<T> Scheduler<T> {
         };
         let (next, outcome) = match blame {
             // The handler has reported an overload, and a lower limit or a hold is the remedy.
-            Blame::Outage if fault.mark.is_some() && is_relieved => {
+            Blame::Outage if fault.mark.is_some() && circumstances.is_relieved => {
                 (Next::Overloaded, Outcome::Overloaded)
             }
             Blame::Outage if fault.mark.is_some() => (Next::Outage, Outcome::Outage),
             Blame::Outage => (Next::BreakerOpen, Outcome::Outage),
             // Any record of the batch may be the bad one, so none uses an attempt.
-            _ if work.len() > 1 => (Next::InParts, Outcome::Failed),
+            _ if !is_alone => (Next::InParts, Outcome::Failed),
             Blame::Undecided => (Next::AwaitEvidence, Outcome::Failed),
-            Blame::Record if last.is_some() => {
-                work.call.is_given_up_early = is_early;
-                return Verdict {
-                    next: Next::GiveUp,
-                    given_up: Some(work),
-                };
-            }
+            Blame::Record if last.is_some() => (Next::GiveUp, Outcome::GivenUp),
             Blame::Record => {
-                work.first.use_attempt();
+                record.use_attempt();
                 (Next::Backoff, Outcome::Failed)
             }
         };
-        // If failures fill the partition, it needs to know which record it may retry early.
-        if work.len() == 1 {
+        // If failures fill the partition, it needs to know which record it may retry early. A call
+        // from before a revocation says nothing about the current assignment.
+        if is_alone && next != Next::GiveUp && !circumstances.is_revoked {
             let setback = Setback {
                 fault,
                 blame,
-                attempts_left: route.limits.max_attempts.saturating_sub(attempt),
+                attempts_left: policy.max_attempts.saturating_sub(attempt),
                 time_left,
+                call: circumstances.call,
+                latest_call: circumstances.latest_call,
             };
-            self.note_setback(&work, setback, now);
+            self.note_setback(partition, queue, record, &setback);
         }
-        self.settle(work, outcome, now);
-        Verdict {
+        Judgement {
             next,
-            given_up: None,
+            outcome,
+            retry,
+            is_early,
+            counts_for_deadline: blame == Blame::Record && time_left.is_some(),
+            hold_until,
         }
     }
 }

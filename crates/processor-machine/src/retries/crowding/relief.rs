@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 
 use actor_kit::earlier;
 
-use crate::queue::Onset;
-use crate::scheduler::work::{Call, Contact};
+use super::Onset;
+use crate::Contact;
+use crate::retries::EndedCall;
 
 /// Hurried retries get one part in this many of the slots. The retries of keys that hang would
 /// otherwise take all slots, and still fall behind.
@@ -44,7 +45,7 @@ impl Rotation {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::scheduler) struct Relief {
+pub(in crate::retries) struct Relief {
     /// The crowded partitions that may have a retry to hurry.
     line: Rotation,
     /// The crowded partitions that need a success first. Each success returns one to the line.
@@ -64,17 +65,16 @@ pub(in crate::scheduler) struct Relief {
 
 impl Relief {
     /// Reports a failed call of one record, which will be retried.
-    pub(super) fn failed(&mut self, call: &Call, now: Instant) {
-        self.next.get_or_insert(now);
+    pub(super) fn failed(&mut self, call: &EndedCall) {
+        self.next.get_or_insert(call.ended);
         self.do_failures_wait = call.contact != Contact::Unlikely;
     }
 
     /// Reports one record of a successful call. It earns credit only if it suggests that the
     /// dependency works.
     #[inline]
-    pub(in crate::scheduler) fn succeeded(&mut self, call: &Call) {
-        if call.needs_dependency() || (call.contact == Contact::Unlikely && !self.do_failures_wait)
-        {
+    pub(in crate::retries) fn succeeded(&mut self, call: &EndedCall) {
+        if call.needs_dependency || (call.contact == Contact::Unlikely && !self.do_failures_wait) {
             self.credit = MAX_CREDIT.min(self.credit + 1);
             self.last_success = self.last_success.max(call.number);
             if !self.awaiting_success.partitions.is_empty() {
@@ -111,7 +111,7 @@ impl Relief {
 
     /// When to call [`take_turn`](Self::take_turn).
     #[inline]
-    pub(in crate::scheduler) fn next_check(&self) -> Option<Instant> {
+    pub(in crate::retries) fn next_check(&self) -> Option<Instant> {
         // No partition waits before the route's first failure.
         self.next?;
         let grace_end = self.awaiting_grace.first().map(|(end, _)| *end);

@@ -1,4 +1,4 @@
-//! A partition's failed records, and what may end each of them.
+//! Counts a partition's failed records, and finds the one that may be given up early.
 //!
 //! When failures have nearly filled a partition, it can *sacrifice* a record: the retry starts
 //! early, and the record is given up if that fails too. A record's *number* gives the order of its
@@ -7,10 +7,14 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use crate::queue::{Batch, Onset};
+use super::Onset;
+use crate::queue::{Batch, PendingRecord};
 
+/// What may end a record that has failed in a call of its own.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Failed {
+pub(in crate::retries) struct LoneFailure {
+    /// The partition's assignment in which the record failed.
+    pub(super) assignment: u64,
     /// When the record's key began to fail.
     pub(super) onset: Onset,
     /// The time from which the record's end is near; `None` if its latest failure was not its own,
@@ -32,9 +36,11 @@ pub(super) enum GiveUpStatus {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::scheduler) struct Failures {
-    /// The failed records, by their numbers.
-    records: BTreeMap<u64, Failed>,
+pub(in crate::retries) struct Failures {
+    /// How often the partition was revoked. The failures of earlier assignments do not count.
+    pub(super) assignment: u64,
+    /// The number of records that have failed alone.
+    records: usize,
     /// The records that may be given up early, with the ends of their backoffs. An entry stays when
     /// its retry starts, until it is examined.
     candidates: BTreeMap<u64, Instant>,
@@ -43,85 +49,104 @@ pub(in crate::scheduler) struct Failures {
     /// How many of `records` are sacrificed.
     sacrificed: usize,
     /// The partition would make room, if a call succeeded.
-    pub(in crate::scheduler) awaits_success: bool,
+    pub(super) awaits_success: bool,
 }
 
 impl Failures {
     #[inline]
-    pub(in crate::scheduler) fn is_empty(&self) -> bool {
-        self.records.is_empty()
+    pub(super) const fn is_empty(&self) -> bool {
+        self.records == 0
     }
 
     /// The failed records that are not sacrificed. If sacrificed ones counted, the start of each
     /// would sacrifice another.
-    pub(super) fn staying(&self) -> usize {
-        self.records.len() - self.sacrificed
+    pub(super) const fn staying(&self) -> usize {
+        self.records - self.sacrificed
     }
 
-    pub(super) fn get(&self, number: u64) -> Option<Failed> {
-        self.records.get(&number).copied()
+    pub(super) fn get<T>(&self, record: &PendingRecord<T>) -> Option<LoneFailure> {
+        let failure = **record.failed.as_ref()?.alone.as_ref()?;
+        (failure.assignment == self.assignment).then_some(failure)
     }
 
-    pub(in crate::scheduler) fn is_sacrificed(&self, number: u64) -> bool {
-        self.get(number)
-            .is_some_and(|failed| failed.status == GiveUpStatus::Sacrificed)
+    pub(in crate::retries) fn is_sacrificed<T>(&self, record: &PendingRecord<T>) -> bool {
+        self.get(record)
+            .is_some_and(|failure| failure.status == GiveUpStatus::Sacrificed)
     }
 
-    pub(super) fn set(&mut self, number: u64, failed: Failed) {
-        self.forget(number);
-        if failed.status == GiveUpStatus::Sacrificed {
+    pub(super) fn set<T>(&mut self, record: &mut PendingRecord<T>, failure: LoneFailure) {
+        self.uncount(record);
+        self.records += 1;
+        if failure.status == GiveUpStatus::Sacrificed {
             self.sacrificed += 1;
         }
-        self.records.insert(number, failed);
+        record.failed_mut().alone = Some(Box::new(failure));
     }
 
-    /// Forgets a record that needs no further call.
-    #[inline]
-    pub(in crate::scheduler) fn remove(&mut self, number: u64) {
-        if !self.is_empty() {
-            self.forget(number);
-            // An empty map keeps its last node, which the budget does not count.
-            if self.is_empty() {
-                *self = Self::default();
-            }
+    /// Forgets a failed record that needs no further call.
+    pub(in crate::retries) fn remove<T>(&mut self, record: &mut PendingRecord<T>) {
+        self.uncount(record);
+        record.failed_mut().alone = None;
+        // An empty map keeps its last node, which the budget does not count.
+        if self.is_empty() {
+            self.clear();
         }
     }
 
-    fn forget(&mut self, number: u64) {
+    /// Forgets all records, and ignores the failures that they carry.
+    pub(in crate::retries) fn revoke(&mut self) {
+        self.assignment += 1;
+        self.clear();
+    }
+
+    fn clear(&mut self) {
+        *self = Self {
+            assignment: self.assignment,
+            ..Self::default()
+        };
+    }
+
+    fn uncount<T>(&mut self, record: &PendingRecord<T>) {
+        let Some(failure) = self.get(record) else {
+            return;
+        };
+        let number = record.receipt.number;
+        self.records -= 1;
         self.candidates.remove(&number);
-        match self.records.remove(&number).map(|failed| failed.status) {
-            Some(GiveUpStatus::Sacrificed) => self.sacrificed -= 1,
-            Some(GiveUpStatus::Expendable(from)) => {
+        match failure.status {
+            GiveUpStatus::Sacrificed => self.sacrificed -= 1,
+            GiveUpStatus::Expendable(from) => {
                 self.in_grace.remove(&(from, number));
             }
-            Some(GiveUpStatus::Protected) | None => {}
+            GiveUpStatus::Protected => {}
         }
     }
 
     /// Notes that a failed call waits for its retry until `due`.
-    pub(in crate::scheduler) fn backs_off<T>(&mut self, batch: &Batch<T>, due: Instant) {
+    pub(in crate::retries) fn backs_off<T>(&mut self, batch: &mut Batch<T>, due: Instant) {
         // A record that `is_delayed` joins a call with others after its backoff.
         if batch.len() == 1 && !batch.first.is_delayed {
             // A delay that the handler has chosen is never cut short.
             if !batch.first.has_delay() {
-                self.awaits_retry(batch.first.receipt.number, due);
+                self.awaits_retry(&batch.first, due);
             }
             return;
         }
         // A record that has failed alone can join a batch again, whose failure is not its own.
-        for number in batch.records().map(|record| record.receipt.number) {
-            if let Some(mut failed) = self.get(number) {
-                failed.ends_from = None;
-                failed.status = GiveUpStatus::Protected;
-                self.set(number, failed);
+        for record in batch.records_mut() {
+            if let Some(mut failure) = self.get(record) {
+                failure.ends_from = None;
+                failure.status = GiveUpStatus::Protected;
+                self.set(record, failure);
             }
         }
     }
 
     /// Notes that the record waits for a retry at `due`. Unless the record is protected, that retry
     /// may be started earlier.
-    pub(in crate::scheduler) fn awaits_retry(&mut self, number: u64, due: Instant) {
-        match self.get(number).map(|failed| failed.status) {
+    pub(in crate::retries) fn awaits_retry<T>(&mut self, record: &PendingRecord<T>, due: Instant) {
+        let number = record.receipt.number;
+        match self.get(record).map(|failure| failure.status) {
             Some(GiveUpStatus::Expendable(from)) => self.in_grace.insert((from, number), due),
             Some(GiveUpStatus::Sacrificed) => self.candidates.insert(number, due),
             Some(GiveUpStatus::Protected) | None => None,

@@ -8,8 +8,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::{OUTAGE_FAILURES, PROBE_INTERVAL};
-use crate::scheduler::retry_backoff::RetryBackoff;
+use super::{OUTAGE_FAILURES, PROBE_INTERVAL, RetryBackoff};
 
 /// Failing retries get one part in this many of the slots and of a rate limit. The rest stays free
 /// for records that have yet to arrive.
@@ -21,10 +20,10 @@ const CONTENDED_RETRY_PARTS: u32 = 12;
 
 /// A route's slots at present.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::scheduler) struct Slots {
-    pub(in crate::scheduler) count: u32,
+pub(crate) struct Slots {
+    pub(crate) count: u32,
     /// First attempts are waiting for a slot.
-    pub(in crate::scheduler) is_contended: bool,
+    pub(crate) is_contended: bool,
 }
 
 impl Slots {

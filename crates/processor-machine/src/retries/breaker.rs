@@ -21,11 +21,10 @@ use std::time::{Duration, Instant};
 use kafka_types::TopicPartition;
 
 use super::budget::RetryBudget;
+use super::verdict::Circumstances;
+use super::{Dependency, EndedCall, PartitionRetries};
+use crate::Contact;
 use crate::queue::{OrderKey, PendingRecord};
-use crate::scheduler::partition::Partition;
-use crate::scheduler::route::Route;
-use crate::scheduler::work::{Call, Contact};
-use crate::scheduler::{RouteId, Scheduler, Work};
 
 /// The failing records that open the breaker. With default settings, they occur within one record's
 /// attempts even at one record per second. Records of one key count too, or an outage would drain a
@@ -54,7 +53,7 @@ enum FailureSource {
 
 /// Why an attempt is the last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::scheduler) enum Last {
+pub(super) enum Last {
     /// `retry_for` has passed, possibly under an earlier owner.
     Deadline,
     /// The attempts are used up, or no further one is possible.
@@ -63,7 +62,7 @@ pub(in crate::scheduler) enum Last {
 
 /// Whose fault a failed call is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::scheduler) enum Blame {
+pub(super) enum Blame {
     /// The failure uses an attempt.
     Record,
     /// The failure would use the last attempt, but other records are about to show whether this is
@@ -103,16 +102,20 @@ pub(super) struct Breaker {
 }
 
 impl Breaker {
-    const fn is_open(&self) -> bool {
+    pub(super) const fn is_open(&self) -> bool {
         self.opened_at.is_some()
     }
 
     /// Judges the failure of a call with one record, and opens the breaker if enough records fail.
-    fn failed<T>(&mut self, work: &mut Work<T>, name: &TopicPartition, now: Instant) -> Blame {
-        let partition = work.owner.partition;
-        let record = &mut work.first;
-        let has_waited = work.call.contact == Contact::Likely;
-        let call = work.call.number;
+    fn failed<T>(
+        &mut self,
+        partition: &PartitionRetries,
+        record: &mut PendingRecord<T>,
+        call: &EndedCall,
+    ) -> Blame {
+        let now = call.ended;
+        let has_waited = call.contact == Contact::Likely;
+        let call = call.number;
         // A call that started before the latest long outage ended belongs to that outage.
         if call <= self.recovery {
             return Blame::Outage;
@@ -124,7 +127,7 @@ impl Breaker {
         if self.is_open() {
             return Blame::Outage;
         }
-        let key = record.key.map(|key| (partition, key));
+        let key = record.key.map(|key| (partition.id, key));
         let suspect = key.filter(|key| self.suspects.contains(key));
         // A success that returned at once is no evidence against a failure that had to wait.
         let evidence = if has_waited {
@@ -144,7 +147,7 @@ impl Breaker {
         }
         let of = match suspect {
             Some(key) => FailureSource::Suspect(key),
-            None => FailureSource::Record(name.clone(), record.receipt.offset),
+            None => FailureSource::Record(partition.name.clone(), record.receipt.offset),
         };
         // Each record or suspect counts once, with its latest failure.
         self.run.retain(|failure| failure.of != of);
@@ -164,12 +167,13 @@ impl Breaker {
     /// Drops the failures that a successful call disproves, which may close the breaker. Returns
     /// whether a long outage has ended.
     #[inline]
-    pub(super) fn succeeded(&mut self, call: &Call, budget: &RetryBudget, now: Instant) -> bool {
+    pub(super) fn succeeded(&mut self, call: &EndedCall, budget: &RetryBudget) -> bool {
+        let now = call.ended;
         if call.contact == Contact::None {
             return false;
         }
         self.last_success = self.last_success.max(call.number);
-        if call.needs_dependency() {
+        if call.needs_dependency {
             self.last_proof = self.last_proof.max(call.number);
         }
         // Failures expire. Otherwise, if a handler waits only when it fails, its poison records
@@ -182,7 +186,7 @@ impl Breaker {
         // if the success may have done without the dependency.
         self.run.retain(|failure| {
             failure.call > call.number
-                || (failure.has_waited && !call.needs_dependency() && is_current(failure))
+                || (failure.has_waited && !call.needs_dependency && is_current(failure))
         });
         if self.run.len() >= RECORDS {
             return false;
@@ -195,31 +199,33 @@ impl Breaker {
         }
         was_long
     }
+
+    /// Stops suspecting the key of a record that has succeeded in the partition `id`.
+    #[inline]
+    pub(super) fn key_succeeded(&mut self, id: usize, key: Option<OrderKey>) {
+        if !self.suspects.is_empty() {
+            self.suspects
+                .retain(|(partition, suspect)| *partition != id || Some(*suspect) != key);
+        }
+    }
 }
 
-impl Route {
-    pub(in crate::scheduler) fn is_breaker_open(&self) -> bool {
-        self.dependency
-            .breaker
-            .as_ref()
-            .is_some_and(Breaker::is_open)
-    }
-
-    /// Judges the ordinary failure of a call that has [returned](Scheduler::returned). `last` says
-    /// why blaming the record would give it up.
-    pub(in crate::scheduler) fn blame<T>(
+impl Dependency {
+    /// Judges the ordinary failure of a call that begins with `record`. `last` says why blaming the
+    /// record would give it up.
+    pub(super) fn blame<T>(
         &mut self,
-        work: &mut Work<T>,
-        partition: &Partition<T>,
+        partition: &PartitionRetries,
+        record: &mut PendingRecord<T>,
+        circumstances: &Circumstances,
         last: Option<Last>,
-        now: Instant,
     ) -> Blame {
-        let Some(breaker) = &mut self.dependency.breaker else {
+        let Some(breaker) = &mut self.breaker else {
             return Blame::Record;
         };
         // A batch is no evidence, because one record can make it fail.
-        let blame = match work.call.records {
-            1 => breaker.failed(work, &partition.name, now),
+        let blame = match circumstances.records {
+            1 => breaker.failed(partition, record, &circumstances.call),
             _ if breaker.is_open() => Blame::Outage,
             _ => Blame::Record,
         };
@@ -228,48 +234,16 @@ impl Route {
         }
         // A commit keeps the deadline but not the breaker, so after a restart the other partitions'
         // records must get time to arrive.
-        let tracker = partition.tracker();
-        let received = tracker.and_then(|tracker| tracker.received_at(work.first.receipt));
-        let grace = self.limits.retry_for.unwrap_or_default().min(LONG_OUTAGE);
-        let is_overtaken = work.first.attempts().first_call < breaker.last_success;
+        let grace = self.policy.retry_for.unwrap_or_default().min(LONG_OUTAGE);
+        let received = circumstances.received_at;
+        let is_new = received.is_some_and(|at| circumstances.call.ended < at + grace);
+        let is_overtaken = record.attempts().first_call < breaker.last_success;
         match last {
-            Some(Last::Deadline) if received.is_some_and(|at| now < at + grace) => Blame::Undecided,
+            Some(Last::Deadline) if is_new => Blame::Undecided,
             // No later call has succeeded yet, but first attempts are waiting or running. Their
             // outcomes will show whether this is an outage.
-            Some(_) if !is_overtaken && self.fresh + self.first_attempts > 0 => Blame::Undecided,
+            Some(_) if !is_overtaken && circumstances.has_first_attempts => Blame::Undecided,
             Some(_) | None => Blame::Record,
         }
-    }
-
-    /// Stops suspecting the key of a record that has succeeded.
-    #[inline]
-    pub(super) fn key_succeeded<T>(&mut self, id: usize, record: &PendingRecord<T>) {
-        if let Some(breaker) = &mut self.dependency.breaker
-            && !breaker.suspects.is_empty()
-        {
-            breaker
-                .suspects
-                .retain(|(partition, key)| *partition != id || Some(*key) != record.key);
-        }
-    }
-}
-
-impl<T> Scheduler<T> {
-    /// Closes an open breaker whose route has no record left. Its next poison record would
-    /// otherwise count as an outage.
-    pub(in crate::scheduler) fn close_unfounded_breaker(&mut self, id: RouteId) {
-        if self.routes[id.0].is_breaker_open() && !self.has_unfinished(id) {
-            self.routes[id.0].dependency.breaker = Some(Breaker::default());
-        }
-    }
-
-    /// Whether the route has a record that still needs a call, including one that was dropped from
-    /// memory and will be read again.
-    pub(in crate::scheduler) fn has_unfinished(&self, route: RouteId) -> bool {
-        let mut own = self
-            .partitions
-            .iter()
-            .filter(|(_, partition)| partition.route == route);
-        own.any(|(_, partition)| partition.pending > 0 || partition.assigned.deferred.is_some())
     }
 }

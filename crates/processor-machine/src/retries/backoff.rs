@@ -7,25 +7,25 @@ use actor_kit::Backoff;
 /// A backoff that never exceeds its maximum, because the processor promises to recover within that
 /// time.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct RetryBackoff(pub(super) Backoff);
+pub(crate) struct RetryBackoff(pub(crate) Backoff);
 
 impl RetryBackoff {
-    pub(super) fn max(self) -> Duration {
+    pub(crate) fn max(self) -> Duration {
         self.0.max.max(self.0.base)
     }
 
     /// Limits `time` to the range from the base to the maximum.
-    pub(super) fn clamp(self, time: Duration) -> Duration {
+    pub(crate) fn clamp(self, time: Duration) -> Duration {
         time.clamp(self.0.base, self.max())
     }
 
     /// See [`Backoff::delay`].
-    pub(super) fn delay(self, attempt: u32, random: u64) -> Duration {
+    pub(crate) fn delay(self, attempt: u32, random: u64) -> Duration {
         self.limit(self.0.delay(attempt, random))
     }
 
     /// See [`Backoff::longest`].
-    pub(super) fn longest(self, random: u64) -> Duration {
+    pub(crate) fn longest(self, random: u64) -> Duration {
         self.limit(self.0.longest(random))
     }
 
