@@ -15,6 +15,7 @@ mod commit_metadata;
 mod dependency;
 mod growth;
 mod pipeline;
+mod retries;
 mod scheduler;
 mod segments;
 mod sink;
