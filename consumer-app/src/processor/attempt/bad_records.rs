@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use processor_machine::{Finish, Mark, RecordResult};
 
 use super::Attempt;
 use super::failure::UNTIL_OUTAGE_ENDS;
-use crate::processor::model::{BadRecordList, Failure, LastResort};
+use super::letters::{Letter, SINK_LETTER_BYTES};
+use crate::processor::model::{BadRecordList, Destination, Failure, LastResort};
 
 /// A record of a failed write that needs no further write.
 struct ChainLink {
@@ -22,11 +22,13 @@ struct ChainLink {
 }
 
 impl ChainLink {
-    fn finish(self) {
-        match self.failure {
-            Some(failure) => self.attempt.give_up(failure),
-            None => self.attempt.finish(Finish::Succeeded),
-        }
+    /// Finishes or skips the record, or else returns its dead letter.
+    fn end(self) -> Option<Letter> {
+        let Some(failure) = self.failure else {
+            self.attempt.finish(Finish::Succeeded);
+            return None;
+        };
+        self.attempt.begin_to_give_up(failure)
     }
 }
 
@@ -36,6 +38,31 @@ impl Attempt {
     /// `are_others_written` means that the handler has stored the records that `errors` does not
     /// name.
     pub(super) fn fail_bad_records(
+        self,
+        errors: BTreeMap<usize, Failure>,
+        are_others_written: bool,
+        error: String,
+    ) {
+        let policy = self.shared.settings.policy_of(self.assignment().route);
+        let has_topic = matches!(
+            policy.last_resort(),
+            LastResort::DeadLetter(Destination::Topic(_))
+        );
+        let is_permanent = |error: &Failure| error.mark() == Some(Mark::Permanent);
+        let needs_producer = has_topic && errors.values().any(is_permanent);
+        if !needs_producer || self.shared.started_producer().is_some() {
+            return self.settle_each(errors, are_others_written, &error);
+        }
+        // The producer starts on first use. If each letter waited for that by itself, a later one
+        // could pass it.
+        self.shared.runtime.clone().spawn(async move {
+            if let Some(attempt) = self.with_producer().await {
+                attempt.settle_each(errors, are_others_written, &error);
+            }
+        });
+    }
+
+    fn settle_each(
         mut self,
         mut errors: BTreeMap<usize, Failure>,
         are_others_written: bool,
@@ -95,43 +122,42 @@ impl Attempt {
             }
             chains
         });
-        for mut chain in chains {
-            // The key's next record can start as soon as the chain's last one ends, so that one
-            // must end after the others.
-            let Some(last) = chain.pop() else { continue };
-            if chain.is_empty() {
-                last.finish();
+        for chain in chains {
+            if let LastResort::DeadLetter(Destination::Sink(_)) = last_resort {
+                shared.runtime.spawn(store_in_order(chain));
             } else {
-                shared.runtime.spawn(finish_chain(chain, last));
+                post_in_order(chain);
             }
         }
     }
 }
 
-/// Gives up the earlier records that have an error, and only then finishes the others. If a dead
-/// letter is not written, the records that remain are dropped, which returns them to the queue.
-async fn finish_chain(earlier: Vec<ChainLink>, last: ChainLink) {
-    let mut letters = Vec::new();
-    let mut written = Vec::new();
-    for ChainLink { attempt, failure } in earlier {
-        match failure {
-            Some(failure) => {
-                if let Some(letter) = attempt.begin_to_give_up(failure) {
-                    letters.push(letter.write());
-                }
-            }
-            None => written.push(attempt),
+/// Ends a chain's records without waiting for their letters. The scheduler lets none of them finish
+/// before an earlier one. A letter's topic needs a producer that has started.
+fn post_in_order(chain: Vec<ChainLink>) {
+    for link in chain {
+        let Some(letter) = link.end() else { continue };
+        // The partition's next owner gets this record, so the later ones are dropped and stay
+        // unfinished too.
+        if !letter.post() {
+            return;
         }
     }
-    let are_written = join_all(letters).await;
-    if are_written.contains(&false) {
-        drop((written, last));
-        return;
+}
+
+/// Passes a chain's letters to a `DeadLetterSink`, one at a time. If one is not stored, the later
+/// records are dropped, which returns them to the queue.
+async fn store_in_order(mut chain: Vec<ChainLink>) {
+    for link in &mut chain {
+        link.attempt.set_extra_bytes(0, SINK_LETTER_BYTES);
     }
-    for attempt in written {
-        attempt.finish(Finish::Succeeded);
+    let mut are_stored = true;
+    for mut link in chain {
+        link.attempt.set_extra_bytes(SINK_LETTER_BYTES, 0);
+        if are_stored && let Some(letter) = link.end() {
+            are_stored = letter.write().await;
+        }
     }
-    last.finish();
 }
 
 /// The errors of a call with `records` records, by index. Returns `None` if the list is empty or

@@ -61,7 +61,7 @@ impl Attempt {
             {
                 failure = only.remove();
             } else {
-                return self.fail_bad_records(errors, named.are_others_written, &summary(&failure));
+                return self.fail_bad_records(errors, named.are_others_written, summary(&failure));
             }
         }
         let error = summary(&failure);

@@ -24,7 +24,7 @@ use crate::processor::shared::Shared;
 
 /// What a letter for a [`DeadLetterSink`](crate::processor::DeadLetterSink) adds to its record's
 /// memory: its task and its error.
-const SINK_LETTER_BYTES: u64 = 2_500;
+pub(super) const SINK_LETTER_BYTES: u64 = 2_500;
 
 /// A record that is given up as a dead letter. Dropping it leaves the record unfinished.
 pub(crate) struct Letter {
@@ -37,12 +37,14 @@ impl Letter {
     /// Starts the write, and does not wait for it. A letter for a topic waits in the scheduler like
     /// an output, without a task of its own: every record can fail, and a task takes many times the
     /// memory of a small record.
-    pub(super) fn post(self) {
+    ///
+    /// Returns `false` if the record is left to the partition's next owner instead.
+    pub(super) fn post(self) -> bool {
         let attempt = self.attempt;
         let failure = self.failure;
         match self.destination {
             Destination::Topic(topic) if attempt.shared.started_producer().is_some() => {
-                attempt.send_letter(&topic, failure, None);
+                return attempt.send_letter(&topic, failure, None);
             }
             Destination::Topic(topic) => {
                 // The producer starts on first use, and only a task can wait for that.
@@ -57,6 +59,7 @@ impl Letter {
                 runtime.spawn(attempt.store_letter(sink, failure));
             }
         }
+        true
     }
 
     /// Writes the letter and waits for the result. Returns whether the letter was written, or
@@ -90,7 +93,7 @@ impl Attempt {
     }
 
     /// Waits until the producer has started, and stops the processor if it cannot.
-    async fn with_producer(self) -> Option<Self> {
+    pub(super) async fn with_producer(self) -> Option<Self> {
         if self.shared.producer().await.is_err() {
             self.dead_letter_failed(Failure::Error(ProduceError::Closed.into()));
             return None;
@@ -100,14 +103,17 @@ impl Attempt {
 
     /// Hands the record's dead letter to the producer, which must have started, or stages it for a
     /// transaction. Outside a transaction, `caller` is notified when the broker acknowledges it.
+    /// Returns `false` if the record is left to the partition's next owner instead.
     fn send_letter(
         mut self,
         topic: &Arc<str>,
         failure: Failure,
         caller: Option<oneshot::Sender<()>>,
-    ) {
+    ) -> bool {
         let letters = [self.dead_letter(failure).to_message(topic)];
-        let Some(work) = self.work.take() else { return };
+        let Some(work) = self.work.take() else {
+            return false;
+        };
         self.shared.with(|state| {
             let now = actor_kit::now();
             let ticket = self
@@ -118,7 +124,16 @@ impl Attempt {
             {
                 state.awaited_letters.insert(ticket, caller);
             }
-        });
+            ticket.is_some() || self.shared.settings.is_transactional()
+        })
+    }
+
+    /// Replaces the bytes that the record counts against the memory for its letter.
+    pub(super) fn set_extra_bytes(&mut self, old: u64, new: u64) {
+        if let Some(work) = &mut self.work {
+            self.shared
+                .with(|state| state.scheduler.set_extra_bytes(work, old, new));
+        }
     }
 
     /// Passes the letter to the application's `DeadLetterSink`, and returns whether it was stored.
@@ -142,10 +157,7 @@ impl Attempt {
             self.supervise(pin!(Some(write)), None, false).await
         };
         // An interrupted record returns to its queue, and must not keep the letter's bytes there.
-        if let Some(work) = &mut self.work {
-            self.shared
-                .with(|state| state.scheduler.set_extra_bytes(work, SINK_LETTER_BYTES, 0));
-        }
+        self.set_extra_bytes(SINK_LETTER_BYTES, 0);
         match result {
             Some(Ok(())) => {
                 self.finish(Finish::DeadLettered);

@@ -87,8 +87,8 @@ pub(super) struct Sent {
     topic_id: Option<Uuid>,
     fate: Fate,
     attempt: Attempt,
-    /// How often the broker has closed the connection at a request that had only this batch, and
-    /// was its largest.
+    /// How often a broker has closed the connection at a request that had only this batch, and was
+    /// its largest. Only the closes since the batch's latest response count.
     closes: u32,
 }
 
@@ -390,6 +390,10 @@ impl Pipeline {
         // has failed.
         if !rejection.error.precedes_append() {
             sent.fate = Fate::InDoubt;
+        }
+        // A broker has read the whole batch, so its size has not caused any earlier close.
+        if rejection.error.code().is_some() {
+            sent.closes = 0;
         }
         self.numbering.proof = None;
         // Only the first batch can be the probe of a search, which tests whether the broker has the

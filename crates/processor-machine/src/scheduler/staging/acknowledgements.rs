@@ -69,13 +69,12 @@ pub struct Written<T> {
 impl<T> Scheduler<T> {
     /// Whether the record must be passed to [`write`](Self::write) instead of being settled, even
     /// if it has no outputs. That is so while its key has unfinished writes, which it must not
-    /// overtake.
+    /// overtake. A call with several records follows none: it has their keys to itself, except for
+    /// the records that an operator gives up.
     #[inline]
     pub fn follows_write(&self, work: &Work<T>) -> bool {
-        self.partitions[work.owner.partition]
-            .stage
-            .chains
-            .contains(work.first.key)
+        let chains = &self.partitions[work.owner.partition].stage.chains;
+        chains.contains(work.first.key) && work.len() == 1
     }
 
     /// Like [`stage`](Self::stage), without a transaction. `send` must pass the outputs to the
@@ -110,13 +109,11 @@ impl<T> Scheduler<T> {
             route.has_outputs |= how == Finish::Succeeded;
             stage.write_time.began(number, now);
         }
-        // A batch could not wait for the earlier records of each of its keys, so there the record
-        // keeps its key.
-        let key = if route.dispatch == Dispatch::Single {
-            work.first.key
-        } else {
-            None
-        };
+        // A batch could not wait for the earlier records of each of its keys. There a key stays
+        // held until its chain has finished, even if an operator gives the chain's last record up.
+        let is_single = route.dispatch == Dispatch::Single;
+        let must_end_chain = !is_single && recalled.is_some() && work.first.holds_key;
+        let key = work.first.key;
         let link = key.map(|key| stage.chains.link(key, place, now));
         let mut write = Write {
             unacknowledged: u32::try_from(outputs.len()).unwrap_or(u32::MAX),
@@ -124,7 +121,7 @@ impl<T> Scheduler<T> {
             place: link.map_or(0, |(place, _)| place),
             recalls: recalled.map_or(0, |earlier| earlier.recalls.wrapping_add(1)),
             how,
-            is_dismissed: work.call.purpose == Purpose::Dismissal,
+            is_dismissed: work.call.purpose == Purpose::Dismissal && !must_end_chain,
             holds_key: work.first.holds_key,
         };
         let sent = if outputs.is_empty() {
@@ -141,8 +138,8 @@ impl<T> Scheduler<T> {
                     .will_accept(work.call.route, write.bytes, now));
         // The key's next record starts now, unless this write may fail or the key's earlier writes
         // are stuck.
-        let may_run_ahead = !is_doubtful && link.is_some_and(|(_, waited)| waited < STUCK_AFTER);
-        if may_run_ahead {
+        let is_advancing = link.is_some_and(|(_, waited)| waited < STUCK_AFTER);
+        if is_single && is_advancing && !is_doubtful {
             write.holds_key = false;
         }
         self.end_last_call(work, State::Writing(write), now);

@@ -7,6 +7,8 @@
 //! writes of the key are therefore withdrawn, and the next owner repeats those that were already
 //! sent.
 //!
+//! The records that a sink has rejected or stored in one call are ordered in the same way.
+//!
 //! A *write* is the sending of one record's outputs or dead letter. A key's unfinished writes form
 //! its *chain*, in which each has a *place*. A record is *recalled* if its write is withdrawn so
 //! that it can be given up.

@@ -16,7 +16,7 @@ use crate::machine::queue::QueueId;
 use crate::machine::{Produced, Rejection, RequestId, Wire};
 use crate::{ProduceError, Written};
 
-/// After the broker has closed the connection this often at a batch that was alone in its request,
+/// After the connection has closed this often in a row at a batch that was alone in its request,
 /// the batch's halves are sent instead. Until then it is sent unchanged, because a broker that has
 /// appended it recognizes only that as a duplicate. Such a broker rejects the halves, so that an
 /// application's records fail, and a processor's outputs are written twice.
