@@ -52,6 +52,33 @@ fn three_resets_fail_neither_a_burst_nor_a_large_record() {
 }
 
 #[test]
+fn closes_with_a_response_between_them_do_not_split_a_batch_that_was_written() {
+    run(async {
+        let broker = broker_of(2, 1);
+        broker.move_leader("t", 0, 1).unwrap();
+        let closes = || Fault::close().after_applying().on(ApiKey::Produce).times(3);
+        broker.inject(closes());
+        let producer = start(&broker, &[]);
+        let tally = Tally::of(&producer, (0..4).map(|number| sized(number, 100_000)));
+        let requests = async |count| {
+            while broker.requests_of(ApiKey::Produce).len() < count {
+                sleep(SECOND / 100).await;
+            }
+        };
+        let faults = async {
+            requests(3).await;
+            broker.inject(next_write(Fault::error(ResponseError::RequestTimedOut)));
+            requests(4).await;
+            broker.move_leader("t", 0, 2).unwrap();
+            broker.inject(closes());
+        };
+        let (tally, ()) = tokio::join!(tally, faults);
+        assert_eq!(tally, Tally::new(4, 0));
+        assert_eq!(numbers(&broker), [0, 1, 2, 3]);
+    });
+}
+
+#[test]
 fn two_crashes_do_not_fail_a_producers_first_large_record() {
     run(async {
         let broker = broker(1);
