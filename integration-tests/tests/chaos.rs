@@ -15,6 +15,7 @@ mod chaos {
     pub(crate) mod faults;
     pub(crate) mod markers;
     pub(crate) mod member;
+    pub(crate) mod outputs;
     pub(crate) mod partial_commit;
     pub(crate) mod pausing_follower;
     pub(crate) mod pipeline;

@@ -102,3 +102,42 @@ fn check(world: &World, results: &[Result<Written, SendError>]) -> Result<()> {
     ensure!(counts.len() == 3, "the faults have not caused each result");
     Ok(())
 }
+
+#[test]
+fn keyless_records_reach_the_other_brokers_while_one_is_suspended() -> Result<()> {
+    let world = World::start(World::brokers(), "PLAINTEXT", Network::LOCAL)?;
+    let runtime = tokio::runtime::Runtime::new()?;
+    // With one replica each, no election can take the partitions from the suspended broker.
+    let replicas: [&[i32]; 3] = [&[1], &[2], &[3]];
+    world
+        .kafka
+        .create_topic_on(TOPIC, &replicas.repeat(10), &[])?;
+    let builder = Producer::builder().bootstrap_servers(&world.bootstrap_servers());
+    let producer = runtime.block_on(builder.build())?;
+    // Sends about 500 records per second, and returns their receipts.
+    let stream = |records: usize| {
+        let mut receipts = Vec::new();
+        for _ in 0..records {
+            receipts.push(producer.try_enqueue(Output::to(TOPIC).value(vec![b'x'; 200]))?);
+            thread::sleep(SECOND / 500);
+        }
+        anyhow::Ok(receipts)
+    };
+    stream(1_500)?;
+    runtime.block_on(producer.flush())?;
+
+    world.kafka.freeze(1)?;
+    let receipts = stream(3_000)?;
+    world.kafka.thaw(1)?;
+    let mut is_delayed = Vec::new();
+    for result in runtime.block_on(join_all(receipts)) {
+        is_delayed.push(result?.partition % 3 == 0);
+    }
+    let delayed = is_delayed.iter().filter(|is_delayed| **is_delayed).count();
+    let series = is_delayed.split(|is_delayed| !is_delayed);
+    let longest = series.map(<[bool]>::len).max().unwrap_or(0);
+    println!("{delayed} records went to the suspended broker, at most {longest} in a row");
+    ensure!(longest < 500, "the others got none of {longest} records");
+    ensure!(delayed < 500, "{delayed} records waited for the broker");
+    Ok(())
+}
