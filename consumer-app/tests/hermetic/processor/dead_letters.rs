@@ -93,9 +93,9 @@ fn alive_tasks() -> usize {
 /// A task takes ten times the memory of a small record, and no budget counts it.
 #[test]
 fn letters_that_wait_for_their_acknowledgements_have_no_tasks() {
-    for is_sink in [false, true] {
+    for (is_sink, keys) in [(false, 1_000), (true, 1_000), (true, 250)] {
         run(async {
-            let broker = with_dead_letters(keyed(1, 1_000, 1_000));
+            let broker = with_dead_letters(keyed(1, 1_000, keys));
             broker.inject(Fault::delay(SECOND * 10).on(ApiKey::Produce));
             let job = processor(&broker).dead_letter_topic("dead").until_end();
             let reject_all = async |records: Vec<Delivery>| {
@@ -104,7 +104,7 @@ fn letters_that_wait_for_their_acknowledgements_have_no_tasks() {
                 named.into_result()
             };
             let job = match is_sink {
-                true => spawn_local(job.run_sink(100, SECOND / 10, reject_all)),
+                true => spawn_local(job.run_sink(1_000, SECOND / 10, reject_all)),
                 false => spawn_local(job.run(boxed(reject))),
             };
             sleep(SECOND * 5).await;

@@ -1,7 +1,9 @@
 //! After a write that has failed in part, the last write of a key is still that of its highest
 //! offset.
 
-use consumer_app::processor::{BadRecords, Order, Outage, Permanent, RetryAfter};
+use consumer_app::processor::{
+    BadRecords, DeadLetter, DeadLetterSink, Order, Outage, Permanent, RetryAfter,
+};
 use test_broker::{ApiKey, Fault};
 
 use super::*;
@@ -147,6 +149,45 @@ fn later_records_of_a_key_stay_unfinished_until_the_dead_letter_is_written() {
             assert_eq!(finish(&broker, 4).await, [1, 2, 3]);
         });
     }
+}
+
+#[test]
+fn a_dead_letter_sink_stores_the_letters_of_a_key_in_order() {
+    /// Stores a later letter faster than an earlier one.
+    struct Table(Journal);
+    impl DeadLetterSink for Table {
+        async fn write(&self, letter: DeadLetter) -> Handled {
+            sleep(SECOND / (1 + letter.record.offset() as u32)).await;
+            self.0.add(&letter.record);
+            Ok(())
+        }
+    }
+    run(async {
+        let (broker, letters) = (keyed(1, 6, 1), Journal::default());
+        let sink = processor(&broker).dead_letter_sink(Table(letters.clone()));
+        let _service = bulk(&Journal::default(), sink, |row| (row != 3).then(MALFORMED));
+        until(|| committed(&broker, 0) == 6).await;
+        assert_eq!(letters.offsets(0), [0, 1, 2, 4, 5]);
+    });
+}
+
+#[test]
+fn skipping_a_later_record_does_not_let_its_key_pass_an_unwritten_dead_letter() {
+    run(async {
+        let (broker, rows) = (with_dead_letters(keyed(1, 2, 1)), Journal::default());
+        broker.inject(Fault::delay(SECOND * 20).on(ApiKey::Produce).times(1));
+        let sink = processor(&broker).dead_letter_topic("dead");
+        let service = bulk(&rows, sink, |row| (row == 0).then(MALFORMED));
+        until(|| rows.len() == 1).await;
+        sleep(SECOND).await;
+        let partition = consumer_app::TopicPartition::new("t", 0);
+        service.handle.skip(&partition, 1).await.unwrap();
+        append(&broker, 0, [0, 0], 1);
+        sleep(SECOND * 10).await;
+        assert_eq!(rows.offsets(0), [1]);
+        until(|| committed(&broker, 0) == 4).await;
+        assert_eq!((rows.offsets(0), letters(&broker)), (vec![1, 2, 3], 1));
+    });
 }
 
 /// Runs batches over six records of two alternating keys, and names offset 2 in its first two
