@@ -90,6 +90,7 @@ mod budget;
 mod commit_metadata;
 mod fingerprint;
 mod handler_time;
+mod index;
 mod laggards;
 mod planner;
 mod queue;

@@ -40,7 +40,6 @@ mod dispatch;
 mod drain;
 mod ends;
 mod failures;
-mod index;
 #[cfg(test)]
 pub(crate) mod invariants;
 mod partition;

@@ -23,12 +23,12 @@ use std::time::{Duration, Instant};
 
 use kafka_types::TopicPartition;
 
-use super::index::Index;
 use super::partition::Partition;
 use super::rate::Limiter;
 use super::route::Route;
 use super::turns::{UNSEEN, half};
 use super::{Outcome, RouteId, Scheduler, Wait};
+use crate::index::Index;
 use crate::queue::{Batch, PendingRecord};
 use crate::retries::OUTAGE_FAILURES;
 

@@ -22,8 +22,8 @@ use kafka_types::TopicPartition;
 use self::observed_ends::ObservedEnds;
 use super::Scheduler;
 use super::changes::List;
-use super::index::Index;
 use super::partition::Partition;
+use crate::index::Index;
 use crate::seen_metadata::Seen;
 use crate::wall_time::WallTime;
 

@@ -14,8 +14,8 @@
 
 use super::Scheduler;
 use super::changes::List;
-use super::index::Index;
 use super::rounds::Backlog;
+use crate::index::Index;
 
 /// A search for contenders ends after this many partitions that cannot continue.
 const MISSES: usize = 16;

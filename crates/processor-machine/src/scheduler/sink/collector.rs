@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 use actor_kit::earlier;
 
 use super::batch_size::BatchSize;
+use crate::index::Index;
 use crate::scheduler::Source;
 use crate::scheduler::dependency::FailedWrites;
-use crate::scheduler::index::Index;
 use crate::scheduler::partition::Partition;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy

@@ -22,8 +22,8 @@ use std::time::Duration;
 use actor_kit::Jitter;
 
 use super::collector::{Collector, WriteFailures, WriteState, Writer};
+use crate::index::Index;
 use crate::queue::{Batch, Queue, UNLIMITED};
-use crate::scheduler::index::Index;
 use crate::scheduler::partition::Partition;
 use crate::scheduler::turns::half;
 use crate::scheduler::work::{Call, CallEnd, Purpose};

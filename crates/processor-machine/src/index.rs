@@ -7,7 +7,7 @@ use std::ops::Deref;
 /// The keys and ids of the partitions that have a key. With the key `()`, it is a set of
 /// partitions.
 #[derive(Debug)]
-pub(super) struct Index<K> {
+pub(crate) struct Index<K> {
     /// The key of each partition, by its id.
     keys: Vec<Option<K>>,
     sorted: BTreeSet<(K, usize)>,
@@ -23,12 +23,12 @@ impl<K> Default for Index<K> {
 }
 
 impl<K: Ord + Copy> Index<K> {
-    pub(super) fn key(&self, id: usize) -> Option<K> {
+    pub(crate) fn key(&self, id: usize) -> Option<K> {
         *self.keys.get(id)?
     }
 
     /// Replaces the partition's key. `None` removes the partition.
-    pub(super) fn set(&mut self, id: usize, key: Option<K>) {
+    pub(crate) fn set(&mut self, id: usize, key: Option<K>) {
         let old = self.key(id);
         if old == key {
             return;
