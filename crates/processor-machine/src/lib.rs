@@ -86,6 +86,7 @@
 //! partition, an outage one topic and [`Control::Pause`] one route. A *route* is a set of topics
 //! with one handler, and its *slots* are the calls that may run at once.
 
+mod batching;
 mod budget;
 mod commit_metadata;
 mod fingerprint;
@@ -106,6 +107,7 @@ mod tests;
 mod tracker;
 mod wall_time;
 
+pub use batching::RecordResult;
 pub use commit_metadata::{Finished, LONGEST_METADATA, MAX_METADATA_LENGTH, Unreadable};
 pub use fingerprint::Keyed;
 pub use handler_time::HandlerTime;
@@ -119,10 +121,9 @@ pub use released::{Job, Planner, Staged, Strain, output_bytes};
 pub use scheduler::{
     Allowed, Arrival, Chain, Contact, Control, Cut, Drain, Due, Fault, Floor, Incoming, Intent,
     LastDeliveries, Limits, LogId, LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outcome,
-    OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, RecordResult, Refill, Remains,
-    Report, Retry, RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage,
-    SlowPartitions, Source, Stop, Sweep, Taken, Verdict, Wait, WhenFull, Withdrawal, Work,
-    WriteLimits, Written,
+    OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, Refill, Remains, Report, Retry,
+    RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage, SlowPartitions,
+    Source, Stop, Sweep, Taken, Verdict, Wait, WhenFull, Withdrawal, Work, WriteLimits, Written,
 };
 pub use segments::{LARGEST_PACKED, Receipt};
 pub use state::{Finish, Outputs};

@@ -1,10 +1,9 @@
 //! The calls of `run_sink`. Its handler, the *sink*, stores batches of records. A call is a *write*
 //! with records of any partitions, and waits until its batch is due.
 //!
-//! The [`collector`] knows what could be written next, [`writes`] starts a write, [`search`]
-//! narrows a failed one down, and [`partial_writes`] ends a write whose records have different
-//! results. A sink's state is its route's [`Collector`] and each partition's [`Writer`]. The calls
-//! of `run_batches` use the search and the partial writes too, but no collector.
+//! The [`collector`] knows what could be written next, [`writes`] starts a write, and [`search`]
+//! narrows a failed one down. A sink's state is its route's [`Collector`] and each partition's
+//! [`Writer`]. The calls of `run_batches` use the search too, but no collector.
 //!
 //! A *search* repeats the records of a failed write in smaller writes, to find the one that caused
 //! the failure. Those records are *suspects*, until they are *acquitted* and may join full writes
@@ -13,7 +12,6 @@
 
 mod batch_size;
 mod collector;
-mod partial_writes;
 mod search;
 mod writes;
 
@@ -22,7 +20,6 @@ use std::time::Instant;
 use self::collector::Track;
 pub use self::collector::WriteLimits;
 pub(super) use self::collector::{Collector, Writer};
-pub use self::partial_writes::{Chain, RecordResult, Remains};
 pub(super) use self::search::TimedOutParts;
 use self::writes::WriteDraft;
 use super::drain::SchedulerPhase;

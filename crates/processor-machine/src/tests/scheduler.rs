@@ -13,10 +13,12 @@ use self::intake::Feed;
 use crate::queue::OrderKey;
 use crate::scheduler::invariants::check_invariants;
 use crate::scheduler::{
-    Limits, Outcome, RecordResult, RouteId, RouteLimits, Scheduler, Withdrawal, Work, WriteLimits,
+    Limits, Outcome, RouteId, RouteLimits, Scheduler, Withdrawal, Work, WriteLimits,
 };
 use crate::tracker::{Checkpoint, Tracker};
-use crate::{Fault, Finish, Progress, Rate, Selection, Source, TransactionPlanner, WallTime};
+use crate::{
+    Fault, Finish, Progress, Rate, RecordResult, Selection, Source, TransactionPlanner, WallTime,
+};
 
 const RECORDS: i64 = 60;
 const LARGEST: u64 = 100;
