@@ -69,7 +69,8 @@
 //! |---|---|---|
 //! | Why does a call not start? A new reason is a new variant; its file lists the steps | [`Wait`] | `scheduler/wait.rs` |
 //! | How many calls may run at once? | [`OverloadSignal`] | `scheduler/route.rs`, `scheduler/adaptive.rs`; per partition `scheduler/turns.rs` |
-//! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs`; for a sink `scheduler/sink.rs` |
+//! | Which records does a call get? | [`Work`] | `scheduler/dispatch.rs`, `queue.rs` |
+//! | When does a sink write, and how is a failed batch divided? | `Batching` | `batching.rs`; its events come from `scheduler/batches.rs` |
 //! | What follows a failed call? | [`Verdict`] | `retries.rs`, `retries/verdict.rs`; `scheduler/failures.rs` calls them |
 //! | Which retries make room in a partition that failures fill? | `Retries::relieve` | `retries/crowding.rs` |
 //! | For how many calls does a partition keep its turn? | `Scheduler::keep_turn` | `scheduler/turns/current.rs` |
@@ -107,7 +108,7 @@ mod tests;
 mod tracker;
 mod wall_time;
 
-pub use batching::RecordResult;
+pub use batching::{RecordResult, WriteLimits};
 pub use commit_metadata::{Finished, LONGEST_METADATA, MAX_METADATA_LENGTH, Unreadable};
 pub use fingerprint::Keyed;
 pub use handler_time::HandlerTime;
@@ -123,7 +124,7 @@ pub use scheduler::{
     LastDeliveries, Limits, LogId, LogView, Lookup, MAX_ROUTES, Mark, Next, OldestRecord, Outcome,
     OverloadSignal, Oversized, Progress, Quota, Rate, RecordId, Refill, Remains, Report, Retry,
     RouteId, RouteLimits, RouteReport, RouteSet, Scheduler, Selection, Shortage, SlowPartitions,
-    Source, Stop, Sweep, Taken, Verdict, Wait, WhenFull, Withdrawal, Work, WriteLimits, Written,
+    Source, Stop, Sweep, Taken, Verdict, Wait, WhenFull, Withdrawal, Work, Written,
 };
 pub use segments::{LARGEST_PACKED, Receipt};
 pub use state::{Finish, Outputs};

@@ -7,7 +7,7 @@
 //! A route's free slot goes to its partition with the fewest running calls, and among those to the
 //! one that has used the least slot time. A partition with slow calls therefore gets no more of the
 //! handlers than one with fast calls. Within a partition the oldest ready record goes first, which
-//! advances the committed offset and keeps a busy key running. A [sink]'s writes span partitions.
+//! advances the committed offset and keeps a busy key running. A sink's writes span partitions.
 //! While calls return at once, a [turn](turns::current) lasts for many of them.
 //!
 //! The terms of this module:
@@ -33,9 +33,9 @@
 mod acquisition;
 mod adaptive;
 mod admission;
+mod batches;
 mod changes;
 mod delay;
-mod dependency;
 mod dispatch;
 mod drain;
 mod ends;
@@ -49,7 +49,6 @@ mod rate;
 mod report;
 mod rounds;
 mod route;
-mod sink;
 mod staging;
 mod turns;
 mod wait;
@@ -88,7 +87,6 @@ pub use self::report::{OldestRecord, Report, RouteReport};
 use self::rounds::Backlog;
 use self::route::Route;
 pub use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits, RouteSet};
-pub use self::sink::WriteLimits;
 use self::staging::Staging;
 pub use self::staging::{Refill, Selection, Taken, Written};
 use self::turns::SlotClaim;
@@ -97,6 +95,7 @@ use self::waiters::Waiters;
 pub use self::withdrawal::Withdrawal;
 use self::work::{Call, CallEnd, CallStage, Owner, Purpose};
 pub use self::work::{Contact, Outcome, Retry, Work};
+use crate::batching::WriteLimits;
 use crate::budget::Budget;
 use crate::commit_metadata::MAX_METADATA_LENGTH;
 use crate::handler_time::HandlerTime;
@@ -233,7 +232,7 @@ pub struct Scheduler<T> {
     /// The records that acknowledgements have finished, until the caller takes them.
     written: Vec<Written<T>>,
 
-    // The end of the input, which `sink` owns.
+    // The end of the input, which `batches` owns.
     /// No more records will come, so no sink waits for its batch to fill.
     is_flushing: bool,
 
@@ -359,6 +358,7 @@ impl<T> Scheduler<T> {
         let queue = Queue::new(self.routes[route.0].dispatch);
         let retries = PartitionRetries::new(id, name.clone(), topic, route);
         entry.insert(Partition::new(name.clone(), topic, route, queue, retries));
+        self.routes[route.0].batching.add(id);
         self.by_name.insert(name, id);
         id
     }
@@ -383,6 +383,7 @@ impl<T> Scheduler<T> {
                 if let Some(failures) = failures.filter(|failures| !failures.is_empty()) {
                     self.revoked_failures.insert(name.clone(), failures);
                 }
+                self.routes[self.partitions[id].route.0].batching.revoke(id);
                 discarded.extend(self.partitions[id].revoke().map(|record| (id, record)));
                 let Partition { stage, bytes, .. } = &mut self.partitions[id];
                 self.budget.release(bytes, stage.clear());
@@ -703,7 +704,7 @@ impl<T> Scheduler<T> {
         let route = &mut self.routes[partition.route.0];
         // The parts of batches that have timed out count as fresh only while they may start.
         if route.dispatch == Dispatch::Batch {
-            route.timed_out_parts.update(id, &mut partition.queue);
+            route.batching.hold_parts(id, &mut partition.queue);
         }
         // Between two calls of a long turn nothing else starts, and the turn's end derives the
         // state.
@@ -770,9 +771,9 @@ impl<T> Scheduler<T> {
         } else {
             route.slot_claims.remove(id);
         }
-        // The collector comes last, because it reads the wait, the gate and the permits.
+        // The offer comes last, because it reads the wait, the gate and the permits.
         if route.is_sink() {
-            self.collect(id);
+            self.offer(id);
         }
     }
 }

@@ -90,9 +90,9 @@ impl<T> Partition<T> {
     /// retries start before them, so after an outage they can wait for many calls, in which another
     /// partition's records would have had their turn. The other causes are unacknowledged outputs
     /// that fill its memory, and failed writes of a sink.
-    fn waits_apart(&self, route: &Route) -> bool {
+    fn waits_apart(&self, id: usize, route: &Route) -> bool {
         self.wait == Some(Wait::SideWrites)
-            || self.has_failed_writes()
+            || self.has_failed_writes(id, route)
             || self.due_retries() >= route.capacity()
     }
 
@@ -231,12 +231,12 @@ impl Acquisition {
 impl<T> Scheduler<T> {
     /// The partitions with unfinished records. A revoked partition may still be listed, which only
     /// costs a visit.
-    fn occupied(&self) -> impl Iterator<Item = &Partition<T>> {
+    fn occupied(&self) -> impl Iterator<Item = (usize, &Partition<T>)> {
         let ids = self
             .acquisition
             .iter()
             .flat_map(|acquisition| acquisition.occupied.iter());
-        ids.map(|(_, id)| &self.partitions[*id])
+        ids.map(|(_, id)| (*id, &self.partitions[*id]))
     }
 
     /// How many more records of a share group could start at once, or as soon as a retry has ended.
@@ -248,7 +248,7 @@ impl<T> Scheduler<T> {
         let mut waiting = 0;
         let mut apart = 0;
         let mut due_retries = 0;
-        for partition in self.occupied() {
+        for (id, partition) in self.occupied() {
             on_trial += partition.acquired.on_trial;
             // The records beyond a partition's allowance cannot take a free slot, so they do not
             // count.
@@ -256,7 +256,7 @@ impl<T> Scheduler<T> {
                 continue;
             }
             due_retries += partition.due_retries();
-            if partition.waits_apart(route) {
+            if partition.waits_apart(id, route) {
                 apart += partition.untried();
             } else {
                 waiting += partition.untried();
@@ -309,8 +309,8 @@ impl<T> Scheduler<T> {
 
     /// The partitions of which a share group must acquire no records for now.
     pub fn held_back(&self) -> impl Iterator<Item = &TopicPartition> {
-        let held = self.occupied().filter(|found| self.is_held_back(found));
-        held.map(|partition| &partition.name)
+        let held = self.occupied().filter(|(id, _)| self.is_held_back(*id));
+        held.map(|(_, partition)| &partition.name)
     }
 
     /// The partitions that should have more than half of the slots only while the others have no
@@ -349,11 +349,12 @@ impl<T> Scheduler<T> {
     }
 
     /// Whether a share group must acquire no records of the partition for now.
-    pub(super) fn is_held_back(&self, partition: &Partition<T>) -> bool {
+    pub(super) fn is_held_back(&self, id: usize) -> bool {
         let Some(acquisition) = &self.acquisition else {
             return false;
         };
-        let route = &self.routes[partition.route.0];
+        let partition = &self.partitions[id];
+        let route = self.route_of(id);
         let budget = &self.budget;
         let failing = partition.acquired.failing;
         // In an outage of everything, one failing record holds its partition back. Otherwise the
@@ -369,13 +370,12 @@ impl<T> Scheduler<T> {
             && partition.bytes >= budget.share()
             && budget.used() >= budget.free();
         // The partition's writes keep failing, and its first attempts depend on the retry budget.
-        let has_failing_writes =
-            failing.records > 0 && partition.has_failed_writes() && partition.retries.is_failing();
+        let has_failing_writes = failing.records > 0 && partition.retries.is_failing();
         failing.run >= longest_run
             || is_hoarding
             || partition.is_at_allowance(route)
             || has_failing_writes
-            || (partition.untried() > 0 && partition.waits_apart(route))
+            || (partition.untried() > 0 && partition.waits_apart(id, route))
     }
 }
 

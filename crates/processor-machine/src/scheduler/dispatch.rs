@@ -1,7 +1,7 @@
 //! Starts and ends the calls that have records of one partition. They start as soon as they have a
-//! slot, unlike a [sink](super::sink)'s writes.
+//! slot, unlike a [sink](super::batches)'s writes.
 //!
-//! A failed batch is narrowed down by the sink's search.
+//! A failed batch is narrowed down by the same [search](crate::batching) as a write.
 //!
 //! A *permit* is the retry budget's consent to one call that is likely to fail. A *slot* is the
 //! right to run one of a route's concurrent handler calls. A *route* is a set of partitions that

@@ -12,11 +12,12 @@ use std::time::Instant;
 
 use actor_kit::earlier;
 
+use super::batches::cause_of;
 use super::partition::Partition;
 use super::rate::Limiter;
 use super::staging::Backpressure;
 use super::work::{Call, CallEnd, CallStage};
-use super::{Fault, Mark, Next, OverloadSignal, RouteId, Scheduler, Work};
+use super::{Fault, Next, RouteId, Scheduler, Work};
 use crate::queue::{Batch, Dispatch, PendingRecord};
 use crate::retries::{Circumstances, Judgement, Occupancy, Relieved, Unfinished, Waiting};
 use crate::tracker::Tracker;
@@ -55,19 +56,13 @@ impl<T> Scheduler<T> {
     pub fn failed(&mut self, mut work: Work<T>, fault: Fault<'_>, now: Instant) -> Verdict<T> {
         self.returned(&mut work, now);
         self.note_error(&work, fault.text);
-        work.call.has_timed_out = fault.strain == Some(OverloadSignal::TimedOut);
-        work.call.has_permanent_error = fault.mark == Some(Mark::Permanent);
+        let cause = cause_of(&fault);
+        work.call.cause = Some(cause);
         self.call_failed(&work.call, now);
+        // The size of a sink's later writes adapts to the failure.
         let route = &mut self.routes[work.call.route.0];
-        // The size of later batches adapts to the failure, unless the handler has reported an
-        // outage.
-        let batch_size = &mut route.collector.batch_size;
         let retry_at = now + route.backoff.max();
-        if work.call.has_timed_out {
-            batch_size.timed_out(work.call.records, retry_at);
-        } else if fault.mark != Some(Mark::Outage) {
-            batch_size.failed(work.call.records, retry_at);
-        }
+        route.batching.call_failed(work.len(), cause, retry_at);
         let judgement = self.judge(&mut work, fault, now);
         let id = work.owner.partition;
         // A commit can store the start of the retry deadline, so the partition has changed.

@@ -26,7 +26,6 @@ use super::delay::Delay;
 use super::drain::Closing;
 use super::ends::End;
 use super::rounds::Backlog;
-use super::sink::Writer;
 use super::staging::{Backpressure, Objects, Stage};
 use super::work::Purpose;
 use super::{Limits, RouteId, Wait};
@@ -94,8 +93,6 @@ pub(super) struct Partition<T> {
     pub(super) is_active: bool,
     /// The records that the partition contributes to `Route::fresh`.
     pub(super) counted_fresh: usize,
-    /// The partition's part in a sink's writes, and in the retries of a failed batch.
-    pub(super) writer: Writer,
 }
 
 /// What a revocation forgets.
@@ -163,7 +160,6 @@ impl<T> Partition<T> {
             gate: Backpressure::Open,
             is_active: false,
             counted_fresh: 0,
-            writer: Writer::default(),
         }
     }
 
@@ -228,7 +224,6 @@ impl<T> Partition<T> {
     pub(super) fn revoke(&mut self) -> impl Iterator<Item = PendingRecord<T>> + use<T> {
         self.assigned = Assigned::default();
         self.revocations += 1;
-        self.writer.clear();
         self.objects.clear();
         self.retries.revoke();
         self.queue.take_all()

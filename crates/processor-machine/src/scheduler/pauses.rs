@@ -308,9 +308,9 @@ impl<T> Partition<T> {
     /// Whether failures have kept the partition's oldest record for long. Such a partition need not
     /// be silent: a sink's search finishes a few records with each write, and a full partition
     /// starts another record whenever its share grows.
-    fn is_held_by_failures(&self, is_full: bool, now: Instant) -> bool {
+    fn is_held_by_failures(&self, id: usize, route: &Route, is_full: bool, now: Instant) -> bool {
         let oldest = || self.tracker()?.oldest();
-        (self.has_failed_writes() || (self.assigned.last_error.is_some() && is_full))
+        (self.has_failed_writes(id, route) || (self.assigned.last_error.is_some() && is_full))
             && oldest().is_some_and(|(_, since)| now >= since + STALL)
     }
 }
@@ -422,11 +422,13 @@ impl<T> Scheduler<T> {
                 // The consumer holds records that the partition cannot take now.
                 let is_delayed_long = partition.assigned.delay.until >= Some(now + STALL);
                 let is_full = self.is_full(id);
-                let is_held = || is_delayed_long || partition.is_held_by_failures(is_full, now);
+                let route = self.route_of(id);
+                let is_held =
+                    || is_delayed_long || partition.is_held_by_failures(id, route, is_full, now);
                 let has_stalled = (is_full && partition.silence(now) >= STALL)
                     || (shortage.is_some() && is_held());
                 let holds_up = |starved: &Starved| {
-                    starved.need_memory_of(partition, self.route_of(id), self.limits.bytes, now)
+                    starved.need_memory_of(partition, route, self.limits.bytes, now)
                 };
                 if has_stalled || starved.as_ref().is_some_and(holds_up) {
                     self.reviews.has_relieved |= starved.is_some() && !partition.assigned.is_paused;

@@ -85,7 +85,7 @@ impl<T> Scheduler<T> {
         let mut total = 0;
         for (index, route) in self.routes.iter().enumerate() {
             let keys = self.retries.failing_keys(RouteId(index));
-            total += if route.failed_writes.is_down() {
+            total += if route.batching.is_store_down() {
                 keys.max(1)
             } else {
                 keys
@@ -206,7 +206,7 @@ impl<T> Scheduler<T> {
                 age: now.saturating_duration_since(since),
                 is_partition_full: self.is_full(id)
                     || partition.assigned.is_paused
-                    || self.is_held_back(partition),
+                    || self.is_held_back(id),
                 last_error: self.last_error(&partition.name, offset).map(str::to_owned),
             })
         });

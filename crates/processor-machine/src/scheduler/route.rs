@@ -19,13 +19,12 @@ use actor_kit::{Backoff, earlier};
 
 use super::acquisition::last_deliveries::RecordId;
 use super::adaptive::{Adaptive, OverloadSignal};
-use super::dependency::FailedWrites;
 use super::rate::{Limiter, Rate};
-use super::sink::{Collector, TimedOutParts, WriteLimits};
 use super::turns::current::LongTurn;
 use super::turns::{SlotClaim, SlotClaims, spare};
 use super::work::{Call, CallStage, Purpose};
 use super::{Limits, Scheduler, Source};
+use crate::batching::{Batching, WriteLimits};
 use crate::handler_time::HandlerTime;
 use crate::queue::Dispatch;
 use crate::retries::{Policy, RetryBackoff, Slots, WhenFull};
@@ -175,13 +174,12 @@ pub(super) struct Route {
     /// Whether a call has one record, a batch of one partition, or a sink's write.
     pub(super) dispatch: Dispatch,
     pub(super) batch_size: usize,
-    /// Decides when a sink's next write is due, and with which records.
-    pub(super) collector: Collector,
-    pub(super) timed_out_parts: TimedOutParts,
+    /// Decides when a sink's next write is due and with which records, and how a failed batch is
+    /// divided.
+    pub(super) batching: Batching,
     pub(super) backoff: RetryBackoff,
     /// The route's own rate limit.
     pub(super) limiter: Option<Limiter>,
-    pub(super) failed_writes: FailedWrites,
     source: Source,
     /// The application has paused this route. Resuming the whole processor does not end this pause.
     is_route_paused: bool,
@@ -232,14 +230,12 @@ impl Route {
                 (None, 1) => Dispatch::Single,
                 (None, _) => Dispatch::Batch,
             },
-            collector: Collector::new(writes, batch_size, defaults.source),
-            timed_out_parts: TimedOutParts::default(),
+            batching: Batching::new(writes, batch_size, defaults.source),
             batch_size,
             limits,
             adaptive: limits.target_call_time.map(adaptive),
             backoff: RetryBackoff(limits.backoff),
             limiter: limits.rate.map(Limiter::new),
-            failed_writes: FailedWrites::default(),
             source: defaults.source,
             is_route_paused: false,
             is_processor_paused: false,
@@ -503,7 +499,7 @@ impl Route {
         self.hold.take_if(|hold| hold.until <= now);
         self.meter(shared, |limiter| limiter.expire(now));
         if self.is_sink() {
-            self.collector.advance_to(now);
+            self.batching.advance_to(now);
         }
     }
 
@@ -523,7 +519,7 @@ impl Route {
             next = earlier(next, adaptive.next_check());
         }
         if self.is_sink() {
-            next = earlier(next, self.collector.next_due());
+            next = earlier(next, self.batching.next_due());
         }
         next
     }

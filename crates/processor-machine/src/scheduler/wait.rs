@@ -225,7 +225,7 @@ impl<T> Scheduler<T> {
     #[inline]
     fn has_work(&self, route: &Route) -> bool {
         if route.is_sink() {
-            return route.collector.has_write(self.is_write_urgent());
+            return route.batching.has_write(self.is_write_urgent());
         }
         // A partition whose next records are about to be admitted keeps its turn meanwhile, or a
         // slow one would take its slot.
@@ -312,15 +312,15 @@ impl<T> Scheduler<T> {
         let is_paced = is_limited && route.calls_are_ending(now);
         // An outage of a sink's whole store explains the partition's error, and is over. The
         // partition only awaits its turn.
-        let has_outlived_error = !route.failed_writes.is_down() && partition.has_only_past_errors();
+        let has_error = partition.assigned.last_error.is_some();
+        let has_outlived_error = route.batching.has_only_past_errors(id, has_error);
         let wait = match self.wait_of(id) {
             Some(Wait::NoRecord) if has_outlived_error => Wait::Turn,
             wait => wait.unwrap_or(Wait::Turn),
         };
         let intent = wait.intent(is_paced)?;
         // Only a pause explains the age of a record that is running or has failed.
-        let is_untried =
-            has_outlived_error || (!partition.is_busy() && partition.assigned.last_error.is_none());
+        let is_untried = has_outlived_error || (!partition.is_busy() && !has_error);
         (is_untried || intent == Intent::Pause).then_some(intent)
     }
 }

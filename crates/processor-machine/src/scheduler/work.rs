@@ -8,6 +8,7 @@
 use std::time::{Duration, Instant};
 
 use super::RouteId;
+use crate::batching::Cause;
 use crate::queue::{Batch, PendingRecord};
 use crate::retries::EndedCall;
 use crate::state::Finish;
@@ -58,11 +59,10 @@ pub(super) struct Call {
     pub(super) turn_place: u32,
     /// See [`Work::wants_workers`].
     pub(super) wants_workers: bool,
-    pub(super) has_timed_out: bool,
+    /// Set once the call has failed as a whole.
+    pub(super) cause: Option<Cause>,
     /// The call repeats a part of a batch that has timed out.
     pub(super) repeats_timeout: bool,
-    /// The handler has marked the call's error as permanent.
-    pub(super) has_permanent_error: bool,
     /// See [`Work::is_given_up_early`].
     pub(super) is_given_up_early: bool,
     pub(super) retry: Retry,
@@ -91,9 +91,8 @@ impl Call {
             is_metered: false,
             turn_place: 0,
             wants_workers: false,
-            has_timed_out: false,
+            cause: None,
             repeats_timeout: false,
-            has_permanent_error: false,
             is_given_up_early: false,
             retry: Retry::Backoff,
             contact: Contact::Likely,

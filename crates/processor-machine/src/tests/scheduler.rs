@@ -12,12 +12,11 @@ use kafka_types::TopicPartition;
 use self::intake::Feed;
 use crate::queue::OrderKey;
 use crate::scheduler::invariants::check_invariants;
-use crate::scheduler::{
-    Limits, Outcome, RouteId, RouteLimits, Scheduler, Withdrawal, Work, WriteLimits,
-};
+use crate::scheduler::{Limits, Outcome, RouteId, RouteLimits, Scheduler, Withdrawal, Work};
 use crate::tracker::{Checkpoint, Tracker};
 use crate::{
     Fault, Finish, Progress, Rate, RecordResult, Selection, Source, TransactionPlanner, WallTime,
+    WriteLimits,
 };
 
 const RECORDS: i64 = 60;

@@ -58,7 +58,8 @@ impl<T> Scheduler<T> {
 
     /// Whether a record waits for its first call.
     pub(in crate::scheduler) fn has_untried(&self) -> bool {
-        self.occupied().any(|partition| partition.untried() > 0)
+        self.occupied()
+            .any(|(_, partition)| partition.untried() > 0)
     }
 
     /// Whether a failed call gets no retry, because only exempt records may start.

@@ -1,9 +1,10 @@
-//! What a sink's failed writes have shown about the service behind its handler.
+//! Recognizes that a sink's whole store may be failing, and spaces the writes meanwhile.
 //!
-//! A *sink* is a handler that stores batches with records of any partitions, and its calls are
-//! *writes*. An error is *ordinary* if the handler has not marked its cause.
+//! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. An error
+//! is *ordinary* if the handler has not marked its cause.
 
-use super::work::{Call, Outcome};
+use super::{Cause, Ended};
+use crate::Outcome;
 use crate::retries::OUTAGE_FAILURES;
 
 /// A sink's writes that have failed as a whole since its latest success.
@@ -16,15 +17,15 @@ pub(super) struct FailedWrites {
     /// The errors have suggested an outage, and no record that had failed alone has succeeded
     /// since.
     is_recovery_awaited: bool,
-    /// The outages that a success has ended, which identifies the current one.
-    pub(super) recoveries: u32,
+    /// The outages that a success has ended.
+    recoveries: u32,
 }
 
 impl FailedWrites {
     /// Counts a write. If the whole store may be failing, this returns the step of the backoff for
     /// which all writes wait. Step 0 is the shortest backoff.
-    pub(super) fn ended(&mut self, call: &Call, outcome: Outcome) -> Option<u32> {
-        match outcome {
+    pub(super) fn ended(&mut self, write: Ended) -> Option<u32> {
+        match write.outcome {
             Outcome::Succeeded => {
                 if self.is_down() {
                     self.recoveries = self.recoveries.wrapping_add(1);
@@ -38,9 +39,9 @@ impl FailedWrites {
                 Some(self.outages - 1)
             }
             // The handler has blamed a record, so the error is no sign of an outage.
-            Outcome::Failed if call.has_permanent_error => None,
+            Outcome::Failed if write.cause == Some(Cause::Permanent) => None,
             // A growing backoff would make the search for one bad record take minutes.
-            Outcome::Failed if call.records > 1 => {
+            Outcome::Failed if write.records > 1 => {
                 self.errors = self.errors.saturating_add(1);
                 self.is_recovery_awaited |= self.do_errors_suggest_outage();
                 // The first error delays nothing, and each later one causes the shortest backoff.
@@ -53,6 +54,11 @@ impl FailedWrites {
     /// Whether a write has met an outage, and none has succeeded since.
     pub(super) const fn is_down(&self) -> bool {
         self.outages > 0
+    }
+
+    /// Identifies the present outage, or else the next one.
+    pub(super) const fn outage_id(&self) -> u32 {
+        self.recoveries
     }
 
     pub(super) const fn do_errors_suggest_outage(&self) -> bool {

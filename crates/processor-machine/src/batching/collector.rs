@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 
 use actor_kit::earlier;
 
-use super::batch_size::BatchSize;
+use super::search::{Search, WriteState};
+use crate::Source;
 use crate::index::Index;
-use crate::scheduler::Source;
-use crate::scheduler::dependency::FailedWrites;
-use crate::scheduler::partition::Partition;
+use crate::queue::{PendingRecord, Queue};
+use crate::segments::Receipt;
 
 /// The shared batches that may precede each write of the other tracks, which leaves healthy
 /// partitions most of their rate.
@@ -62,30 +62,19 @@ pub(super) enum Track {
     Retry,
 }
 
-/// What a partition's latest writes have shown.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum WriteState {
-    /// The partition is under no suspicion, so it joins the shared batches.
-    #[default]
-    Clear,
-    /// The partition was in a write that has failed, so its next write has at most this many
-    /// partitions.
-    Doubted(usize),
-    /// The partition's records meet an outage, so its next write is a probe.
-    Down,
-}
-
-/// Why a partition's writes have failed since its latest success.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum WriteFailures {
-    #[default]
-    None,
-    /// All writes have met the same outage of the whole store. The number of earlier recoveries
-    /// identifies that outage.
-    OneOutage(u32),
-    /// The partition's own records may be the cause, also if its writes meet an outage again after
-    /// the others have succeeded.
-    Unexplained,
+/// What the caller knows about one of a sink's partitions.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Offer {
+    /// The partition has fresh records, and they may start.
+    pub(crate) has_fresh: bool,
+    /// The partition has a retry that may start.
+    pub(crate) has_retry: bool,
+    /// The partition has no room for more records.
+    pub(crate) is_full: bool,
+    /// The partition is being handed back, so it gets no further records to wait for.
+    pub(crate) is_draining: bool,
+    /// The partition's records have met an outage since its latest success.
+    pub(crate) is_down: bool,
 }
 
 /// The order of the partitions in a batch.
@@ -103,37 +92,19 @@ pub(super) enum WriteDue {
 
 /// A partition's place in the order of a batch: when it is due, the number of its latest batch, and
 /// its id.
-type Queued = ((WriteDue, u64), usize);
+pub(super) type Queued = ((WriteDue, u64), usize);
 
-/// A sink's state of one partition. `run_batches` uses the fields of the search.
+/// One partition's part in the batches.
 #[derive(Debug, Clone, Copy, Default)]
-pub(in crate::scheduler) struct Writer {
-    pub(super) write_state: WriteState,
-    pub(super) failures: WriteFailures,
-    /// An outage that explains the partition's latest failure has ended. Only a sink sets this.
-    pub(super) is_acquitted: bool,
-    /// The partition was in a failed write with others, so its records do not wait for a batch
-    /// again.
-    pub(super) is_split: bool,
+struct Contribution {
+    /// The partition's state at its latest offer.
+    write_state: WriteState,
     /// The start and the number of the partition's latest batch. The partition queues behind the
     /// others after each, however old its backlog is.
-    pub(super) served: Option<(Instant, u64)>,
-    /// The partition's place in the queue of searches, where the lowest goes first. It is the
-    /// number of the latest call when the partition moved to the end.
-    pub(super) search_place: u64,
-    /// The calls of the partition's suspects that have succeeded since its latest failure.
-    pub(super) successes: u8,
+    served: Option<(Instant, u64)>,
     /// The index of the [`Batches`] that count the partition's records, with their number and their
     /// bytes.
     counted: Option<(usize, usize, u64)>,
-}
-
-impl Writer {
-    /// Lets the partition share writes again.
-    pub(in crate::scheduler) const fn clear(&mut self) {
-        self.write_state = WriteState::Clear;
-        self.is_split = false;
-    }
 }
 
 /// The records that are collected for one track.
@@ -150,57 +121,62 @@ struct Batches {
     bytes: u64,
 }
 
-/// What one route's sink could write next. `collect` updates it whenever a partition changes.
+/// What a sink could write next. `collect` updates it whenever a partition changes.
 #[derive(Debug)]
-pub(in crate::scheduler) struct Collector {
-    pub(super) limits: WriteLimits,
-    pub(in crate::scheduler) batch_size: BatchSize,
+pub(super) struct Collector {
+    limits: WriteLimits,
     /// Whether the records come from a consumer group or a share group.
     source: Source,
+    /// Each partition's contribution, by its id.
+    contributions: Vec<Contribution>,
     /// The records collected for [`Track::Shared`] and for [`Track::Trial`].
     batches: [Batches; 2],
     /// The partitions with suspects to write, by their places in the queue of searches.
-    pub(super) searches: Index<u64>,
-    /// The partitions with a retry that may start.
-    pub(super) retries: Index<()>,
-    /// The latest time that the scheduler has reported.
+    searches: Index<u64>,
+    /// The partitions with a retry that may start, by the failures of its record. The one that has
+    /// failed least often goes first, so that the probes of an outage rotate.
+    retries: Index<u32>,
+    /// The latest time that the caller has reported.
     clock: Option<Instant>,
     /// All tracks but [`Track::Shared`], the one that has waited longest first.
     rotation: [Track; 3],
     /// The shared batches since the latest write of another track.
     shared_streak: u8,
-    /// The latest failed write had one partition, which explains the failures of the larger writes
-    /// before it.
-    pub(super) has_found_partition: bool,
 }
 
 impl Collector {
-    /// A route without `limits` is no sink, so its collector stays empty.
-    pub(in crate::scheduler) fn new(
-        limits: Option<WriteLimits>,
-        batch_size: usize,
-        source: Source,
-    ) -> Self {
+    /// A handler without `limits` is no sink, so its collector stays empty.
+    pub(super) fn new(limits: Option<WriteLimits>, source: Source) -> Self {
         Self {
             limits: limits.unwrap_or(WriteLimits::new(Duration::ZERO, 0, 0)),
-            batch_size: BatchSize::new(batch_size),
             source,
+            contributions: Vec::new(),
             batches: Default::default(),
             searches: Index::default(),
             retries: Index::default(),
             clock: None,
             rotation: [Track::Trial, Track::Search, Track::Retry],
             shared_streak: 0,
-            has_found_partition: false,
         }
     }
 
-    pub(in crate::scheduler) fn advance_to(&mut self, now: Instant) {
+    pub(super) const fn limits(&self) -> WriteLimits {
+        self.limits
+    }
+
+    /// Forgets when an earlier partition with this id was served.
+    pub(super) fn forget(&mut self, id: usize) {
+        if let Some(contribution) = self.contributions.get_mut(id) {
+            contribution.served = None;
+        }
+    }
+
+    pub(super) fn advance_to(&mut self, now: Instant) {
         self.clock = self.clock.max(Some(now));
     }
 
     /// When a track's next write becomes due through the passing of time.
-    pub(in crate::scheduler) fn next_due(&self) -> Option<Instant> {
+    pub(super) fn next_due(&self) -> Option<Instant> {
         let [shared, trial] = &self.batches;
         earlier(self.waits_until(shared), self.waits_until(trial))
     }
@@ -215,12 +191,12 @@ impl Collector {
     }
 
     /// The tracks in the order in which they may have the next write.
-    pub(super) fn track_order(&self, writes: &FailedWrites) -> [Track; 4] {
+    pub(super) fn track_order(&self, is_outage_likely: bool) -> [Track; 4] {
         let mut rotation = self.rotation;
         // Most partitions of a failed write are not at fault, so they do not wait for the search in
         // the faulty one. If the whole store may be down, only that search can show it to the
         // circuit breaker.
-        if !writes.do_errors_suggest_outage() && self.split().next().is_some() {
+        if !is_outage_likely && self.split().next().is_some() {
             rotation.sort_by_key(|track| *track != Track::Trial);
         }
         let [first, second, third] = rotation;
@@ -256,16 +232,17 @@ impl Collector {
         trial.map_while(|((due, _), id)| matches!(due, WriteDue::Split(_)).then_some(*id))
     }
 
-    pub(in crate::scheduler) fn has_write(&self, is_urgent: bool) -> bool {
-        self.is_due(Track::Shared, is_urgent)
+    pub(super) fn has_write(&self, size: usize, is_urgent: bool) -> bool {
+        self.is_due(Track::Shared, size, is_urgent)
             || self
                 .rotation
                 .iter()
-                .any(|track| self.is_due(*track, is_urgent))
+                .any(|track| self.is_due(*track, size, is_urgent))
     }
 
-    /// Whether the track has a write. With `is_urgent`, a batch need not be complete.
-    pub(super) fn is_due(&self, track: Track, is_urgent: bool) -> bool {
+    /// Whether the track has a write. A complete batch has `size` records, but with `is_urgent` it
+    /// need not be complete.
+    pub(super) fn is_due(&self, track: Track, size: usize, is_urgent: bool) -> bool {
         let batches = || &self.batches[track as usize];
         match track {
             Track::Search => !self.searches.is_empty(),
@@ -275,107 +252,129 @@ impl Collector {
                 self.waits_until(batches()).is_none()
                     || is_urgent
                     || !batches().full.is_empty()
-                    || batches().records >= self.batch_size.get()
+                    || batches().records >= size
                     || batches().bytes >= self.limits.bytes
             }
         }
     }
 
-    /// Updates the partition's contribution to each track. `is_full` says that it has no room for
-    /// more records.
-    pub(super) fn collect<T>(&mut self, id: usize, partition: &mut Partition<T>, is_full: bool) {
-        let queue = &partition.queue;
-        let is_ready = partition.wait.is_none();
-        let (records, bytes) = queue.unsuspected();
-        let bytes = bytes.saturating_sub(records as u64 * self.limits.record_overhead);
-        let has_fresh = is_ready && partition.startable_fresh() > 0;
-        let is_searching = has_fresh && queue.suspects() > 0;
-        let has_retry = is_ready && partition.has_startable_retry();
+    /// The number of partitions with suspects to write.
+    pub(super) fn searches(&self) -> usize {
+        self.searches.len()
+    }
+
+    pub(super) fn first_search(&self) -> Option<usize> {
+        self.searches.first().map(|(_, id)| *id)
+    }
+
+    pub(super) fn first_retry(&self) -> Option<usize> {
+        self.retries.first().map(|(_, id)| *id)
+    }
+
+    /// The state of a partition that has been collected.
+    pub(super) fn write_state(&self, id: usize) -> WriteState {
+        self.contributions[id].write_state
+    }
+
+    /// Notes that the batch with this `number` has taken records of the partition.
+    pub(super) fn served(&mut self, id: usize, number: u64, now: Instant) {
+        self.contributions[id].served = Some((now, number));
+    }
+
+    /// Updates the partition's contribution to each track.
+    pub(super) fn collect<T>(
+        &mut self,
+        id: usize,
+        queue: &Queue<T>,
+        search: Search,
+        offer: Offer,
+        received_at: impl FnOnce(Receipt) -> Option<Instant>,
+    ) {
+        let is_searching = offer.has_fresh && queue.suspects() > 0;
         self.searches
-            .set(id, is_searching.then_some(partition.writer.search_place));
-        self.retries.set(id, has_retry.then_some(()));
-        // The partition's earlier contribution is removed, and its present one added to its track.
-        if let Some((index, records, bytes)) = partition.writer.counted.take() {
-            self.batches[index].records -= records;
-            self.batches[index].bytes -= bytes;
-        }
-        let place =
-            (has_fresh && records > 0).then(|| partition.place(self.limits.wait, self.source));
-        for (index, batches) in self.batches.iter_mut().enumerate() {
-            let key = place.and_then(|(track, key)| (track as usize == index).then_some(key));
-            batches.partitions.set(id, key);
-            batches
-                .full
-                .set(id, (key.is_some() && is_full).then_some(()));
-            if key.is_some() {
-                batches.records += records;
-                batches.bytes += bytes;
-                partition.writer.counted = Some((index, records, bytes));
-            }
-        }
-    }
+            .set(id, is_searching.then_some(search.place()));
+        let retry = if offer.has_retry {
+            queue.next_retry()
+        } else {
+            None
+        };
+        self.retries.set(id, retry.map(PendingRecord::retries));
 
-    /// The track's first partition from the id `from` on that has no room for more records.
-    pub(super) fn next_full(&self, track: Track, from: usize) -> Option<usize> {
-        let full = &self.batches[track as usize].full;
-        Some(full.range(((), from)..).next()?.1)
-    }
-}
-
-impl<T> Partition<T> {
-    /// The track that takes the partition's next records, and their place in its order. `wait` is
-    /// the longest time for which a record waits for others.
-    fn place(&self, wait: Duration, source: Source) -> (Track, (WriteDue, u64)) {
-        let (served_at, served) = self.writer.served.unzip();
-        let track = match self.write_state() {
+        if self.contributions.len() <= id {
+            self.contributions.resize(id + 1, Contribution::default());
+        }
+        let write_state = if offer.is_down {
+            WriteState::Down
+        } else {
+            search.write_state(queue)
+        };
+        let own_track = match write_state {
             WriteState::Clear => Track::Shared,
             WriteState::Doubted(_) | WriteState::Down => Track::Trial,
         };
-        // The records are due `wait` after the oldest was received, but not before the partition's
-        // latest batch, so that an old backlog does not always go first.
-        let due = || {
-            let oldest = self.queue.first_fresh()?;
-            let received = self.tracker()?.received_at(oldest.receipt)?;
-            // Records that return from a backoff wait for a batch again, or each of many would
-            // cause a write of its own. So does the rest of a share group's full batch, to which
-            // nothing could be added while that was written.
-            let waits_again = oldest.retries() > 0 || source == Source::ShareGroup;
-            let rest = if waits_again { wait } else { Duration::ZERO };
-            Some(received + wait).max(served_at.map(|at| at + rest))
+        let (records, bytes) = queue.unsuspected();
+        let bytes = bytes.saturating_sub(records as u64 * self.limits.record_overhead);
+        let due = match search.split() {
+            _ if !offer.has_fresh || records == 0 => None,
+            Some(partitions) => Some(WriteDue::Split(partitions)),
+            None if offer.is_draining => Some(WriteDue::Flushed),
+            None => Some(self.due(id, queue, received_at)),
         };
-        let due = match self.writer.write_state {
-            WriteState::Doubted(partitions) if self.writer.is_split => WriteDue::Split(partitions),
-            // A partition that is being handed back gets no further records to wait for.
-            _ if self.assigned.is_draining => WriteDue::Flushed,
-            _ => due().map_or(WriteDue::Flushed, WriteDue::At),
-        };
-        (track, (due, served.unwrap_or(0)))
-    }
 
-    /// The state that decides the partition's track. A partition with suspects is written alone,
-    /// because its next records may be as bad.
-    pub(super) fn write_state(&self) -> WriteState {
-        // The partition's records have met an outage since its latest success.
-        if self.retries.is_failing() {
-            return WriteState::Down;
+        // The partition's earlier contribution is removed, and its present one added to its track.
+        let contribution = &mut self.contributions[id];
+        contribution.write_state = write_state;
+        if let Some((index, records, bytes)) = contribution.counted.take() {
+            self.batches[index].records -= records;
+            self.batches[index].bytes -= bytes;
         }
-        match self.writer.write_state {
-            WriteState::Clear | WriteState::Doubted(_) if self.queue.suspects() > 0 => {
-                WriteState::Doubted(1)
+        let latest_batch = contribution.served.map_or(0, |(_, number)| number);
+        for (index, batches) in self.batches.iter_mut().enumerate() {
+            let key = match due {
+                Some(due) if own_track as usize == index => Some((due, latest_batch)),
+                _ => None,
+            };
+            batches.partitions.set(id, key);
+            let is_full = key.is_some() && offer.is_full;
+            batches.full.set(id, is_full.then_some(()));
+            if key.is_some() {
+                batches.records += records;
+                batches.bytes += bytes;
+                contribution.counted = Some((index, records, bytes));
             }
-            write_state => write_state,
         }
     }
 
-    /// Whether failed writes keep the partition out of the shared ones.
-    pub(in crate::scheduler) fn has_failed_writes(&self) -> bool {
-        self.write_state() != WriteState::Clear
+    /// A partition's records are due when the oldest has waited for long enough, but not before the
+    /// partition's latest batch, so that an old backlog does not always go first.
+    fn due<T>(
+        &self,
+        id: usize,
+        queue: &Queue<T>,
+        received_at: impl FnOnce(Receipt) -> Option<Instant>,
+    ) -> WriteDue {
+        let Some(oldest) = queue.first_fresh() else {
+            return WriteDue::Flushed;
+        };
+        let Some(received) = received_at(oldest.receipt) else {
+            return WriteDue::Flushed;
+        };
+        let wait = self.limits.wait;
+        // Records that return from a backoff wait for a batch again, or each of many would cause a
+        // write of its own. So does the rest of a share group's full batch, to which nothing could
+        // be added while that was written.
+        let waits_again = oldest.retries() > 0 || self.source == Source::ShareGroup;
+        let rest = if waits_again { wait } else { Duration::ZERO };
+        let due = received + wait;
+        match self.contributions[id].served {
+            Some((served_at, _)) => WriteDue::At(due.max(served_at + rest)),
+            None => WriteDue::At(due),
+        }
     }
 
-    /// Whether an outage of the whole store explains the partition's latest error, so that it only
-    /// awaits its turn once that is over.
-    pub(in crate::scheduler) const fn has_only_past_errors(&self) -> bool {
-        (self.writer.is_acquitted && self.assigned.last_error.is_some())
-            || matches!(self.writer.failures, WriteFailures::OneOutage(_))
+    /// The first partition of a batch, from the id `from` on, that has no room for more records.
+    pub(super) fn next_full(&self, batch: usize, from: usize) -> Option<usize> {
+        let full = &self.batches[batch].full;
+        Some(full.range(((), from)..).next()?.1)
     }
 }

@@ -27,7 +27,7 @@ enum Growth {
 }
 
 #[derive(Debug)]
-pub(in crate::scheduler) struct BatchSize {
+pub(super) struct BatchSize {
     /// The records per write at present.
     records: usize,
     /// The records per write that the application allows.
@@ -53,14 +53,14 @@ impl BatchSize {
 
     /// Notes that a write of `records` has timed out. If it was the doubled write, the size does
     /// not grow before `retry_at`.
-    pub(in crate::scheduler) fn timed_out(&mut self, records: usize, retry_at: Instant) {
+    pub(super) fn timed_out(&mut self, records: usize, retry_at: Instant) {
         self.failed = None;
         self.halve(records, retry_at);
     }
 
     /// Notes that a write of `records` has returned an error. If it was the doubled write, the size
     /// does not grow before `retry_at`.
-    pub(in crate::scheduler) fn failed(&mut self, records: usize, retry_at: Instant) {
+    pub(super) fn failed(&mut self, records: usize, retry_at: Instant) {
         if records == 1 {
             // A bad record or an outage explains the larger failure, so the size was not its cause.
             if self.failed.take().is_some() {
