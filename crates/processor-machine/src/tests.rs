@@ -10,6 +10,7 @@ macro_rules! check {
 
 mod adaptive;
 mod batches;
+mod batching;
 mod breaker;
 mod commit_metadata;
 mod dependency;
