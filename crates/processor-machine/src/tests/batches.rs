@@ -260,11 +260,13 @@ fn batches_return_to_their_rate_after_a_hang() {
     };
     let mut world = World::new(setup, 1);
     world.join();
+    // The first batches are fuller than the later ones.
+    world.run(3);
     let before = world.run(1).rate;
     world.setup.fails = |_| true;
     world.run(60);
     world.setup.fails = |_| false;
-    // The calls that are running take one more timeout, and the rest is less than a backoff.
-    world.run(10 + 10);
+    // The calls that are running take one more timeout.
+    world.run(10 + 3);
     check!(world.run(1).rate, >= 0.9 * before);
 }
