@@ -8,10 +8,10 @@
 //! the failure. Those records are *suspects*, until they are *acquitted* and may join full batches
 //! again. A *slot* is the right to run one of the concurrent calls.
 //!
-//! One [`Batching`] serves the partitions that share a handler, and knows them by their ids. It owns
-//! the [`collector`] of the next write, the [`batch_size`] and the state of each [`search`]. The
-//! records stay in their partition's [`Queue`], which keeps the order of the keys. The caller lends
-//! that queue to the methods that need it.
+//! One [`Batching`] serves the partitions that share a handler, and knows them by their ids. It
+//! owns the [`collector`] of the next write, the [`batch_size`] and the state of each [`search`].
+//! The records stay in their partition's [`Queue`], which keeps the order of the keys. The caller
+//! lends that queue to the methods that need it.
 //!
 //! # Inputs and results
 //!
@@ -127,6 +127,9 @@ pub(crate) struct Batching {
 }
 
 impl Batching {
+    /// A sink collects one batch of the healthy partitions, and one of those with failed writes.
+    pub(crate) const BATCHES: usize = 2;
+
     /// A call has at most `batch_size` records. Only a sink has `limits`.
     pub(crate) fn new(limits: Option<WriteLimits>, batch_size: usize, source: Source) -> Self {
         Self {
@@ -200,9 +203,6 @@ impl Batching {
     pub(crate) fn next_full(&self, batch: usize, from: usize) -> Option<usize> {
         self.collector.next_full(batch, from)
     }
-
-    /// A sink collects one batch of the healthy partitions, and one of those with failed writes.
-    pub(crate) const BATCHES: usize = 2;
 
     /// Adapts the size of later writes to a failed call of `records`. If the size was the cause, it
     /// does not grow before `retry_at`.

@@ -1,7 +1,7 @@
 //! Recognizes that a sink's whole store may be failing, and spaces the writes meanwhile.
 //!
-//! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. An error
-//! is *ordinary* if the handler has not marked its cause.
+//! A *sink* is a handler that stores batches of records, and a *write* is one of its calls. An
+//! error is *ordinary* if the handler has not marked its cause.
 
 use super::{Cause, Ended};
 use crate::Outcome;

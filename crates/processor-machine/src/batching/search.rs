@@ -21,8 +21,8 @@ use crate::Outcome;
 use crate::queue::{Batch, Queue, UNLIMITED};
 
 /// The successes in a row that acquit a partition's suspects. While a search approaches a bad
-/// record, every second of its calls fails. Among dense bad records, two often succeed in a row, and
-/// each acquittal would restart the search from a full batch.
+/// record, every second of its calls fails. Among dense bad records, two often succeed in a row,
+/// and each acquittal would restart the search from a full batch.
 const ACQUITTING_SUCCESSES: u8 = 3;
 
 /// What a partition's latest writes have shown.

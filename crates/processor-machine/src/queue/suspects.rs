@@ -24,8 +24,8 @@ impl<T> Queue<T> {
         self.timed_out.len() > 0
     }
 
-    /// Keeps the suspects of batches that have timed out from starting, or ends that. The records of
-    /// other keys pass them meanwhile.
+    /// Keeps the suspects of batches that have timed out from starting, or ends that. The records
+    /// of other keys pass them meanwhile.
     pub(crate) const fn hold_timed_out(&mut self, is_held: bool) {
         self.is_timed_out_held = is_held;
     }
