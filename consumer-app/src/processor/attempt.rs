@@ -218,6 +218,14 @@ impl Attempt {
         work.set_contact(contact);
     }
 
+    /// Undoes `exclude_from_breaker` for the records' next call. A record with its own allocation
+    /// would otherwise keep that mark.
+    fn forget_exclusions(&self) {
+        for record in self.records() {
+            record.is_excluded.store(false, Ordering::Relaxed);
+        }
+    }
+
     /// Calls the handler and acts on its result. After a success, the worker takes the route's next
     /// ready record under the same lock, and continues with that record. Returns after a failure or
     /// an interruption, when no record can start, or when the worker must yield.
@@ -491,6 +499,9 @@ impl Attempt {
 
 impl Drop for Attempt {
     fn drop(&mut self) {
+        if self.work.is_some() {
+            self.forget_exclusions();
+        }
         if let Some(work) = self.work.take() {
             let shared = &self.shared;
             let now = actor_kit::now();

@@ -76,6 +76,7 @@ impl Attempt {
         }
         // Only the records that have not failed can show that the handler's dependency works.
         self.note_contact(true, |index| !errors.contains_key(&index));
+        self.forget_exclusions();
         let Some(work) = self.work.take() else {
             return;
         };

@@ -73,6 +73,7 @@ impl Attempt {
             (&failure, policy.last_resort()),
             (Failure::Dropped, LastResort::Skip)
         );
+        self.forget_exclusions();
         let Some(work) = self.work.take() else { return };
         let verdict = self.shared.with(|state| {
             let verdict = state.scheduler.failed(work, fault, actor_kit::now());

@@ -92,3 +92,28 @@ fn a_permanent_error_of_a_probe_gives_its_record_up_and_leaves_the_breaker_open(
         assert_eq!(letters(&broker), 1);
     });
 }
+
+/// A large record keeps its allocation between its calls, and a small one does not.
+#[test]
+fn an_exclusion_ends_with_its_failed_call() {
+    for size in [1, 10_000] {
+        run(async {
+            let broker = with_dead_letters(broker(1));
+            append(&broker, 0, 0..3, size);
+            let processor = processor(&broker).circuit_breaker();
+            let recovery = Instant::now() + SECOND * 10;
+            let service = Service::start(processor.dead_letter_topic("dead"), move |record| {
+                let is_down = Instant::now() < recovery;
+                if is_down {
+                    record.exclude_from_breaker();
+                }
+                fail_if(is_down || record.offset() == 3)
+            });
+            until(|| is_open(&service)).await;
+            until(|| service.journal.len() == 3).await;
+            // An open breaker would keep this record from being given up.
+            append(&broker, 0, [3], size);
+            until(|| letters(&broker) == 1).await;
+        });
+    }
+}
