@@ -237,11 +237,13 @@ impl Attempt {
         let route = self.assignment().route;
         let policy = self.shared.settings.policy_of(route);
         let timeout = policy.handler_timeout;
-        // These settings need to know whether a call has used the handler's dependency. Without
-        // them, `note_contact` is not called, and every call counts as having used it.
+        // These settings need to know whether a call has used the handler's dependency, and so does
+        // the retry budget if the handler excludes records. Otherwise `note_contact` is not called,
+        // and every call counts as having used it.
         let needs_contact = policy.has_breaker()
             || policy.target_call_time.is_some()
-            || self.shared.settings.gives_up_when_full();
+            || self.shared.settings.gives_up_when_full()
+            || self.assignment().has_exclusions();
 
         let mut now = actor_kit::now();
         loop {

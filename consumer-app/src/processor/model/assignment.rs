@@ -23,6 +23,8 @@ pub(crate) struct Assignment {
     /// The partition waits for its last transaction, which can still commit a record that an
     /// operator gives up.
     is_committing: AtomicBool,
+    /// The handler has called `exclude_from_breaker` for one of the partition's records.
+    has_exclusions: AtomicBool,
     /// The offsets whose calls an operator wants to end.
     interrupted: Mutex<Vec<i64>>,
     /// Wakes the tasks that wait for a cancellation or an interruption.
@@ -46,6 +48,7 @@ impl Assignment {
             is_cancelled: false.into(),
             is_deleted: false.into(),
             is_committing: false.into(),
+            has_exclusions: false.into(),
             interrupted: Mutex::default(),
             changed: Notify::new(),
         })
@@ -60,6 +63,17 @@ impl Assignment {
 
     pub(crate) fn is_cancelled(&self) -> bool {
         self.is_cancelled.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn note_exclusion(&self) {
+        // A store for each record would move the flag between the caches of CPU cores.
+        if !self.has_exclusions() {
+            self.has_exclusions.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn has_exclusions(&self) -> bool {
+        self.has_exclusions.load(Ordering::Relaxed)
     }
 
     /// Marks the topic as deleted. This must precede [`cancel`](Self::cancel), which wakes the

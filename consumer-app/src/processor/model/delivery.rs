@@ -189,7 +189,9 @@ impl Delivery {
 
     /// Reports that the handler has finished this record without its dependency, so that the
     /// [circuit breaker](crate::processor::Processor::circuit_breaker) does not take the success
-    /// for a recovery. A batch is excluded if all its successful records are.
+    /// for a recovery. Nor does that success permit retries during an
+    /// [`Outage`](crate::processor::Outage). The mark lasts for one call, and a batch is excluded
+    /// if all its successful records are.
     ///
     /// ```
     /// # use consumer_app::processor::{BoxError, Delivery};
@@ -204,6 +206,7 @@ impl Delivery {
     /// ```
     pub fn exclude_from_breaker(&self) {
         self.received.is_excluded.store(true, Ordering::Relaxed);
+        self.received.assignment.note_exclusion();
     }
 
     /// Completes when the processor has stopped waiting for this record's partition: it was lost,

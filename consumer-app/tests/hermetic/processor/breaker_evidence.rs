@@ -117,3 +117,22 @@ fn an_exclusion_ends_with_its_failed_call() {
         });
     }
 }
+
+#[test]
+fn excluded_successes_permit_no_retries_in_an_outage_without_a_breaker() {
+    run(async {
+        let broker = keyed(1, 2000, 2000);
+        let service = Service::start(processor(&broker), async |record| {
+            sleep(SECOND / 100).await;
+            if record.offset() % 2 == 1 {
+                record.exclude_from_breaker();
+            }
+            down_if(record.offset() % 2 == 0).await
+        });
+        until(|| service.journal.len() > 0).await;
+        sleep(SECOND * 10).await;
+        // Each of the 1,000 failing records has a first attempt, and ten probes follow per second.
+        let failed = service.handle.metrics().retries;
+        assert!(failed < 1200, "{failed}");
+    });
+}
