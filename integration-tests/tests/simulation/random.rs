@@ -1,12 +1,14 @@
 //! Random runs meet what a deployment meets: any sizes, the default settings, and faults that
 //! repeat at any request.
 //!
-//! A seed selects a workload, and draws everything else. A few rules judge the run from outside,
-//! without a twin.
+//! A seed selects a workload, and draws everything else. Some seeds also run a steady load. A few
+//! rules judge each run from outside, without a twin.
 //!
 //! | file | job |
 //! |---|---|
 //! | [`producer`], [`transactions`], [`copies`], [`loops`], [`processor`] | the workloads, each with its rules at the top |
+//! | [`steady_producer`] | the workloads with a steady load, whose rate must return after an outage |
+//! | [`outage`], [`executor`], [`recovery`] | their outages, their busy executors, and the rule for their rates |
 //! | [`world`] | the broker and the clock of a run, and the rules that all workloads share |
 //! | [`draw`], [`settings`], [`outputs`], [`inputs`] | the sizes, the settings and the records |
 //! | [`sends`] | what a producer has reported, and its comparison with the log |
@@ -17,19 +19,23 @@
 
 mod copies;
 mod draw;
+mod executor;
 mod faults;
 mod heap;
 mod inputs;
 mod loops;
 mod members;
+mod outage;
 mod outputs;
 mod pipeline;
 mod processor;
 mod producer;
+mod recovery;
 mod retention;
 mod sends;
 mod settings;
 mod states;
+mod steady_producer;
 mod suite;
 mod transactions;
 mod wire;
@@ -54,6 +60,7 @@ enum Workload {
     Copies,
     Loops,
     Processor,
+    SteadyProducer,
 }
 
 impl Workload {
@@ -73,20 +80,35 @@ impl Workload {
         Self::Loops,
     ];
 
+    /// Successive seeds run these as well, so that a turn here changes no other workload's seeds.
+    const STEADY_TURNS: [Option<Self>; 6] =
+        [Some(Self::SteadyProducer), None, None, None, None, None];
+
+    fn all() -> impl Iterator<Item = Self> {
+        let steady = Self::STEADY_TURNS.into_iter().flatten();
+        Self::TURNS.into_iter().chain(steady)
+    }
+
     /// Those that `WORKLOADS` names, as in `Producer,Transactions`, or else all.
     fn from_environment() -> BTreeSet<Self> {
         let Ok(names) = std::env::var("WORKLOADS") else {
-            return Self::TURNS.into();
+            return Self::all().collect();
         };
         let find = |name| {
-            let found = Self::TURNS.into_iter().find(|it| format!("{it:?}") == name);
+            let found = Self::all().find(|it| format!("{it:?}") == name);
             found.unwrap_or_else(|| panic!("{name:?} in WORKLOADS is not a workload"))
         };
         names.split(',').map(find).collect()
     }
 
-    const fn of(seed: u64) -> Self {
-        Self::TURNS[(seed % Self::TURNS.len() as u64) as usize]
+    fn of(seed: u64) -> impl Iterator<Item = Self> {
+        let first = Self::TURNS[(seed % Self::TURNS.len() as u64) as usize];
+        let steady = Self::STEADY_TURNS[(seed % Self::STEADY_TURNS.len() as u64) as usize];
+        std::iter::once(first).chain(steady)
+    }
+
+    const fn is_steady(self) -> bool {
+        matches!(self, Self::SteadyProducer)
     }
 }
 
@@ -146,7 +168,12 @@ fn racing_threads_keep_the_rules_and_reach_the_rare_states() {
 sweep!(a_seed_runs_the_same_way_twice);
 fn a_seed_runs_the_same_way_twice(sweep: &Sweep) {
     for seed in 0..sweep.size(5, 120) {
-        let [first, second] = [(); 2].map(|()| world::run(seed, Clock::Paused).trace);
-        assert_eq!(first, second, "the requests of seed {seed} differ");
+        for workload in Workload::of(seed) {
+            let [first, second] = [(); 2].map(|()| world::run(seed, workload, Clock::Paused).trace);
+            assert_eq!(
+                first, second,
+                "the requests of {workload:?} differ at seed {seed}"
+            );
+        }
     }
 }

@@ -76,7 +76,7 @@ impl Kind {
     fn draw(workload: Workload) -> Self {
         use self::{ClusterFault::*, Event::*, RequestFault::*};
         let events: &[Event] = match workload {
-            Workload::Producer => &[],
+            Workload::Producer | Workload::SteadyProducer => &[],
             Workload::Transactions => &[Churn, Crash],
             Workload::Copies => &[Churn, Churn, Crash, Expulsion],
             Workload::Loops => &[Churn, Churn, Crash, Expulsion, UncleanElection],
@@ -103,7 +103,10 @@ impl Kind {
         match workload {
             Workload::Loops => Some(Self::Event(Event::UncleanElection)),
             Workload::Processor => Some(Self::Request(RequestFault::ErrorAfterApplying)),
-            Workload::Producer | Workload::Transactions | Workload::Copies => None,
+            Workload::Producer
+            | Workload::Transactions
+            | Workload::Copies
+            | Workload::SteadyProducer => None,
         }
     }
 
@@ -221,7 +224,11 @@ pub(super) struct Faults {
 
 impl Faults {
     pub(super) fn draw(workload: Workload, clock: Clock) -> Self {
-        let count = one_of([0, 1, 1, 1, 2, 2, 2, 3, 3, 5]);
+        // A steady load has an outage of its own, because its rules must know when that ends.
+        let count = match workload.is_steady() {
+            true => 0,
+            false => one_of([0, 1, 1, 1, 2, 2, 2, 3, 3, 5]),
+        };
         let mut kinds = Vec::from_iter((0..count).map(|_| Kind::draw(workload)));
         if let Some(kind) = Kind::favoured_in(workload)
             && one_in(4)
@@ -260,7 +267,7 @@ impl Faults {
             }),
             plan,
             expensive_cost: match workload {
-                Workload::Producer => 2,
+                Workload::Producer | Workload::SteadyProducer => 2,
                 Workload::Transactions => 5,
                 Workload::Copies | Workload::Loops | Workload::Processor => 15,
             },

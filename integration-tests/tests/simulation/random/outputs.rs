@@ -144,6 +144,36 @@ impl Outputs {
         outputs
     }
 
+    /// Like [`create`](Self::create), for any number of valid records of one size in one topic.
+    pub(super) fn create_equal(
+        world: &World,
+        value_bytes: usize,
+        partitions: usize,
+        is_keyless: bool,
+    ) -> Self {
+        let outputs = Self {
+            count: usize::MAX,
+            seed: fastrand::u64(..),
+            topics: 1,
+            partitions: partitions as i32,
+            placement: match is_keyless {
+                true => Placement::Keyless,
+                false => Placement::Keyed {
+                    keys: draw::size(1..=1_000_000) as u64,
+                },
+            },
+            is_compressible: one_in(2),
+            sizes: Sizes::Equal(value_bytes),
+            topic_limit: DEFAULT_TOPIC_LIMIT,
+            safe_batch_bytes: DEFAULT_TOPIC_LIMIT,
+            oversized: Rate::Never,
+            invalid: Rate::Never,
+        };
+        world.create_topic(&topic_name(0), outputs.partitions, outputs.topic_limit);
+        world.note(format_args!("{outputs:?}"));
+        outputs
+    }
+
     /// Makes all records so large that a few of them fill a batch to `limit`, to one byte more, or
     /// to a little less.
     fn fill_exactly(&mut self, limit: usize, total_bytes: usize) {

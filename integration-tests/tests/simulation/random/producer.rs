@@ -97,6 +97,41 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     run.check_results(flushed.err())
 }
 
+/// Call this while no fault is active.
+pub(super) async fn write_to_each_partition(
+    world: &World,
+    outputs: &Outputs,
+    producer: &Producer,
+) -> Result<()> {
+    for probe in outputs.probes() {
+        // A new connection, or one that an earlier fault has left silent, can still cost a record
+        // its deadline.
+        while let Err(error) = producer.send(probe.clone()).await {
+            ensure!(
+                matches!(error.kind(), SendErrorKind::TimedOut | SendErrorKind::Full),
+                "a record fails without a fault: {error}"
+            );
+            sleep(world.scale.time / 100).await;
+        }
+    }
+    Ok(())
+}
+
+/// Whether the send has failed because it has waited for as long as the settings allow.
+pub(super) fn has_run_out_of_time(
+    world: &World,
+    send: &Send,
+    ended: Duration,
+    failure: &Failure,
+) -> bool {
+    let waited = ended - send.called.time + TICK;
+    match failure.kind {
+        SendErrorKind::Full => waited >= world.settings.max_block(),
+        SendErrorKind::TimedOut => waited + SHARED_DEADLINE >= world.settings.delivery_timeout(),
+        _ => false,
+    }
+}
+
 impl Run {
     /// Returns the result of the final flush or close.
     async fn send_all(
@@ -170,17 +205,7 @@ impl Run {
     }
 
     async fn check_recovery(&self, producer: &Producer) -> Result<()> {
-        for probe in self.outputs.probes() {
-            // A connection that went silent before the faults stopped can still cost a record its
-            // deadline.
-            while let Err(error) = producer.send(probe.clone()).await {
-                ensure!(
-                    matches!(error.kind(), SendErrorKind::TimedOut | SendErrorKind::Full),
-                    "a record fails after the faults: {error}"
-                );
-                sleep(self.world.scale.time / 100).await;
-            }
-        }
+        write_to_each_partition(&self.world, &self.outputs, producer).await?;
         self.world.note("waiting for all memory to be free");
         loop {
             let metrics = producer.metrics().await?;
@@ -240,13 +265,9 @@ impl Run {
     }
 
     fn has_cause(&self, id: OutputId, send: &Send, ended: Duration, failure: &Failure) -> bool {
-        let (settings, faults) = (&self.world.settings, &self.world.faults.plan);
-        let waited = ended - send.called.time + TICK;
+        let faults = &self.world.faults.plan;
         match failure.kind {
-            SendErrorKind::Full => {
-                self.caller == Caller::TriesToEnqueue || waited >= settings.max_block()
-            }
-            SendErrorKind::TimedOut => waited + SHARED_DEADLINE >= settings.delivery_timeout(),
+            SendErrorKind::Full if self.caller == Caller::TriesToEnqueue => true,
             SendErrorKind::Closed => self.ending != Ending::Flush,
             SendErrorKind::TooLarge => {
                 let meets_closes = faults.has(Kind::Request(RequestFault::Disconnect))
@@ -257,7 +278,7 @@ impl Run {
             SendErrorKind::Rejected => {
                 failure.outcome == Outcome::Unknown && self.outputs.may_be_rejected(id)
             }
-            _ => false,
+            _ => has_run_out_of_time(&self.world, send, ended, failure),
         }
     }
 }

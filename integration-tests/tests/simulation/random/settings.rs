@@ -154,6 +154,17 @@ impl Settings {
         (self.limits.as_ref()).map_or(64 << 20, |limits| limits.memory_kibibytes << 10)
     }
 
+    /// The most records that a producer holds.
+    pub(super) fn held_records(&self) -> Option<usize> {
+        let limit = self.limits.as_ref()?.held_records;
+        (limit > 0).then_some(limit)
+    }
+
+    pub(super) fn linger(&self) -> Duration {
+        let timeouts = self.timeouts.as_ref();
+        timeouts.map_or(Duration::ZERO, |timeouts| timeouts.linger)
+    }
+
     pub(super) const fn delivery_timeout(&self) -> Duration {
         match (&self.timeouts, self.dialect) {
             (Some(timeouts), _) => timeouts.delivery,

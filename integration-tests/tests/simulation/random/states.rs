@@ -17,6 +17,10 @@ pub(super) enum RareState {
     ExpiredRecord,
     /// A record or a commit ends with an unknown outcome.
     UnknownOutcome,
+    /// Records without a key are sent for over a second of an outage, while a leader responds.
+    KeylessBesideSilentBroker,
+    /// A partition's leader moves away and back within 400 ms.
+    ReturnedLeader,
     /// A commit returns `Aborted`.
     AbortedCommit,
     /// A process is killed.
@@ -50,6 +54,11 @@ pub(super) enum RareState {
 }
 
 impl RareState {
+    /// Whether only a rule about times notes the state. Those rules do not apply on real threads.
+    pub(super) const fn needs_paused_clock(self) -> bool {
+        matches!(self, Self::KeylessBesideSilentBroker)
+    }
+
     pub(super) const fn expected_of(workload: Workload) -> &'static [Self] {
         match workload {
             Workload::Producer => &[
@@ -59,6 +68,12 @@ impl RareState {
                 Self::FullMemory,
                 Self::ExpiredRecord,
                 Self::UnknownOutcome,
+            ],
+            Workload::SteadyProducer => &[
+                Self::FullMemory,
+                Self::ExpiredRecord,
+                Self::KeylessBesideSilentBroker,
+                Self::ReturnedLeader,
             ],
             Workload::Transactions => &[
                 Self::FiveBatchesInFlight,

@@ -53,7 +53,7 @@ impl Suite {
     pub(super) fn run(&self, seeds: Range<u64>) {
         seeds::in_parallel(seeds.end - seeds.start, |index| {
             if !self.is_stuck.load(Ordering::Relaxed) {
-                self.run_one(seeds.start + index);
+                self.run_seed(seeds.start + index);
             }
         });
         self.print_tallies();
@@ -69,7 +69,7 @@ impl Suite {
                         && !self.is_stuck.load(Ordering::Relaxed)
                         && let Some(seed) = next()
                     {
-                        self.run_one(seed);
+                        self.run_seed(seed);
                     }
                 });
             }
@@ -77,21 +77,26 @@ impl Suite {
         self.print_tallies();
     }
 
-    fn run_one(&self, seed: u64) {
-        if !self.workloads.contains(&Workload::of(seed)) {
-            return;
+    fn run_seed(&self, seed: u64) {
+        for workload in Workload::of(seed) {
+            if self.workloads.contains(&workload) {
+                self.run_one(seed, workload);
+            }
         }
+    }
+
+    fn run_one(&self, seed: u64, workload: Workload) {
         let clock = self.clock;
-        let run = move || seeds::catching_panics(|| world::run(seed, clock));
+        let run = move || seeds::catching_panics(|| world::run(seed, workload, clock));
         let ((report, panic), cpu_time) = match watchdog::watch(CPU_LIMIT, run) {
             Ok(ended) => ended,
             Err(Stuck) => {
                 self.is_stuck.store(true, Ordering::Relaxed);
-                return self.fail(seed, "the run is in a busy loop or a deadlock");
+                return self.fail(seed, workload, "the run is in a busy loop or a deadlock");
             }
         };
         let mut tallies = self.tallies.lock().unwrap();
-        let tally = tallies.entry(Workload::of(seed)).or_default();
+        let tally = tallies.entry(workload).or_default();
         tally.runs += 1;
         tally.cpu_time += cpu_time;
         for state in report.iter().flat_map(|report| &report.reached) {
@@ -99,18 +104,17 @@ impl Suite {
         }
         // A panic comes first, because it is the cause of whatever else has gone wrong.
         if let Some(breach) = panic.or_else(|| report?.breach) {
-            self.fail(seed, &breach);
+            self.fail(seed, workload, &breach);
         }
     }
 
-    fn fail(&self, seed: u64, breach: &str) {
+    fn fail(&self, seed: u64, workload: Workload, breach: &str) {
         let test = match self.clock {
             Clock::Paused => "random::each_workload_keeps_the_rules -- --exact",
             Clock::Real => "random::racing_threads -- --ignored",
         };
         println!(
-            "{:?}, seed {seed}: {breach}\n  SEED={seed} RUST_LOG=simulation=info cargo test --workspace --test simulation {test} --nocapture",
-            Workload::of(seed)
+            "{workload:?}, seed {seed}: {breach}\n  SEED={seed} WORKLOADS={workload:?} RUST_LOG=simulation=info cargo test --workspace --test simulation {test} --nocapture"
         );
         self.failed.lock().unwrap().push(seed);
     }
@@ -145,6 +149,9 @@ impl Suite {
         let mut missed = Vec::new();
         for &workload in &self.workloads {
             for state in RareState::expected_of(workload) {
+                if self.clock == Clock::Real && state.needs_paused_clock() {
+                    continue;
+                }
                 let tally = tallies.get(&workload);
                 if !tally.is_some_and(|tally| tally.reached.contains_key(state)) {
                     missed.push((workload, state));

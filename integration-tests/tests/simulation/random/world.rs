@@ -21,7 +21,7 @@ use super::draw::{self, one_in, one_of};
 use super::faults::Faults;
 use super::settings::Settings;
 use super::states::RareState;
-use super::{Workload, copies, loops, processor, producer, transactions};
+use super::{Workload, copies, loops, processor, producer, steady_producer, transactions};
 use crate::matrix::world::SECOND;
 use crate::seeds;
 
@@ -85,9 +85,9 @@ impl Scale {
 
 #[derive(Debug)]
 pub(super) struct Cluster {
-    nodes: i32,
+    pub(super) nodes: i32,
     pub(super) round_trip: Duration,
-    bytes_per_second: Option<usize>,
+    pub(super) bytes_per_second: Option<usize>,
     transaction_version: i16,
     /// `offset.metadata.max.bytes`.
     pub(super) metadata_bytes: usize,
@@ -124,9 +124,13 @@ impl Cluster {
                 .group_consumer_heartbeat_interval(timeouts.heartbeat);
         }
         let broker = builder.start_in_memory().unwrap();
-        let link = Link::default().round_trip(self.round_trip);
-        broker.set_link(link.bytes_per_second(self.bytes_per_second.unwrap_or(0) as u64));
+        broker.set_link(self.link(self.round_trip));
         broker
+    }
+
+    fn link(&self, round_trip: Duration) -> Link {
+        let link = Link::default().round_trip(round_trip);
+        link.bytes_per_second(self.bytes_per_second.unwrap_or(0) as u64)
     }
 }
 
@@ -175,6 +179,11 @@ impl World {
 
     pub(super) fn now(&self) -> Duration {
         self.start.elapsed()
+    }
+
+    /// Waits until [`now`](Self::now) returns `time`.
+    pub(super) async fn sleep_until(&self, time: Duration) {
+        sleep_until(self.start + time).await;
     }
 
     pub(super) fn note(&self, line: impl Display) {
@@ -245,6 +254,37 @@ impl World {
         fastrand::i32(1..=self.cluster.nodes)
     }
 
+    /// The leader of a partition that has one.
+    pub(super) fn leader(&self, topic: &str, partition: i32) -> i32 {
+        let (leader, _) = self.broker.leader(topic, partition).unwrap();
+        leader.unwrap()
+    }
+
+    pub(super) fn leaders(&self) -> BTreeSet<i32> {
+        let partitions = self.partitions.lock().unwrap();
+        let leader = |(topic, partition): &(String, i32)| self.leader(topic, *partition);
+        partitions.iter().map(leader).collect()
+    }
+
+    /// Gives each broker a round trip of its own, so that their responses can pass each other.
+    /// Returns the longest.
+    pub(super) fn draw_distances(&self, most_millis: usize) -> Duration {
+        // The timeouts leave room only for a little more than the cluster's round trip.
+        let limit = match self.settings.timeouts {
+            Some(_) => most_millis.min(self.cluster.round_trip.as_millis() as usize + 10),
+            None => most_millis,
+        };
+        let mut longest = Duration::ZERO;
+        for node in 1..=self.cluster.nodes {
+            let round_trip = draw::millis(limit.div_ceil(50)..=limit);
+            self.note(format_args!("broker {node} is {round_trip:?} away"));
+            let link = self.cluster.link(round_trip);
+            self.broker.set_node_link(node, link).unwrap();
+            longest = longest.max(round_trip);
+        }
+        longest
+    }
+
     /// Starts a task of the application. On the paused clock it belongs to the current process, and
     /// ends with a crash.
     pub(super) fn spawn<T: Send + 'static>(
@@ -294,6 +334,7 @@ impl World {
                 Workload::Transactions => transactions::run(self).await,
                 Workload::Loops => loops::run(self).await,
                 Workload::Processor => processor::run(self).await,
+                Workload::SteadyProducer => steady_producer::run(self).await,
             }
         };
         tokio::select! {
@@ -320,10 +361,13 @@ pub(super) struct Report {
     pub(super) trace: u64,
 }
 
-pub(super) fn run(seed: u64, clock: Clock) -> Report {
+pub(super) fn run(seed: u64, workload: Workload, clock: Clock) -> Report {
     let run = async {
-        fastrand::seed(seed);
-        let workload = Workload::of(seed);
+        // The two runs of a seed must not draw the same cluster and settings.
+        fastrand::seed(match workload.is_steady() {
+            true => !seed,
+            false => seed,
+        });
         let world = World::new(clock, workload);
         world.check(world.direct(workload).await);
         world.broker.shutdown().await;
