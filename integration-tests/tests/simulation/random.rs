@@ -7,7 +7,7 @@
 //! | file | job |
 //! |---|---|
 //! | [`producer`], [`transactions`], [`copies`], [`loops`], [`processor`] | the workloads, each with its rules at the top |
-//! | [`steady_producer`] | the workloads with a steady load, whose rate must return after an outage |
+//! | [`steady_producer`], [`steady_processor`] | the workloads with a steady load, whose rate must return after an outage |
 //! | [`outage`], [`executor`], [`recovery`] | their outages, their busy executors, and the rule for their rates |
 //! | [`world`] | the broker and the clock of a run, and the rules that all workloads share |
 //! | [`draw`], [`settings`], [`outputs`], [`inputs`] | the sizes, the settings and the records |
@@ -35,6 +35,7 @@ mod retention;
 mod sends;
 mod settings;
 mod states;
+mod steady_processor;
 mod steady_producer;
 mod suite;
 mod transactions;
@@ -61,6 +62,7 @@ enum Workload {
     Loops,
     Processor,
     SteadyProducer,
+    SteadyProcessor,
 }
 
 impl Workload {
@@ -81,8 +83,20 @@ impl Workload {
     ];
 
     /// Successive seeds run these as well, so that a turn here changes no other workload's seeds.
-    const STEADY_TURNS: [Option<Self>; 6] =
-        [Some(Self::SteadyProducer), None, None, None, None, None];
+    const STEADY_TURNS: [Option<Self>; 12] = [
+        Some(Self::SteadyProducer),
+        None,
+        None,
+        None,
+        None,
+        None,
+        Some(Self::SteadyProcessor),
+        None,
+        None,
+        None,
+        None,
+        None,
+    ];
 
     fn all() -> impl Iterator<Item = Self> {
         let steady = Self::STEADY_TURNS.into_iter().flatten();
@@ -108,7 +122,7 @@ impl Workload {
     }
 
     const fn is_steady(self) -> bool {
-        matches!(self, Self::SteadyProducer)
+        matches!(self, Self::SteadyProducer | Self::SteadyProcessor)
     }
 }
 

@@ -76,7 +76,7 @@ impl Kind {
     fn draw(workload: Workload) -> Self {
         use self::{ClusterFault::*, Event::*, RequestFault::*};
         let events: &[Event] = match workload {
-            Workload::Producer | Workload::SteadyProducer => &[],
+            Workload::Producer | Workload::SteadyProducer | Workload::SteadyProcessor => &[],
             Workload::Transactions => &[Churn, Crash],
             Workload::Copies => &[Churn, Churn, Crash, Expulsion],
             Workload::Loops => &[Churn, Churn, Crash, Expulsion, UncleanElection],
@@ -106,7 +106,8 @@ impl Kind {
             Workload::Producer
             | Workload::Transactions
             | Workload::Copies
-            | Workload::SteadyProducer => None,
+            | Workload::SteadyProducer
+            | Workload::SteadyProcessor => None,
         }
     }
 
@@ -267,7 +268,7 @@ impl Faults {
             }),
             plan,
             expensive_cost: match workload {
-                Workload::Producer | Workload::SteadyProducer => 2,
+                Workload::Producer | Workload::SteadyProducer | Workload::SteadyProcessor => 2,
                 Workload::Transactions => 5,
                 Workload::Copies | Workload::Loops | Workload::Processor => 15,
             },

@@ -11,6 +11,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use anyhow::{Result, anyhow, bail, ensure};
+use consumer_app::processor;
 use test_broker::{BatchBuilder, Compression, ProducerRecord};
 
 use super::draw::{self, Pace, Rate, one_of};
@@ -34,6 +35,16 @@ pub(super) enum Order {
     Partition,
     Key,
     Unordered,
+}
+
+impl From<Order> for processor::Order {
+    fn from(order: Order) -> Self {
+        match order {
+            Order::Partition => Self::Partition,
+            Order::Key => Self::Key,
+            Order::Unordered => Self::Unordered,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -119,13 +130,22 @@ impl Inputs {
         0..self.plan.partitions
     }
 
+    /// How many records of one partition the application can handle at once.
+    pub(super) const fn lanes(&self) -> usize {
+        match self.plan.order {
+            Order::Partition => 1,
+            Order::Key => self.plan.keys,
+            Order::Unordered => self.plan.count,
+        }
+    }
+
     fn end_of(&self, partition: i32) -> i64 {
         let offsets = self.world.broker.offsets(TOPIC, partition).unwrap();
         offsets.log_end_offset
     }
 
     /// Appends a batch, which some runs put in a transaction and follow with an aborted one.
-    fn append(&self, partition: i32, count: usize) {
+    pub(super) fn append(&self, partition: i32, count: usize) {
         let broker = &self.world.broker;
         let (mut logs, mut inputs) = (self.logs.lock().unwrap(), self.all());
         let log = &mut logs[partition as usize];
@@ -328,6 +348,19 @@ impl Inputs {
         members: Members,
         meanwhile: impl Future<Output = ()>,
     ) -> Result<()> {
+        let feed = async {
+            self.feed().await;
+            meanwhile.await;
+        };
+        self.consume_from(members, feed).await
+    }
+
+    /// Like [`consume`](Self::consume), for a workload whose own `feed` appends the inputs.
+    pub(super) async fn consume_from(
+        &self,
+        members: Members,
+        feed: impl Future<Output = ()>,
+    ) -> Result<()> {
         let (world, faults) = (&self.world, &self.world.faults);
         let on_event = |event| match event {
             Event::UncleanElection => self.elect_uncleanly(),
@@ -335,8 +368,7 @@ impl Inputs {
             event => members.on_event(event),
         };
         let work = async {
-            self.feed().await;
-            meanwhile.await;
+            feed.await;
             world.note("waiting for the last record of each partition");
             world.until(|| self.have_ended()).await;
         };

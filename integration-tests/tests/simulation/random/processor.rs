@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use consumer_app::health::ProblemKind;
 use consumer_app::processor::{
-    self, BoxError, Delivery, FullMetadata, Output, Permanent, Processor, ProcessorHandle,
+    BoxError, Delivery, FullMetadata, Output, Permanent, Processor, ProcessorHandle,
 };
 use consumer_app::{OffsetReset, OwnedRecord};
 use fastrand::Rng;
@@ -255,11 +255,7 @@ impl Run {
                 .set("auto.offset.reset.safe", "true"),
         };
         let mut processor = (world.settings.writer(builder).processor([TOPIC]))
-            .order(match plan.order {
-                Order::Partition => processor::Order::Partition,
-                Order::Key => processor::Order::Key,
-                Order::Unordered => processor::Order::Unordered,
-            })
+            .order(plan.order.into())
             .retry_for(3_600 * SECOND)
             .max_commit_metadata(world.cluster.metadata_bytes)
             .dead_letter_topic(LETTERS);

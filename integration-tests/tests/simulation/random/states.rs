@@ -42,6 +42,10 @@ pub(super) enum RareState {
     WithdrawnOutputs,
     /// The processor drops the future of a handler.
     CancelledCall,
+    /// A handler, an actor or a task of a stream panics.
+    PanickedCall,
+    /// With `give_up_when_full`, an outage is too short to cost a record.
+    OutageWithinGrace,
     DeadLetter,
     /// `give_up_when_full` ends the retries of a record.
     EarlyLetter,
@@ -74,6 +78,11 @@ impl RareState {
                 Self::ExpiredRecord,
                 Self::KeylessBesideSilentBroker,
                 Self::ReturnedLeader,
+            ],
+            Workload::SteadyProcessor => &[
+                Self::CancelledCall,
+                Self::PanickedCall,
+                Self::OutageWithinGrace,
             ],
             Workload::Transactions => &[
                 Self::FiveBatchesInFlight,

@@ -21,7 +21,9 @@ use super::draw::{self, one_in, one_of};
 use super::faults::Faults;
 use super::settings::Settings;
 use super::states::RareState;
-use super::{Workload, copies, loops, processor, producer, steady_producer, transactions};
+use super::{
+    Workload, copies, loops, processor, producer, steady_processor, steady_producer, transactions,
+};
 use crate::matrix::world::SECOND;
 use crate::seeds;
 
@@ -94,7 +96,12 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    fn draw(clock: Clock, scale: Scale) -> Self {
+    fn draw(clock: Clock, scale: Scale, workload: Workload) -> Self {
+        // With the shortest metadata, `give_up_when_full` admits only one record at a time.
+        let short_metadata = match workload.is_steady() {
+            true => 64..=96,
+            false => 16..=64,
+        };
         Self {
             nodes: one_of([1, 2, 3, 3]),
             round_trip: match one_in(clock.choose(10, 2)) {
@@ -103,7 +110,7 @@ impl Cluster {
             },
             bytes_per_second: one_in(5).then(|| draw::size(scale.bytes..=100 * scale.bytes)),
             transaction_version: one_of([1, 2]),
-            metadata_bytes: one_of([4_096, draw::size(16..=64)]),
+            metadata_bytes: one_of([4_096, draw::size(short_metadata)]),
         }
     }
 
@@ -154,7 +161,7 @@ pub(super) struct World {
 impl World {
     fn new(clock: Clock, workload: Workload) -> Arc<Self> {
         let scale = Scale::draw(clock);
-        let cluster = Cluster::draw(clock, scale);
+        let cluster = Cluster::draw(clock, scale, workload);
         let settings = Settings::draw(clock, scale, cluster.round_trip);
         let world = Self {
             clock,
@@ -335,6 +342,7 @@ impl World {
                 Workload::Loops => loops::run(self).await,
                 Workload::Processor => processor::run(self).await,
                 Workload::SteadyProducer => steady_producer::run(self).await,
+                Workload::SteadyProcessor => steady_processor::run(self).await,
             }
         };
         tokio::select! {
