@@ -373,3 +373,22 @@ fn a_keyless_record_that_fits_no_available_partition_starves_no_other_topic() {
         assert_sent_soon(&producer, large("healthy"), 3).await;
     });
 }
+
+#[test]
+fn senders_keep_their_order_when_the_metadata_of_their_topic_expires() {
+    run(async {
+        let broker = broker(2);
+        broker.create_topic("other", 1).unwrap();
+        let keys = [(MAX_RECORDS, "2"), ("metadata.max.age.ms", "200")];
+        let producer = start(&broker, &keys);
+        producer.send(numbered(0)).await.unwrap();
+        broker.inject(next_write(Fault::delay(SECOND)));
+        let fillers = [(); 2].map(|()| enqueue(&producer, Output::to("other")));
+        let mut first = Box::pin(producer.send(numbered(1)));
+        assert!(futures_util::poll!(&mut first).is_pending());
+        join_all(fillers).await;
+        let (second, first) = tokio::join!(biased; producer.send(numbered(2)), first);
+        assert!(first.is_ok() && second.is_ok());
+        assert_eq!(numbers(&broker), [0, 1, 2]);
+    });
+}

@@ -83,7 +83,12 @@ impl Writer {
                 topic.updated = now;
                 self.lookups.stale.insert(Arc::clone(name));
             }
-            has_records || now - topic.used < max_age
+            let is_in_use = has_records || now - topic.used < max_age;
+            // A waiting sender must no longer be in the line of a partition.
+            if !is_in_use {
+                self.effects.push(Effect::Repartitioned(Arc::clone(name)));
+            }
+            is_in_use
         });
         let is_in_use = |topic: &str| self.cluster.topics.contains_key(topic);
         self.identity.refusals.expire(now, is_in_use);
