@@ -392,3 +392,25 @@ fn senders_keep_their_order_when_the_metadata_of_their_topic_expires() {
         assert_eq!(numbers(&broker), [0, 1, 2]);
     });
 }
+
+#[test]
+fn a_large_record_for_one_partition_is_admitted_beside_a_bulk_load_without_keys() {
+    run(async {
+        let broker = broker_of(3, 12);
+        let link = Link::default().round_trip(SECOND / 50);
+        broker.set_link(link.bytes_per_second(10_000_000));
+        let producer = start(&broker, &[("buffer.memory", "2097152")]);
+        producer.send(numbered(0)).await.unwrap();
+        for _ in 0..8 {
+            let producer = producer.clone();
+            let output = Output::to("t").value(vec![0; 10_000]);
+            tokio::task::spawn_local(async move {
+                while producer.enqueue(output.clone()).await.is_ok() {}
+            });
+        }
+        sleep(SECOND / 4).await;
+        let large = producer.enqueue(sized(1, 900_000).partition(1));
+        let admitted = tokio::time::timeout(2 * SECOND, large).await;
+        assert!(admitted.is_ok_and(|receipt| receipt.is_ok()));
+    });
+}

@@ -82,6 +82,9 @@ pub(crate) struct Writer {
     /// The part of `held` that belongs to queues that are not being written. It is computed when a
     /// waiting sender needs it, and reset when `held` is counted again.
     stalled: Option<usize>,
+    /// The partitions for which a waiting sender has found no room, since the machine last
+    /// advanced. They take no later record without a key, which would keep them from draining.
+    awaited: BTreeSet<Destination>,
     /// Whether a record has found no room since the latest response.
     is_full: bool,
     pool: BatchPool,
@@ -125,6 +128,7 @@ impl Writer {
             results: Results::default(),
             held: 0,
             stalled: None,
+            awaited: BTreeSet::new(),
             is_full: false,
             pool: BatchPool::default(),
             open_sets: CallId(0)..CallId(0),

@@ -92,12 +92,17 @@ impl Writer {
             .and_then(|batch| batch.runs().back())
             .filter(|last| last.ends_set && self.open_sets.contains(&last.set) && last.takes(run));
         let cost = Batch::cost(batch, size, continued.is_none());
-        if !self.fits(queue.memory(), cost, reserved) {
-            self.is_full = true;
+        let is_spread = || {
             let count = self.cluster.count(record.topic);
-            if count.is_some_and(|count| placement.partition(record.key, count).is_none()) {
+            count.is_some_and(|count| placement.partition(record.key, count).is_none())
+        };
+        let is_new = matches!(precedence, Precedence::After(_));
+        let would_pass_a_line = is_new && self.awaited.contains(&queue.destination) && is_spread();
+        if would_pass_a_line || !self.fits(queue.memory(), cost, reserved) {
+            if is_spread() {
                 self.end_turn(record.topic);
             }
+            self.is_full = true;
             return Err(Cause::Full);
         }
 

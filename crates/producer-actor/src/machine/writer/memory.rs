@@ -98,6 +98,10 @@ impl Writer {
         };
         let is_spread = partition.is_some();
         let target = Destination::new(&to.topic, to.partition.or(partition));
+        if is_spread && self.awaited.contains(&target) {
+            self.end_turn(&to.topic);
+            return Room::Withheld;
+        }
         let queue = self.queues.get(&target);
         let batch = queue.and_then(|it| it.open_for(size, self.batch_limit(&target)));
         let own = queue.map_or(0, Queue::memory) + granted;
@@ -113,6 +117,8 @@ impl Writer {
         self.is_full = true;
         if is_spread {
             self.end_turn(&to.topic);
+        } else {
+            self.awaited.insert(target);
         }
         // A partition drains while its line waits. A record without a key is in no such line.
         if is_stalled || (own > 0 && !is_spread) {

@@ -67,6 +67,7 @@ impl Writer {
     fn tidy(&mut self) {
         self.held = 0;
         self.stalled = None;
+        self.awaited.clear();
         self.queues.tidy(|queue| {
             if matches!(queue.state, QueueState::BackingOff(until) if until <= self.now) {
                 queue.state = QueueState::Ready;
