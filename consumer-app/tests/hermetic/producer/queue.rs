@@ -414,3 +414,23 @@ fn a_large_record_for_one_partition_is_admitted_beside_a_bulk_load_without_keys(
         assert!(admitted.is_ok_and(|receipt| receipt.is_ok()));
     });
 }
+
+#[test]
+fn senders_outside_tokio_keep_the_order_of_a_key_and_wait_for_no_other_key() {
+    use std::task::{Context, Waker};
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let broker = TestBroker::builder().topic("t", 1).start();
+    let broker = runtime.block_on(broker).unwrap();
+    let builder = Producer::builder().bootstrap_servers(&broker.bootstrap_servers());
+    let producer = builder.set(MAX_RECORDS, "3").build_blocking().unwrap();
+    runtime.block_on(producer.send(numbered(0))).unwrap();
+    broker.freeze_node(1).unwrap();
+    let fillers = [(); 3].map(|()| enqueue(&producer, numbered(0)));
+    let mut senders = [1, 1, 2].map(|key| Box::pin(producer.enqueue(numbered(key))));
+    let mut context = Context::from_waker(Waker::noop());
+    let mut is_admitted = |index: usize| senders[index].as_mut().poll(&mut context).is_ready();
+    assert_eq!([0, 1, 2].map(&mut is_admitted), [false; 3]);
+    broker.unfreeze_node(1).unwrap();
+    runtime.block_on(join_all(fillers));
+    assert_eq!([2, 1, 0].map(&mut is_admitted), [true, false, true]);
+}

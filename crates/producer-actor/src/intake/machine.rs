@@ -18,7 +18,7 @@ use std::time::Instant;
 use actor_kit::earlier;
 use kafka_types::Address;
 
-use self::line::Task;
+pub(super) use self::line::Task;
 pub(crate) use self::waiters::SenderKind;
 pub(super) use self::waiters::WaiterId;
 use self::waiters::Waiters;

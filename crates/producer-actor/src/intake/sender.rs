@@ -12,7 +12,7 @@ use actix::{Actor, Addr};
 use metadata_actor::admin::{NewTopic, RequestError};
 use tokio::sync::oneshot;
 
-use super::machine::{Intake, SenderKind, WaiterId};
+use super::machine::{Intake, SenderKind, Task, WaiterId};
 use super::results::Unreported;
 use super::{Receipt, Shared, Status, Tally, lock};
 use crate::actor::commands::Command;
@@ -147,7 +147,7 @@ impl Sender {
             waiter_id: None,
         };
         poll_fn(|context| {
-            let caller = (tokio::task::try_id(), context.waker());
+            let caller = (Task::current(record.key), context.waker());
             self.core
                 .with(|intake| intake.poll_admit(record, &mut guard.waiter_id, caller))
         })

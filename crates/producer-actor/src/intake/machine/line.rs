@@ -1,11 +1,31 @@
 //! The senders that wait for memory in one partition, or for any partition of a topic.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use super::waiters::WaiterId;
 
-/// The task that first polled a sender. All senders outside Tokio's tasks count as one task.
-pub(in crate::intake) type Task = Option<tokio::task::Id>;
+/// The caller that first polled a sender. The senders of one task keep their order in a line, so
+/// each of them waits for a wake-up after the one before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::intake) enum Task {
+    /// A Tokio task, or `None` for any future in a runtime's `block_on`.
+    Tokio(Option<tokio::task::Id>),
+    /// The hash of a record's key. Other executors do not identify their tasks, and may move them
+    /// between threads. All their senders of one key therefore count as one task.
+    Foreign(u64),
+}
+
+impl Task {
+    /// The task that is sending a record with this key.
+    pub(in crate::intake) fn current(key: Option<&[u8]>) -> Self {
+        if tokio::runtime::Handle::try_current().is_ok() {
+            return Self::Tokio(tokio::task::try_id());
+        }
+        let hasher = BuildHasherDefault::<DefaultHasher>::default();
+        Self::Foreign(hasher.hash_one(key))
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Line {
