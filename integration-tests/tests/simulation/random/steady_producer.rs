@@ -35,8 +35,12 @@ use crate::matrix::world::SECOND;
 
 /// `retry.backoff.max.ms` and `reconnect.backoff.max.ms`, with their jitter.
 const MAX_BACKOFF: Duration = Duration::from_millis(1_200);
-/// An upper bound of the memory that a record takes besides its value, in a batch of its own.
+/// The memory that a record takes besides its value, if it shares its batch with a few others.
 const MEMORY_OVERHEAD: usize = 700;
+/// The memory that is granted to a waiting sender besides its value. It suffices for a new batch.
+const GRANT_OVERHEAD: usize = 2_000;
+/// The room that a new batch may keep for further records.
+const FIRST_BUFFER: usize = 1_024;
 /// An upper bound of what a record adds to its value in a request, in a batch of its own.
 const REQUEST_OVERHEAD: usize = 150;
 
@@ -132,15 +136,35 @@ impl Load {
             return None;
         }
         let largest = load.largest_value(world)?;
+        let filling_time = world.clock.choose(3 * SECOND, SECOND / 2);
         let smallest = match trouble {
-            Trouble::Shortage => world.settings.memory_bytes() / load.records_in(3 * SECOND),
+            Trouble::Shortage => world.settings.memory_bytes() / load.records_in(filling_time),
             _ => 0,
         };
         if smallest >= largest {
             return None;
         }
         load.value_bytes = draw::size(smallest + 1..=largest);
-        Some(load)
+        let has_room = load.has_room_for_grants(world) && load.has_room_for_bursts(world);
+        has_room.then_some(load)
+    }
+
+    /// Whether each record of a burst could open a batch. Only senders that may not wait need that.
+    fn has_room_for_bursts(&self, world: &World) -> bool {
+        if self.burst_records == 1 || !world.settings.max_block().is_zero() {
+            return true;
+        }
+        let held = self.records_in(self.usual_latency(world));
+        let bytes = held * (self.value_bytes + GRANT_OVERHEAD + FIRST_BUFFER);
+        2 * bytes <= world.settings.memory_bytes()
+    }
+
+    /// Whether the memory has grants for more senders than arrive while one waits for its executor.
+    /// A line of senders could otherwise never shrink.
+    fn has_room_for_grants(&self, world: &World) -> bool {
+        let bytes = self.records_in(self.other_work) * (self.value_bytes + GRANT_OVERHEAD);
+        // A line may use half of the memory.
+        self.other_work.is_zero() || 3 * bytes <= world.settings.memory_bytes()
     }
 
     /// The most records that the load offers in this time.
@@ -311,7 +335,7 @@ impl Run {
     /// Draws the time of the trouble, which mostly lasts long enough to show a pause.
     fn draw_period(&self) -> Range<Duration> {
         let start = self.world.now() + 4 * self.load.usual_latency(&self.world) + SECOND / 10;
-        let least = draw::millis(self.world.clock.choose(3_000..=5_000, 10..=100));
+        let least = draw::millis(self.world.clock.choose(3_000..=5_000, 500..=1_500));
         start..start + least + self.draw_time()
     }
 
