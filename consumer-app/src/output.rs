@@ -84,8 +84,8 @@ impl Output {
     }
 
     /// The key, whose hash selects the partition as in Java's producer, unless `partitioner` is
-    /// set. Outputs without a key move to the next partition after every 16 kB or 100 ms. For a
-    /// borrowed key, use [`key_copied`](Self::key_copied).
+    /// set. Outputs without a key move to the next partition after every 16 kB or 100 ms, or in a
+    /// bulk load after each batch. For a borrowed key, use [`key_copied`](Self::key_copied).
     pub fn key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self

@@ -297,7 +297,7 @@ fn senders_that_keep_rejoining_a_line_neither_fill_it_nor_shrink_the_batches() {
         producer.flush().await.unwrap();
         let batch_size = producer.metrics().await.unwrap().batch_size_avg;
         assert!(
-            rejected < 400 && batch_size > 10_000,
+            rejected < 400 && batch_size > 20_000,
             "{rejected}, {batch_size}"
         );
     });

@@ -39,6 +39,24 @@ fn slow_and_fast_streams_are_spread_evenly() {
 }
 
 #[test]
+fn a_burst_has_short_turns_and_a_bulk_load_fills_its_batches() {
+    run(async {
+        let broker = broker(100);
+        let producer = start(&broker, &[]);
+        producer.send(Output::to("t")).await.unwrap();
+        let value = bytes::Bytes::from(vec![0; 10_000]);
+        let mut partitions = Vec::new();
+        let outputs = (0..3_000).map(|_| Output::to("t").value(value.clone()));
+        for receipt in Vec::from_iter(outputs.map(|output| enqueue(&producer, output))) {
+            partitions.push(receipt.await.unwrap().partition);
+        }
+        let turns = |records: &[i32]| records.chunk_by(|one, next| one == next).count();
+        assert!(turns(&partitions[..100]) >= 24, "{partitions:?}");
+        assert!(turns(&partitions[2_000..]) <= 11, "{partitions:?}");
+    });
+}
+
+#[test]
 fn the_other_brokers_get_records_in_every_second_of_one_brokers_silence() {
     for (per_second, round_trip_ms) in [(10, 4), (100, 4), (500, 2), (50, 100)] {
         run(async {

@@ -11,7 +11,7 @@ use kafka_types::{Address, NodeId, Peer};
 use uuid::Uuid;
 
 use super::queue::Destination;
-use super::spread::{Availability, Spread};
+use super::spread::{Availability, Spread, turn_bytes};
 
 /// What a Metadata response states about a topic.
 #[derive(Debug)]
@@ -51,17 +51,20 @@ impl Topic {
             .filter(|count| *count > 0)
     }
 
-    /// Chooses the partition for a record of `bytes` without a key. `availability` gets a partition
-    /// and its leader.
+    /// Chooses the partition for a record of `bytes` without a key, while the producer holds
+    /// `backlog` bytes. `availability` gets a partition and its leader.
     pub(super) fn spread(
         &mut self,
         now: Instant,
         bytes: usize,
+        backlog: usize,
         availability: impl Fn(i32, Option<NodeId>) -> Availability,
     ) -> i32 {
         let leaders = &self.leaders;
         let of_index = |index: usize| availability(index as i32, leaders[index].0);
-        self.spread.place(now, bytes, leaders.len(), of_index) as i32
+        let limit = turn_bytes(backlog, self.batch_size);
+        self.spread
+            .place(now, bytes, limit, leaders.len(), of_index) as i32
     }
 }
 

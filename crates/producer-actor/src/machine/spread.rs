@@ -1,6 +1,6 @@
 //! Chooses the partitions of a topic's records without a key.
 //!
-//! The partitions take *turns*, in rotation. A turn ends after [`TURN_BYTES`] or [`TURN_TIME`], and
+//! The partitions take *turns*, in rotation. A turn ends after [`turn_bytes`] or [`TURN_TIME`], and
 //! the rotation skips the partitions that are less [available](Availability) than others.
 //!
 //! As in Java (KIP-794), a turn does not depend on when its batch is sent. Otherwise the slowest
@@ -12,12 +12,24 @@ use std::time::{Duration, Instant};
 /// times as large, which would give a consumer the records of a steady stream in large bursts.
 const TURN_BYTES: usize = 16 << 10;
 
+/// A turn may have this fraction of the producer's backlog.
+const TURNS_PER_BACKLOG: usize = 16;
+
 /// A partition is rated only when its turn begins. Without a limit in time, a slow stream would
 /// stay for long in a partition that has failed since.
 const TURN_TIME: Duration = Duration::from_millis(100);
 
 /// A broker gets no further turns once it has owed a response for this long.
 pub(super) const OVERDUE: Duration = Duration::from_millis(500);
+
+/// The bytes after which a turn ends, while the producer holds `backlog` bytes.
+///
+/// A backlog shows that the brokers limit the rate. Short turns would then lower it further, since
+/// each partition's batch would stay small and wait for long.
+pub(super) fn turn_bytes(backlog: usize, batch_size: usize) -> usize {
+    let part = backlog / TURNS_PER_BACKLOG;
+    part.min(batch_size).max(TURN_BYTES)
+}
 
 /// Whether a partition can take records now. The greatest is the best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -65,17 +77,19 @@ impl Spread {
         }
     }
 
-    /// Places a record of `bytes` in one of `count` partitions. `count` must not be zero.
+    /// Places a record of `bytes` in one of `count` partitions. `count` must not be zero. The turn
+    /// ends once it has `limit` bytes.
     pub(super) fn place(
         &mut self,
         now: Instant,
         bytes: usize,
+        limit: usize,
         count: usize,
         availability: impl Fn(usize) -> Availability,
     ) -> usize {
         // The topic may have been recreated with fewer partitions.
         if let Some(turn) = &mut self.turn
-            && turn.bytes < TURN_BYTES
+            && turn.bytes < limit
             && now < turn.ends_at
             && self.current < count
         {
@@ -139,7 +153,7 @@ mod tests {
             ([Failing; 4], [1, 2, 3, 0]),
         ] {
             let mut spread = Spread::new(0);
-            let chosen = [(); 4].map(|()| spread.place(now, TURN_BYTES, 4, |it| partitions[it]));
+            let chosen = [(); 4].map(|()| spread.place(now, 10, 10, 4, |it| partitions[it]));
             assert_eq!(chosen, expected);
         }
     }
@@ -150,7 +164,7 @@ mod tests {
         let visits = Cell::new(0);
         let mut spread = Spread::new(0);
         for _ in 0..100 {
-            spread.place(now, 10, 1_000, |_| {
+            spread.place(now, 10, TURN_BYTES, 1_000, |_| {
                 visits.set(visits.get() + 1);
                 Failing
             });
@@ -158,6 +172,9 @@ mod tests {
         }
         assert_eq!(visits.get(), 1_000 + 99);
         let recovered = |partition| if partition == 7 { Available } else { Failing };
-        assert_eq!(spread.place(now + TURN_TIME, 10, 1_000, recovered), 7);
+        assert_eq!(
+            spread.place(now + TURN_TIME, 10, TURN_BYTES, 1_000, recovered),
+            7
+        );
     }
 }

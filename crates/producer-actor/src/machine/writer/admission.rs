@@ -271,7 +271,7 @@ impl Writer {
         };
         let partition = match placement.partition(key, count) {
             Some(partition) => partition,
-            None => topic.spread(now, size, availability),
+            None => topic.spread(now, size, self.held, availability),
         };
         (
             self.queues.open(name, Some(partition), unused),
