@@ -204,7 +204,8 @@ fn t11_a_transaction_that_outlasts_a_revocation_does_not_commit() {
     }
 }
 
-/// Copies 900 inputs to outputs of 1,000 bytes in one partition, and checks that each is there once.
+/// Copies 900 inputs to outputs of 1,000 bytes in one partition, and checks that each is there
+/// once.
 async fn assert_burst_is_written_once(broker: &TestBroker) {
     let _service = start_with(processor(broker), async |record| {
         let output = Output::to("out").partition(0).value(vec![0; 1_000]);

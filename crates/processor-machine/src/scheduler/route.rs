@@ -432,7 +432,8 @@ impl Route {
     }
 
     /// Reports a call that has failed under load to an adaptive limit. Returns whether a lower
-    /// limit is the remedy. `rejected` notes a rejection, and returns until when the route may wait.
+    /// limit is the remedy. `rejected` notes a rejection, and returns until when the route may
+    /// wait.
     pub(super) fn adapt_to_overload(
         &mut self,
         call: &Call,

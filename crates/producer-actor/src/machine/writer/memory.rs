@@ -33,8 +33,8 @@ pub(crate) struct Reserved {
 pub(crate) enum Precedence {
     /// The record may take whatever these reservations leave.
     After(Reserved),
-    /// The sender has got a grant, which has respected the reservations. A record without a key goes
-    /// to this partition, if one was chosen for it.
+    /// The sender has got a grant, which has respected the reservations. A record without a key
+    /// goes to this partition, if one was chosen for it.
     Granted(Option<i32>),
     /// Another sender must be admitted first.
     Behind,
