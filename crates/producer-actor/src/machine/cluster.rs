@@ -73,7 +73,10 @@ impl Topic {
 fn keep_newer(reported: &mut Vec<(Option<NodeId>, i32)>, known: &[(Option<NodeId>, i32)]) {
     for (reported, known) in reported.iter_mut().zip(known) {
         // As in Java, a lower leader epoch is ignored. A negative one means that there is none.
-        if (0..known.1).contains(&reported.1) {
+        let is_stale = (0..known.1).contains(&reported.1);
+        // After a failure, the known epoch proves nothing. It may come from the hint of a broker
+        // that still has an earlier topic of this name, and would then block the partition forever.
+        if is_stale && known.0.is_some() {
             *reported = *known;
         }
     }
@@ -280,6 +283,21 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn metadata_replaces_a_hinted_leader_that_has_failed_whatever_its_epoch() {
+        let topic = Arc::from("t");
+        let to = Destination::new(&topic, Some(0));
+        let id = Some(Uuid::from_u128(1));
+        let nodes = vec![(Some(NodeId(1)), 1)];
+        let leaders = Leaders { id, nodes };
+        let mut cluster = Cluster::default();
+        cluster.set_leaders(actor_kit::now(), &topic, &leaders, 1, 0);
+        assert!(cluster.replace_leader(&to, Some((NodeId(2), 50))));
+        cluster.replace_leader(&to, None);
+        cluster.set_leaders(actor_kit::now(), &topic, &leaders, 1, 0);
+        assert_eq!(cluster.topics[&topic].leaders, leaders.nodes);
+    }
 
     #[test]
     fn a_lower_leader_epoch_is_ignored_only_for_the_same_topic_id() {
