@@ -434,3 +434,20 @@ fn senders_outside_tokio_keep_the_order_of_a_key_and_wait_for_no_other_key() {
     runtime.block_on(join_all(fillers));
     assert_eq!([2, 1, 0].map(&mut is_admitted), [true, false, true]);
 }
+
+#[test]
+fn keyless_records_avoid_a_partition_that_has_a_line() {
+    run(async {
+        let broker = broker(3);
+        broker.set_link(Link::default().round_trip(SECOND / 10));
+        let producer = start(&broker, &[MEGABYTE]);
+        producer.send(numbered(0)).await.unwrap();
+        for _ in 0..8 {
+            spawn_send(&producer, sized(0, 300_000));
+        }
+        for _ in 0..10 {
+            sleep(SECOND / 50).await;
+            enqueue(&producer, Output::to("t").value(vec![0; 17_000]));
+        }
+    });
+}

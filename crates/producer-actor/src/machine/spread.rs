@@ -36,8 +36,9 @@ pub(super) fn turn_bytes(backlog: usize, batch_size: usize) -> usize {
 pub(super) enum Availability {
     /// The partition has no leader, or the latest attempt for it or for its leader has failed.
     Failing,
-    /// The leader throttles the producer, or its response is overdue. That can be true of every
-    /// leader of a working cluster, so such a partition is still better than a failing one.
+    /// The leader throttles the producer, its response is overdue, or senders wait for room in the
+    /// partition. That can be true of every partition of a working cluster, so such a partition is
+    /// still better than a failing one.
     Delayed,
     Available,
 }

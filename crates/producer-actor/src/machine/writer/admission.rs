@@ -92,12 +92,12 @@ impl Writer {
             .and_then(|batch| batch.runs().back())
             .filter(|last| last.ends_set && self.open_sets.contains(&last.set) && last.takes(run));
         let cost = Batch::cost(batch, size, continued.is_none());
+        // In a topic with one partition, a record without a key waits in that partition's line.
         let is_spread = || {
-            let count = self.cluster.count(record.topic);
-            count.is_some_and(|count| placement.partition(record.key, count).is_none())
+            let count = self.cluster.count(record.topic).unwrap_or(0);
+            count > 1 && placement.partition(record.key, count).is_none()
         };
-        let is_new = matches!(precedence, Precedence::After(_));
-        let would_pass_a_line = is_new && self.awaited.contains(&queue.destination) && is_spread();
+        let would_pass_a_line = self.awaited.contains(&queue.destination) && is_spread();
         if would_pass_a_line || !self.fits(queue.memory(), cost, reserved) {
             if is_spread() {
                 self.end_turn(record.topic);
@@ -263,11 +263,15 @@ impl Writer {
             let Some(leader) = leader else {
                 return Availability::Failing;
             };
-            match self.brokers.get(&leader) {
+            let of_leader = match self.brokers.get(&leader) {
                 Some(broker) => broker.availability(now, self.config.request_timeout),
                 // The producer has not tried this broker yet.
                 None => Availability::Available,
+            };
+            if self.awaited.contains(&to) {
+                return of_leader.min(Availability::Delayed);
             }
+            of_leader
         };
         let partition = match placement.partition(key, count) {
             Some(partition) => partition,

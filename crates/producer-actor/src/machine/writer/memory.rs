@@ -117,7 +117,8 @@ impl Writer {
         self.is_full = true;
         if is_spread {
             self.end_turn(&to.topic);
-        } else {
+        } else if self.is_attainable(size) {
+            // An empty partition would not help a record that needs the stalled queues' memory.
             self.awaited.insert(target);
         }
         // A partition drains while its line waits. A record without a key is in no such line.
