@@ -451,3 +451,33 @@ fn keyless_records_avoid_a_partition_that_has_a_line() {
         }
     });
 }
+
+#[test]
+fn a_sender_wakes_an_earlier_one_of_its_task_before_it_passes_that() {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::task::{Context, Wake, Waker};
+    struct Flag(AtomicBool);
+    impl Wake for Flag {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    run(async {
+        let broker = broker(1);
+        let producer = start(&broker, &[MEGABYTE]);
+        let filler = enqueue(&producer, sized(0, 900_000));
+        let is_woken = Arc::new(Flag(AtomicBool::new(false)));
+        let waker = Waker::from(Arc::clone(&is_woken));
+        let mut first = Box::pin(producer.enqueue(numbered(1)));
+        let poll = first.as_mut().poll(&mut Context::from_waker(&waker));
+        assert!(poll.is_pending());
+        filler.await.unwrap();
+        sleep(SECOND).await;
+        // On another thread, the wake-up for the lapse may not have arrived yet.
+        is_woken.0.store(false, Ordering::Relaxed);
+        let mut second = Box::pin(producer.enqueue(numbered(2)));
+        assert!(futures_util::poll!(&mut second).is_pending());
+        assert!(is_woken.0.load(Ordering::Relaxed));
+    });
+}

@@ -104,11 +104,14 @@ impl TaskOrder {
         self.yielded.take_if(|later| id < *later);
     }
 
-    /// Notes that a sender's poll ends without an admission.
-    pub(super) fn stay(&mut self, id: WaiterId) {
-        if self.first() == Some(id) {
-            self.yielded = Some(id);
+    /// Notes that a sender's poll ends without an admission. Returns the absent senders to which it
+    /// yields with that, if it has not done so before.
+    pub(super) fn stay(&mut self, id: WaiterId) -> Vec<WaiterId> {
+        if self.first() != Some(id) || self.yielded == Some(id) {
+            return Vec::new();
         }
+        self.yielded = Some(id);
+        Vec::from_iter(self.absent.range(..id).copied())
     }
 
     pub(super) fn lapse(&mut self, id: WaiterId) {

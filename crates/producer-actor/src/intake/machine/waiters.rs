@@ -416,7 +416,11 @@ impl Waiters {
     /// Lets a sender continue to wait, after an attempt that has not admitted its record.
     pub(super) fn stay(&mut self, id: WaiterId, writer: &mut Writer, woken: &mut Vec<Waker>) {
         let was_in_order = self.is_in_order(id);
-        self.order_of(id).stay(id);
+        // The actor wakes a lapsed sender only after it has released the lock. This sender could
+        // be polled again before that, and pass one whose task is willing to poll it.
+        for absent in self.order_of(id).stay(id) {
+            woken.push(self.all[&absent].waker.clone());
+        }
         match self.all[&id].state {
             State::NeedsGrant => {}
             State::Granted(_) if !was_in_order => {
