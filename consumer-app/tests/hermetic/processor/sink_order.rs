@@ -190,6 +190,24 @@ fn skipping_a_later_record_does_not_let_its_key_pass_an_unwritten_dead_letter() 
     });
 }
 
+#[test]
+fn a_skip_finishes_a_dead_letter_that_waits_behind_others_of_its_key() {
+    for offset in [6, 9] {
+        run(async {
+            let broker = with_dead_letters(keyed(1, 10, 1));
+            broker.remove_leader("dead", 0).unwrap();
+            let sink = processor(&broker).dead_letter_topic("dead");
+            let reject = |row: i64| (row % 3 == 0).then(MALFORMED);
+            let service = bulk(&Journal::default(), sink, reject);
+            sleep(SECOND * 5).await;
+            let partition = consumer_app::TopicPartition::new("t", 0);
+            service.handle.skip(&partition, offset).await.unwrap();
+            sleep(SECOND).await;
+            assert_eq!(service.handle.metrics().skipped, 1);
+        });
+    }
+}
+
 /// Runs batches over six records of two alternating keys, and names offset 2 in its first two
 /// calls. Returns each call's offsets and its time since the first call.
 async fn batches_with_a_bad_record(

@@ -83,7 +83,7 @@ impl<T> Scheduler<T> {
     /// record of its key was abandoned.
     pub fn write(
         &mut self,
-        work: Work<T>,
+        mut work: Work<T>,
         outputs: &[Message],
         how: Finish,
         now: Instant,
@@ -92,6 +92,9 @@ impl<T> Scheduler<T> {
         let id = work.owner.partition;
         let number = work.first.receipt.number;
         let recalled = self.recalled(&work);
+        if recalled.is_some() && work.call.purpose == Purpose::Dismissal {
+            self.pass_key_back(&mut work);
+        }
         let partition = &mut self.partitions[id];
         let place = recalled.map(|write| write.place);
         let stage = &mut partition.stage;
@@ -249,6 +252,29 @@ impl<T> Scheduler<T> {
                 Some((write, key))
             }
             _ => None,
+        }
+    }
+
+    /// Passes the key of a sink's record that an operator gives up to the last other record of its
+    /// chain, so that it can finish at once. This takes linear time.
+    #[cold]
+    fn pass_key_back(&mut self, work: &mut Work<T>) {
+        let is_sink = self.routes[work.call.route.0].is_sink();
+        if !is_sink || !work.first.holds_key || work.first.key.is_none() {
+            return;
+        }
+        let partition = &mut self.partitions[work.owner.partition];
+        let chain = partition.stored().filter(|record| match record.state() {
+            State::Writing(write) => record.order_key() == work.first.key && !write.is_dismissed,
+            _ => false,
+        });
+        let last = chain.map(|record| record.receipt().number).max();
+        if let Some(number) = last
+            && let Some(tracker) = &mut partition.assigned.tracker
+            && let Some((State::Writing(write), _)) = tracker.state_mut(number)
+        {
+            write.holds_key = true;
+            work.first.holds_key = false;
         }
     }
 
