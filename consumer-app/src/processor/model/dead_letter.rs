@@ -157,10 +157,10 @@ pub trait DeadLetterSink: Send + Sync + 'static {
     /// here, with your own timeout; `handler_timeout` does not apply.
     ///
     /// As many writes run at once as the `concurrency` at the start allows, or 16 if that is more.
-    /// The letters of one key are written one after another, in offset order. A write that hangs
-    /// keeps its record unfinished while other keys continue, and the end of a drain cancels it. A
-    /// failed or cancelled write may have taken effect, so make it idempotent, for example with the
-    /// topic, partition and offset as the table's key.
+    /// The letters of one key are written one after another, in offset order, except those that an
+    /// operator requests. A write that hangs keeps its record unfinished while other keys continue,
+    /// and the end of a drain cancels it. A failed or cancelled write may have taken effect, so
+    /// make it idempotent, for example with the topic, partition and offset as the table's key.
     fn write(&self, letter: DeadLetter) -> impl Future<Output = Result<(), BoxError>> + Send;
 }
 
