@@ -6,13 +6,13 @@ use consumer_app::health::RebalanceKind;
 
 use super::recovery::stops_at;
 use super::{Breach, Findings};
-use crate::matrix::axes::{Broker, Fetches, Handler, Identity, Load, Member};
+use crate::matrix::axes::{Broker, Cluster, Fetches, Handler, Identity, Load, Member};
 use crate::matrix::handler::FAN_OUT_BYTES;
 use crate::matrix::history::{History, Input};
 use crate::matrix::limits::Limit;
 use crate::matrix::members::SLOTS;
 use crate::matrix::twin::{jitter, least_time};
-use crate::matrix::world::{CONCURRENCY, MAX_OUTPUT_BYTES};
+use crate::matrix::world::{CONCURRENCY, MAX_OUTPUT_BYTES, SECOND};
 
 pub(super) fn check(history: &History, findings: &mut Findings) {
     let (scenario, totals) = (history.scenario, &history.totals);
@@ -29,7 +29,16 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             time.end - time.start,
             least_time(twin)
         );
-        findings.add(Breach::TwinTooSlow, None, detail);
+        // The producer splits a batch only after five closes, each with its backoff.
+        let with_closes = 2 * least_time(twin) + jitter(scenario) + 4 * SECOND;
+        let is_size_limit = scenario.cluster == Cluster::RequestLimit
+            && scenario.api.has_outputs()
+            && time.end - time.start <= with_closes;
+        findings.add(
+            Breach::TwinTooSlow,
+            is_size_limit.then_some(Limit::SizeLimit),
+            detail,
+        );
     }
     let running = running_bytes(history);
     for sample in &history.samples {

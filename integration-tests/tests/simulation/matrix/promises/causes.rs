@@ -142,7 +142,9 @@ fn quotes_true_error(history: &History, sample: &Sample, view: &View, cause: Cau
     let (scenario, text) = (history.scenario, view.snapshot.health.to_string());
     match cause {
         Cause::Problem(ProblemKind::TransactionsStalled) => {
-            scenario.cluster == Cluster::RequestLimit && text.contains("set max.request.size")
+            // The first closes do not show yet that the size is the cause.
+            let causes = ["closed the connection", "set max.request.size"];
+            scenario.cluster == Cluster::RequestLimit && causes.iter().any(|it| text.contains(it))
         }
         Cause::Partition(PartitionStatus::Failing) => {
             scenario.topic == Topic::InputLeaderless
