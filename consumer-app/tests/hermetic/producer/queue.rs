@@ -453,7 +453,7 @@ fn keyless_records_avoid_a_partition_that_has_a_line() {
 }
 
 #[test]
-fn a_sender_wakes_an_earlier_one_of_its_task_before_it_passes_that() {
+fn only_the_first_senders_that_pass_a_lapsed_one_wake_it() {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::task::{Context, Wake, Waker};
@@ -478,6 +478,9 @@ fn a_sender_wakes_an_earlier_one_of_its_task_before_it_passes_that() {
         is_woken.0.store(false, Ordering::Relaxed);
         let mut second = Box::pin(producer.enqueue(numbered(2)));
         assert!(futures_util::poll!(&mut second).is_pending());
-        assert!(is_woken.0.load(Ordering::Relaxed));
+        assert!(is_woken.0.swap(false, Ordering::Relaxed));
+        second.await.unwrap().await.unwrap();
+        producer.send(numbered(3)).await.unwrap();
+        assert!(!is_woken.0.load(Ordering::Relaxed));
     });
 }

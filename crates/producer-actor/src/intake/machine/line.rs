@@ -104,14 +104,14 @@ impl TaskOrder {
         self.yielded.take_if(|later| id < *later);
     }
 
-    /// Notes that a sender's poll ends without an admission. Returns the absent senders to which it
-    /// yields with that, if it has not done so before.
-    pub(super) fn stay(&mut self, id: WaiterId) -> Vec<WaiterId> {
+    /// Notes that a sender's poll ends without an admission. Returns whether it has just yielded to
+    /// an absent sender.
+    pub(super) fn stay(&mut self, id: WaiterId) -> bool {
         if self.first() != Some(id) || self.yielded == Some(id) {
-            return Vec::new();
+            return false;
         }
         self.yielded = Some(id);
-        Vec::from_iter(self.absent.range(..id).copied())
+        self.absent.first().is_some_and(|absent| *absent < id)
     }
 
     pub(super) fn lapse(&mut self, id: WaiterId) {

@@ -107,6 +107,9 @@ pub(super) struct Waiters {
     lines: BTreeMap<LineId, Line>,
     /// The senders that have grants, by the time at which those lapse.
     grants: BTreeSet<(Instant, WaiterId)>,
+    /// The senders whose grants lapsed when the machine last advanced. The actor has woken all
+    /// earlier ones, but may not have woken these yet.
+    just_lapsed: Vec<WaiterId>,
     /// The sum of the grants.
     granted_bytes: usize,
     /// The oldest sender that [awaits released memory](Room::Coming), and its limit for the later
@@ -199,11 +202,13 @@ impl Waiters {
             let expired = self.remove(id, woken);
             woken.extend(expired.map(|waiter| waiter.waker));
         }
+        self.just_lapsed.clear();
         while let Some(&(lapses, id)) = self.grants.first()
             && lapses <= now
         {
             self.set_state(id, State::Lapsed);
             self.order_of(id).lapse(id);
+            self.just_lapsed.push(id);
             // The sender may have used its first wake-up, and found an earlier one of its task.
             woken.push(self.all[&id].waker.clone());
         }
@@ -418,8 +423,9 @@ impl Waiters {
         let was_in_order = self.is_in_order(id);
         // The actor wakes a lapsed sender only after it has released the lock. This sender could
         // be polled again before that, and pass one whose task is willing to poll it.
-        for absent in self.order_of(id).stay(id) {
-            woken.push(self.all[&absent].waker.clone());
+        if self.order_of(id).stay(id) {
+            let lapsed = self.just_lapsed.iter().filter_map(|it| self.all.get(it));
+            woken.extend(lapsed.map(|waiter| waiter.waker.clone()));
         }
         match self.all[&id].state {
             State::NeedsGrant => {}
