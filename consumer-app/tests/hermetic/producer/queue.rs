@@ -484,3 +484,21 @@ fn only_the_first_senders_that_pass_a_lapsed_one_wake_it() {
         assert!(!is_woken.0.load(Ordering::Relaxed));
     });
 }
+
+#[test]
+fn keyless_records_prefer_a_partition_with_a_line_to_a_silent_broker() {
+    run(async {
+        let broker = three_brokers();
+        broker.set_link(Link::default().round_trip(SECOND / 10));
+        let producer = start(&broker, &[MEGABYTE]);
+        producer.send(numbered(0)).await.unwrap();
+        broker.freeze_node(1).unwrap();
+        drop(enqueue(&producer, numbered(1)));
+        sleep(SECOND).await;
+        for partition in [1, 2].repeat(20) {
+            spawn_send(&producer, sized(0, 200_000).partition(partition));
+        }
+        sleep(SECOND / 4).await;
+        assert_sent_soon(&producer, Output::to("t"), 5).await;
+    });
+}

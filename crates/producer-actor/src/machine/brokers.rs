@@ -98,8 +98,10 @@ impl Broker {
         let is_overdue = self.silent_since().is_some_and(|at| now >= at + OVERDUE);
         if has_failed {
             Availability::Failing
-        } else if is_overdue || self.throttle(now).is_some() {
-            Availability::Delayed
+        } else if is_overdue {
+            Availability::Overdue
+        } else if self.throttle(now).is_some() {
+            Availability::Throttled
         } else {
             Availability::Available
         }

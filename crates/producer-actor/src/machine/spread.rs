@@ -36,10 +36,13 @@ pub(super) fn turn_bytes(backlog: usize, batch_size: usize) -> usize {
 pub(super) enum Availability {
     /// The partition has no leader, or the latest attempt for it or for its leader has failed.
     Failing,
-    /// The leader throttles the producer, its response is overdue, or senders wait for room in the
-    /// partition. That can be true of every partition of a working cluster, so such a partition is
-    /// still better than a failing one.
-    Delayed,
+    /// The leader's response is overdue. That can be true of every leader on a slow link, so such
+    /// a partition is still better than a failing one.
+    Overdue,
+    /// Senders wait for room in the partition, and a record without a key must not pass them.
+    Awaited,
+    /// The leader throttles the producer.
+    Throttled,
     Available,
 }
 
@@ -142,15 +145,15 @@ impl Spread {
 mod tests {
     use std::cell::Cell;
 
-    use super::Availability::{Available, Delayed, Failing};
+    use super::Availability::{Available, Failing, Overdue};
     use super::*;
 
     #[test]
     fn the_rotation_has_only_the_partitions_with_the_best_availability() {
         let now = actor_kit::now();
         for (partitions, expected) in [
-            ([Available, Delayed, Failing, Available], [3, 0, 3, 0]),
-            ([Failing, Delayed, Delayed, Failing], [1, 2, 1, 2]),
+            ([Available, Overdue, Failing, Available], [3, 0, 3, 0]),
+            ([Failing, Overdue, Overdue, Failing], [1, 2, 1, 2]),
             ([Failing; 4], [1, 2, 3, 0]),
         ] {
             let mut spread = Spread::new(0);

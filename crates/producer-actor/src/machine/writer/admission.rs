@@ -269,7 +269,7 @@ impl Writer {
                 None => Availability::Available,
             };
             if self.awaited.contains(&to) {
-                return of_leader.min(Availability::Delayed);
+                return of_leader.min(Availability::Awaited);
             }
             of_leader
         };
