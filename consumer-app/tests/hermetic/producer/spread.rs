@@ -100,6 +100,22 @@ fn a_partition_without_a_leader_gets_no_record_while_the_others_are_throttled() 
     });
 }
 
+#[test]
+fn a_broker_with_a_long_throttle_gets_no_record_while_the_others_are_only_slow() {
+    run(async {
+        let broker = three_brokers();
+        broker.set_link(Link::default().round_trip(2 * SECOND));
+        broker.inject(Fault::throttle(200 * SECOND).on(ApiKey::Produce).node(1));
+        let producer = start(&broker, &[]);
+        producer.send(numbered(0)).await.unwrap();
+        for _ in 0..10 {
+            stream(&producer, 10).await;
+        }
+        producer.flush().await.unwrap();
+        assert_eq!(counts(&broker, 1), [1]);
+    });
+}
+
 /// KAFKA-10888. A slow broker gets its third, and a silent one its turns of the first half second.
 #[test]
 fn a_slow_or_silent_broker_attracts_no_extra_keyless_records() {

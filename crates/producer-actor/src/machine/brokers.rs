@@ -25,6 +25,10 @@ const LEAST_LIMIT: usize = 100_000;
 /// broker that does have a limit closes a connection once in this time.
 const CAUTION: Duration = Duration::from_secs(60);
 
+/// A broker is stalled if it is silent or throttles for this long. No sender then waits for the
+/// memory of its batches at the cost of other senders.
+const SILENCE: Duration = Duration::from_secs(5);
+
 /// The latency from which small requests are pipelined. Below it, the CPU time of more requests
 /// outweighs the shorter wait.
 const DISTANT: Duration = Duration::from_millis(5);
@@ -98,6 +102,8 @@ impl Broker {
         let is_overdue = self.silent_since().is_some_and(|at| now >= at + OVERDUE);
         if has_failed {
             Availability::Failing
+        } else if self.is_stalled(now) {
+            Availability::Stalled
         } else if is_overdue {
             Availability::Overdue
         } else if self.throttle(now).is_some() {
@@ -105,6 +111,15 @@ impl Broker {
         } else {
             Availability::Available
         }
+    }
+
+    /// Whether the broker will not write the producer's records soon.
+    pub(super) fn is_stalled(&self, now: Instant) -> bool {
+        let is_throttled = self.throttle(now).is_some_and(|(_, time)| time >= SILENCE);
+        let is_silent = self
+            .silent_since()
+            .is_some_and(|since| now - since >= SILENCE);
+        is_throttled || is_silent
     }
 
     /// When the oldest request in flight was sent, or else when the pending connection attempt
@@ -118,7 +133,7 @@ impl Broker {
 
     /// Since when the broker has had a request or a connection attempt pending, and has sent no
     /// response.
-    pub(super) fn silent_since(&self) -> Option<Instant> {
+    fn silent_since(&self) -> Option<Instant> {
         let busy_since = self.busy_since()?;
         self.responded_at.max(Some(busy_since))
     }

@@ -36,12 +36,14 @@ pub(super) fn turn_bytes(backlog: usize, batch_size: usize) -> usize {
 pub(super) enum Availability {
     /// The partition has no leader, or the latest attempt for it or for its leader has failed.
     Failing,
-    /// The leader's response is overdue. That can be true of every leader on a slow link, so such
-    /// a partition is still better than a failing one.
+    /// The leader has been silent, or throttles the producer, for seconds. That can be true of
+    /// every leader on a slow link, so such a partition is still better than a failing one.
+    Stalled,
+    /// The leader's response is overdue.
     Overdue,
     /// Senders wait for room in the partition, and a record without a key must not pass them.
     Awaited,
-    /// The leader throttles the producer.
+    /// The leader throttles the producer briefly.
     Throttled,
     Available,
 }

@@ -9,15 +9,10 @@
 //! leader, or its leader is silent or throttles it for long.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::Writer;
 use crate::machine::batch::Batch;
 use crate::machine::queue::{Destination, Queue};
-
-/// After this time without a response, no sender waits for the memory of the broker's batches at
-/// the cost of other senders.
-const SILENCE: Duration = Duration::from_secs(5);
 
 /// What is kept for waiting senders.
 #[derive(Debug, Clone, Copy, Default)]
@@ -161,16 +156,8 @@ impl Writer {
             Some(leader) if queue.failing.is_none() => leader,
             _ => return !queue.is_empty(),
         };
-        let Some(broker) = self.brokers.get(&leader) else {
-            return false;
-        };
-        let is_throttled = broker
-            .throttle(self.now)
-            .is_some_and(|(_, time)| time >= SILENCE);
-        let is_silent = broker
-            .silent_since()
-            .is_some_and(|since| self.now - since >= SILENCE);
-        is_throttled || is_silent
+        let broker = self.brokers.get(&leader);
+        broker.is_some_and(|broker| broker.is_stalled(self.now))
     }
 
     /// The memory of the stalled queues.
