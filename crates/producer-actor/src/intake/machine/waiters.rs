@@ -109,7 +109,7 @@ pub(super) struct Waiters {
     grants: BTreeSet<(Instant, WaiterId)>,
     /// The senders whose grants lapsed when the machine last advanced. The actor has woken all
     /// earlier ones, but may not have woken these yet.
-    just_lapsed: Vec<WaiterId>,
+    just_lapsed: BTreeMap<Task, Vec<WaiterId>>,
     /// The sum of the grants.
     granted_bytes: usize,
     /// The oldest sender that [awaits released memory](Room::Coming), and its limit for the later
@@ -208,7 +208,8 @@ impl Waiters {
         {
             self.set_state(id, State::Lapsed);
             self.order_of(id).lapse(id);
-            self.just_lapsed.push(id);
+            let task = self.all[&id].task;
+            self.just_lapsed.entry(task).or_default().push(id);
             // The sender may have used its first wake-up, and found an earlier one of its task.
             woken.push(self.all[&id].waker.clone());
         }
@@ -423,8 +424,10 @@ impl Waiters {
         let was_in_order = self.is_in_order(id);
         // The actor wakes a lapsed sender only after it has released the lock. This sender could
         // be polled again before that, and pass one whose task is willing to poll it.
-        if self.order_of(id).stay(id) {
-            let lapsed = self.just_lapsed.iter().filter_map(|it| self.all.get(it));
+        if self.order_of(id).stay(id)
+            && let Some(lapsed) = self.just_lapsed.get(&self.all[&id].task)
+        {
+            let lapsed = lapsed.iter().filter_map(|it| self.all.get(it));
             woken.extend(lapsed.map(|waiter| waiter.waker.clone()));
         }
         match self.all[&id].state {
