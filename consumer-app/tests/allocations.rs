@@ -15,6 +15,7 @@ use test_broker::{ApiKey, ProducerRecord};
 
 mod allocations {
     mod commits;
+    mod dead_letters;
     mod joins;
     mod pipeline;
     mod producer;

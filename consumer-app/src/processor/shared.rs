@@ -27,7 +27,7 @@ use actor_kit::Jitter;
 use processor_machine::{Finish, Receipt, RouteId, RouteSet, Scheduler, Stop, Work, Written};
 use producer_actor::{Message, Partitioner, Producer, RetriedError, Ticket};
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce, oneshot};
+use tokio::sync::{Notify, OnceCell, Semaphore, SetOnce, oneshot, watch};
 use tracing::error;
 
 use self::commit_state::CommitState;
@@ -88,8 +88,8 @@ pub(crate) struct State {
     /// The tasks that wait for the acknowledgements of dead letters.
     pub(crate) awaited_letters: BTreeMap<Ticket, oneshot::Sender<()>>,
     /// The calls of `ProcessorHandle::dead_letter` that wait for their letter's transaction to
-    /// commit. The key identifies the record.
-    pub(crate) staged_letters: BTreeMap<Receipt, oneshot::Sender<()>>,
+    /// commit, which sends `true`. The key identifies the record, whose calls share one channel.
+    pub(crate) staged_letters: BTreeMap<Receipt, watch::Sender<bool>>,
     pub(crate) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
     /// How often partitions have been assigned. A task compares two readings to learn whether an
     /// assignment has come between them.

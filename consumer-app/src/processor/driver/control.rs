@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use processor_machine::{Control, Finish, Receipt, Withdrawal};
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{info, warn};
 
@@ -72,7 +72,8 @@ pub enum ControlError {
     )]
     NoDeadLetters,
     /// The write failed, which stops the processor, or a revocation or a shutdown came first. The
-    /// record is delivered again, unless its transaction was already committing.
+    /// record is delivered again, unless its transaction was already committing or a later
+    /// [`skip`](ProcessorHandle::skip) has replaced the letter.
     #[error("the dead letter was not written; see the processor's result and its log")]
     NotWritten,
     /// The record is in a transaction that has been neither committed nor aborted, even after
@@ -298,12 +299,7 @@ impl ProcessorHandle {
             Failure::Error(format!("given up through the processor's handle{cause}").into());
         let is_staged =
             shared.settings.is_transactional() && matches!(destination, Destination::Topic(_));
-        let (caller, mut committed) = oneshot::channel();
-        shared.with(|state| {
-            if is_staged {
-                state.staged_letters.insert(receipt, caller);
-            }
-        });
+        let commit = is_staged.then(|| watch_commit(&shared, receipt));
         let letter = Letter {
             attempt,
             destination,
@@ -315,7 +311,7 @@ impl ProcessorHandle {
             letter.write().await
         });
         let mut is_written = write.await.unwrap_or(false);
-        if is_written && is_staged {
+        if is_written && let Some(commit) = commit {
             // The letter is only staged so far, and its transaction should begin at once.
             shared.transactions.wanted.notify_one();
             // A revocation, a rewind or the processor's end may come before the commit.
@@ -325,7 +321,7 @@ impl ProcessorHandle {
                 (!is_unfinished).then_some(())
             };
             shared.until(has_left).await;
-            is_written = committed.try_recv().is_ok();
+            is_written = *commit.borrow();
         }
         if is_written {
             Ok(())
@@ -352,6 +348,16 @@ impl ProcessorHandle {
 fn not_unfinished(partition: &TopicPartition, offset: i64) -> ControlError {
     let partition = partition.clone();
     ControlError::NotUnfinished { partition, offset }
+}
+
+/// Returns a value that becomes `true` when a transaction commits the record's dead letter.
+fn watch_commit(shared: &Shared, receipt: Receipt) -> watch::Receiver<bool> {
+    shared.with(|state| {
+        let letters = &mut state.staged_letters;
+        // No commit removes the entry of a record that was revoked or rewound.
+        letters.retain(|_, callers| !callers.is_closed());
+        letters.entry(receipt).or_default().subscribe()
+    })
 }
 
 /// Takes an unfinished record out of the scheduler, after interrupting its call or waiting for its

@@ -188,9 +188,8 @@ fn end(
         for record in &selection.taken {
             state.count(route, record.outputs.how);
             finished.push(record.outputs.messages.clone());
-            if let Some(caller) = state.staged_letters.remove(&record.receipt) {
-                // The caller of `dead_letter` may have stopped waiting.
-                let _ = caller.send(());
+            if let Some(callers) = state.staged_letters.remove(&record.receipt) {
+                callers.send_replace(true);
             }
         }
         state.scheduler.committed(selection);

@@ -317,6 +317,26 @@ fn a_dead_letter_through_the_handle_returns_when_it_is_committed_or_dropped() {
 }
 
 #[test]
+fn two_requests_for_one_dead_letter_both_learn_of_its_commit() {
+    run(async {
+        let broker = versioned(2, 1, 2);
+        let processor = member(&broker).processor(["t"]).exactly_once_in_order();
+        let service = start(processor.dead_letter_topic("dead"), |_| hang_if(true));
+        let handle = &service.handle;
+        until(|| handle.metrics().in_flight == 2).await;
+        let partition = crate::support::tp(0);
+        let mut first = Box::pin(handle.dead_letter(&partition, 1));
+        timeout(SECOND, &mut first).await.unwrap_err();
+        let mut second = Box::pin(handle.dead_letter(&partition, 1));
+        timeout(SECOND, &mut second).await.unwrap_err();
+        handle.skip(&partition, 0).await.unwrap();
+        assert_eq!((first.await, second.await), (Ok(()), Ok(())));
+        sleep(SECOND).await;
+        assert_eq!(broker.records("dead").unwrap().len(), 1);
+    });
+}
+
+#[test]
 fn t19_a_duplicate_that_the_group_rejects_does_not_fence_the_member() {
     run(async {
         let broker = versioned(2, 1, 10);
