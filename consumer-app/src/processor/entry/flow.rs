@@ -124,8 +124,8 @@ impl<S> Processor<S> {
     /// **The rule.** When failed records and those behind their keys are about to fill a
     /// partition's commit metadata or the memory, the oldest one whose key has been failing for
     /// 10 s gets a last attempt, and is given up if that fails. Each of the handler's latest 32
-    /// successes pays for one such attempt. Errors, timeouts, panics and dropped deliveries count
-    /// as failing, but [`Outage`](crate::processor::Outage),
+    /// successes that have used its dependency pays for one such attempt. Errors, timeouts, panics
+    /// and dropped deliveries count as failing, but [`Outage`](crate::processor::Outage),
     /// [`Overloaded`](crate::processor::Overloaded) and
     /// [`RetryAfter`](crate::processor::RetryAfter) do not.
     ///
@@ -144,6 +144,9 @@ impl<S> Processor<S> {
     ///   record. The later records of a key that has been failing for 10 s do not count.
     /// - The records fail with an error that does not count. With `skip_failed`, that includes
     ///   dropped deliveries, which are never skipped.
+    /// - The successes do not seem to use the dependency: they are
+    ///   [excluded](crate::processor::Delivery::exclude_from_breaker), or they are first attempts
+    ///   that return without waiting while the failed calls wait, as with a cache or a filter.
     /// - A new owner needs a success of its own, and first reads the failed records again. If those
     ///   fill its partitions, it waits until a deadline passes or an operator gives one up. That
     ///   can happen if the previous owner lacked this setting, if one member takes over from
