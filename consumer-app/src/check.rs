@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use consumer_config::internal::{ConfigExt, ProducerSettings};
 use futures_util::future::join;
-use kafka_wire::connect::{Resolve, TcpConnect};
+use kafka_wire::connect::{Patience, Resolve, TcpConnect};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
 
@@ -198,6 +198,8 @@ impl Check {
             _ => vec![Subject::Client.passed(Step::Config, protocol)],
         };
         findings.extend(warnings);
+        // The report shows each address's own response, whatever the others have returned.
+        plan.set_patience(Patience::None);
         let prober = Prober {
             config: plan.config,
             connector: plan.connector,

@@ -280,8 +280,8 @@ fn of(partition: &Option<TopicPartition>) -> String {
 /// The remedy to append to an error message that has none.
 fn advice(failure: &WireError) -> &'static str {
     match failure {
-        // The message of a non-retriable failure includes its remedy.
-        _ if !failure.is_retriable() => "",
+        // The message of a non-retriable failure or of a failed login includes its remedy.
+        _ if !failure.is_retriable() || failure.is_failed_login() => "",
         WireError::Connect { .. } | WireError::Closed { .. } | WireError::Lost { .. } => {
             "; check bootstrap.servers and that the brokers are running"
         }

@@ -20,7 +20,7 @@ use buffer_actor::{BufferActor, EndWatch, Memory, Policy, SharedState};
 use coordinator_actor::CoordinatorActor;
 use coordinator_actor::assign::AssignError;
 use fetch_actor::{FetchActor, LaneHandle};
-use kafka_wire::connect::Connect;
+use kafka_wire::connect::{Connect, Patience};
 use kafka_wire::control::LinkOptions;
 use metadata_actor::MetadataActor;
 use metadata_actor::admin::ClusterConfig;
@@ -57,6 +57,13 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    /// Sets for how long the client retries credentials that are rejected after they have worked.
+    pub(crate) fn set_patience(&self, patience: Patience) {
+        if let Some(history) = self.connector.setup_history() {
+            history.set_patience(patience);
+        }
+    }
+
     pub(crate) fn link_options(&self) -> LinkOptions {
         LinkOptions {
             client_id: self.config.client_id().into(),

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use consumer_config::internal::is_set;
-use kafka_wire::connect::TcpConnect;
+use kafka_wire::connect::{Patience, TcpConnect};
 use metadata_actor::admin::ClusterClient;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, LocalSet};
@@ -97,6 +97,8 @@ async fn serve(plan: Plan, mut calls: mpsc::UnboundedReceiver<AdminCall>) {
     if !is_set(&plan.config, "default.api.timeout.ms") {
         config.api_timeout = config.api_timeout.max(config.request_timeout);
     }
+    // A call waits for rejected credentials until its own deadline.
+    plan.set_patience(Patience::Unlimited);
     let client = Rc::new(ClusterClient::new(config, plan.link_options()));
     let mut running = JoinSet::new();
     while let Some(call) = calls.recv().await {

@@ -4,7 +4,7 @@ use std::panic::catch_unwind;
 use std::sync::{Arc, mpsc};
 
 use actor_kit::Vital;
-use kafka_wire::connect::TcpConnect;
+use kafka_wire::connect::{Patience, TcpConnect};
 use kafka_wire::control::LinkOptions;
 use producer_actor::intake::Sender;
 use producer_actor::{ProducerActor, ProducerConfig};
@@ -98,6 +98,8 @@ impl Launch {
     fn new(plan: &Plan) -> Result<Self> {
         let (settings, config) = settings::read(&plan.config)?;
         warn_of_java_partitioners(&plan.config);
+        // A record waits for rejected credentials until its own deadline.
+        plan.set_patience(Patience::Unlimited);
         Ok(Self {
             settings,
             config,

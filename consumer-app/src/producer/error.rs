@@ -57,7 +57,7 @@ pub enum SendErrorKind {
     Invalid,
     /// The topic did not exist by the deadline.
     UnknownTopic,
-    /// An ACL is missing, or the credentials were rejected.
+    /// An ACL is missing, or the credentials were rejected from the start.
     Unauthorized,
     /// Any other permanent failure, including that of the record's transaction.
     Rejected,

@@ -28,7 +28,8 @@ mod tls;
 
 use std::sync::Arc;
 
-use kafka_wire::connect::{Adaptive, Authenticated, Connect};
+use kafka_wire::Address;
+use kafka_wire::connect::{Adaptive, Authenticated, Connect, LoginPolicy, Patience};
 use kafka_wire::sasl::TokenSource;
 
 use crate::{ConfigError, ConfigErrors, ConsumerConfig, MetadataRecoveryStrategy};
@@ -60,7 +61,7 @@ pub fn secured(
         config.socket_connection_setup_timeout(),
         config.socket_connection_setup_timeout_max(),
     );
-    adaptive.retry_refusals(config.default_api_timeout());
+    adaptive.set_login_policy(login_policy(config));
     if config.metadata_cluster_check_enable()
         && config.metadata_recovery_strategy() == MetadataRecoveryStrategy::Rebootstrap
     {
@@ -68,6 +69,18 @@ pub fn secured(
     }
     connector = Arc::new(adaptive.with_request_timeout(config.request_timeout()));
     errors.into_result(connector)
+}
+
+/// The policy of a consumer. The other clients replace its patience.
+fn login_policy(config: &ConsumerConfig) -> LoginPolicy {
+    let servers = config.bootstrap_servers().iter();
+    let addresses = servers.map(|server| Address::new(server.host(), server.port()));
+    LoginPolicy {
+        bootstrap: addresses.collect(),
+        backoff: config.reconnect_backoff(),
+        max_backoff: config.reconnect_backoff_max(),
+        patience: Patience::For(config.default_api_timeout()),
+    }
 }
 
 fn authenticated(

@@ -5,6 +5,7 @@
 mod adaptive;
 mod authenticated;
 mod cluster_check;
+mod logins;
 mod meter;
 mod refusal;
 mod rotation;
@@ -17,8 +18,12 @@ pub use authenticated::Authenticated;
 #[doc(hidden)]
 pub use cluster_check::ClusterCheck;
 pub(super) use cluster_check::Expected;
+pub(super) use logins::Logins;
+#[doc(hidden)]
+pub use logins::{LoginPolicy, Patience};
 #[doc(hidden)]
 pub use meter::Meter;
+pub(super) use refusal::ProvisionalRefusal;
 pub use refusal::Refusal;
 pub(super) use rotation::Probation;
 pub use tcp::{Resolve, ResolveFuture, TcpConnect, TcpOptions};

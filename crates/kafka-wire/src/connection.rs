@@ -47,7 +47,8 @@ impl Connection {
     /// # Errors
     ///
     /// [`Connect`](WireError::Connect), [`Timeout`](WireError::Timeout), or the error of version
-    /// negotiation or authentication.
+    /// negotiation or authentication. During the backoff after a failed login at this address, the
+    /// error of that login is returned without an attempt.
     pub async fn open(
         connector: &dyn Connect,
         peer: Peer,
@@ -57,6 +58,7 @@ impl Connection {
     ) -> Result<Self, WireError> {
         let no_history = SetupHistory::new(limit, limit);
         let history = connector.setup_history().unwrap_or(&no_history);
+        history.logins.admit(&peer.address)?;
         let mut params = history.params(&peer.address);
         let timed_out = |what, after| WireError::Timeout {
             peer: peer.clone(),
@@ -103,12 +105,11 @@ impl Connection {
             let mut authenticate_at = None;
             if let Some(method) = Method::of(connector) {
                 step = SetupStep::Authentication;
-                let refusals = Arc::clone(&history.refusals);
-                let ours =
-                    Authenticator::new(peer.clone(), method, &versions, client_id, refusals)?;
+                let logins = Arc::clone(&history.logins);
+                let ours = Authenticator::new(peer.clone(), method, &versions, client_id, logins)?;
                 ours.begin(&mut writer);
                 writer.flush().await?;
-                authenticate_at = ours.finish(&mut reader, &mut writer).await?;
+                authenticate_at = ours.exchange(&mut reader, &mut writer).await?;
                 authenticator = Some(ours);
             }
             reader.probation = probation;
@@ -124,13 +125,14 @@ impl Connection {
                 authenticate_at,
             })
         };
-        let error = match timeout(params.timeout, opening).await {
-            Ok(Ok(opened)) => {
+        let result = timeout(params.timeout, opening).await;
+        let result = result.unwrap_or_else(|_| Err(timed_out(step.name(), params.timeout)));
+        let error = match history.logins.record(&peer.address, result) {
+            Ok(opened) => {
                 history.succeeded(&peer.address, started.elapsed());
                 return Ok(opened);
             }
-            Ok(Err(error)) => error,
-            Err(_) => timed_out(step.name(), params.timeout),
+            Err(error) => error,
         };
         if error.is_misrouted()
             && let Some(check) = history.cluster_check()
@@ -141,7 +143,9 @@ impl Connection {
             error,
             WireError::ClosedAtOnce { .. } | WireError::Lost { .. }
         );
-        if disconnected && step == SetupStep::ApiVersions {
+        // With TLS 1.3, the rejection of a client certificate arrives in place of the response to
+        // ApiVersions, and says nothing about that request's version.
+        if disconnected && step == SetupStep::ApiVersions && !error.is_failed_login() {
             params.lower_api_versions();
         }
         connector.setup_failed(&peer);

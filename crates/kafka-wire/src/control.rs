@@ -341,7 +341,7 @@ fn api<R: Request>() -> ApiKey {
 }
 
 /// The deadline after `limit`. A limit that overflows the clock counts as one year.
-fn deadline(limit: Duration) -> Instant {
+pub(crate) fn deadline(limit: Duration) -> Instant {
     let now = Instant::now();
     now.checked_add(limit)
         .unwrap_or_else(|| now + Duration::from_secs(365 * 24 * 60 * 60))

@@ -1,4 +1,4 @@
-use super::connect::Refusal;
+use super::connect::{ProvisionalRefusal, Refusal};
 use super::malformed::Malformed;
 use super::sasl::{AuthenticationError, Mechanism};
 use kafka_protocol::messages::ApiKey;
@@ -356,6 +356,38 @@ impl WireError {
             } => code.is_ambiguous(),
             _ => false,
         }
+    }
+
+    /// Whether SASL has failed, or either side has rejected the other's certificate or settings.
+    #[doc(hidden)]
+    pub fn is_failed_login(&self) -> bool {
+        match self {
+            Self::Connect { source, .. } | Self::Lost { source, .. } => {
+                Refusal::is(source) || ProvisionalRefusal::is(source)
+            }
+            Self::Authentication { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Whether this is a failed login that is not retriable.
+    #[doc(hidden)]
+    pub fn is_final_rejection(&self) -> bool {
+        self.is_failed_login() && !self.is_retriable()
+    }
+
+    /// Makes a final rejection retriable. Other errors pass unchanged.
+    pub(crate) fn into_provisional(mut self) -> Self {
+        match &mut self {
+            Self::Connect { source, .. } | Self::Lost { source, .. } if Refusal::is(source) => {
+                *source = Arc::new(ProvisionalRefusal::error(source));
+            }
+            Self::Authentication { reason, .. } if !reason.is_retriable() => {
+                *reason = reason.to_provisional();
+            }
+            _ => {}
+        }
+        self
     }
 
     /// Whether the address leads to another node or cluster than the metadata names (KIP-1242).

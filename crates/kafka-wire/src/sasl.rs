@@ -12,7 +12,6 @@ mod error;
 mod oauthbearer;
 mod plain;
 mod provider;
-pub(crate) mod refusals;
 mod scram;
 #[cfg(test)]
 mod tests;

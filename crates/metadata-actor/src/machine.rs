@@ -459,10 +459,17 @@ impl MetadataMachine {
                 let rounds = self.refresh.failed_rounds();
                 let bootstrap = self.bootstrap();
                 self.refresh.failed(now, &self.snapshot, &bootstrap);
-                // The error is not retriable, as when the server is not a Kafka broker. Once every
-                // address has been tried, the application's pending offset and topic queries
-                // therefore fail without waiting for their deadlines.
-                if is_fatal && self.refresh.failed_rounds() > rounds {
+                if error.is_final_rejection() && self.snapshot.brokers.is_empty() {
+                    // Every bootstrap server has had its attempt, perhaps from another actor or in
+                    // an earlier round, so the report need not wait for the end of this round.
+                    self.fail_calls(&error, effects);
+                    if !self.reported_unreachable {
+                        self.unreachable(error, effects);
+                    }
+                } else if is_fatal && self.refresh.failed_rounds() > rounds {
+                    // The error is not retriable, as when the server is not a Kafka broker. Once
+                    // every address has been tried, the application's pending offset and topic
+                    // queries therefore fail without waiting for their deadlines.
                     self.fail_calls(&error, effects);
                     if rounds == 0 {
                         self.unreachable(error, effects);

@@ -396,6 +396,8 @@ fn uses_the_consumers_tls_and_sasl_settings() {
         );
         assert!(!error.is_retriable() && start.elapsed() < DEADLINE);
         test.broker.set_user("a", "b");
+        // Until the backoff after the failed login has ended, a record gets that login's error.
+        tokio::time::sleep(2 * SECOND).await;
         test.send(0, 1).await.unwrap();
         assert_eq!(test.numbers(0).await, [1]);
     });

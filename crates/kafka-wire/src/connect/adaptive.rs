@@ -15,9 +15,8 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::Message;
 use tokio::time::Instant;
 
-use super::{ClusterCheck, Connect, ConnectFuture};
+use super::{ClusterCheck, Connect, ConnectFuture, LoginPolicy, Logins, Patience};
 use crate::Address;
-use crate::sasl::refusals::Refusals;
 use crate::sasl::{Credentials, Provider};
 
 /// History older than this is discarded. A restarting broker also disconnects during ApiVersions,
@@ -44,11 +43,10 @@ impl Adaptive {
         self.history.cluster_check = Some(Arc::default());
     }
 
-    /// Makes the refusal of credentials that have worked retriable, until it has lasted for
-    /// `limit`.
+    /// Sets what follows a failed login. Without a policy, every rejection is final.
     #[doc(hidden)]
-    pub fn retry_refusals(&mut self, limit: Duration) {
-        self.history.refusals = Arc::new(Mutex::new(Refusals::new(limit)));
+    pub fn set_login_policy(&mut self, policy: LoginPolicy) {
+        self.history.logins = Arc::new(Logins::new(policy));
     }
 
     /// Limits the ApiVersions exchange to `request.timeout.ms`, as the Java client does.
@@ -90,7 +88,7 @@ pub struct SetupHistory {
     initial: AttemptParams,
     max_timeout: Duration,
     cluster_check: Option<Arc<ClusterCheck>>,
-    pub(crate) refusals: Arc<Mutex<Refusals>>,
+    pub(crate) logins: Arc<Logins>,
     /// The parameters of each peer's next attempt, and the time of its last failure.
     peers: Mutex<HashMap<Address, (AttemptParams, Instant)>>,
 }
@@ -123,7 +121,7 @@ impl SetupHistory {
             },
             max_timeout: max_timeout.max(timeout),
             cluster_check: None,
-            refusals: Arc::default(),
+            logins: Arc::default(),
             peers: Mutex::default(),
         }
     }
@@ -132,6 +130,12 @@ impl SetupHistory {
     #[doc(hidden)]
     pub const fn cluster_check(&self) -> Option<&Arc<ClusterCheck>> {
         self.cluster_check.as_ref()
+    }
+
+    /// Replaces the patience of the [`LoginPolicy`], before the first connection.
+    #[doc(hidden)]
+    pub fn set_patience(&self, patience: Patience) {
+        self.logins.set_patience(patience);
     }
 
     pub(crate) fn params(&self, address: &Address) -> AttemptParams {

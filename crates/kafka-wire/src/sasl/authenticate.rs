@@ -5,7 +5,7 @@
 //! is due.
 
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -21,14 +21,13 @@ use tokio::time::Instant;
 use super::error::printable;
 use super::oauthbearer::OAuthBearer;
 use super::plain::Plain;
-use super::refusals::Refusals;
 use super::scram::Scram;
 use super::{
     AuthenticationError, BuiltIn, Conversation, Credentials, Exchange, Mechanism, Provider, Token,
     TokenSource,
 };
 use crate::catch_panic::catch_panic;
-use crate::connect::Connect;
+use crate::connect::{Connect, Logins};
 use crate::control;
 use crate::frame::{FrameReader, FrameWriter};
 use crate::negotiate::{ApiVersionsMap, read_response};
@@ -42,6 +41,9 @@ const HANDSHAKE: VersionRange = VersionRange { min: 1, max: 1 };
 /// from 0, so their responses cannot be mistaken for these (KAFKA-9854). This limits an exchange to
 /// seven messages.
 const FIRST_ID: i32 = i32::MAX - 7;
+
+/// Amazon MSK enforces its connection rate limit with SASL_AUTHENTICATION_FAILED and this message.
+const RATE_LIMIT: &str = "too many connects";
 
 /// How a connector authenticates.
 pub(crate) enum Method {
@@ -73,7 +75,7 @@ pub struct Authenticator {
     handshake: Bytes,
     /// The negotiated version of SaslAuthenticate.
     version: i16,
-    refusals: Arc<Mutex<Refusals>>,
+    logins: Arc<Logins>,
 }
 
 impl Authenticator {
@@ -82,7 +84,7 @@ impl Authenticator {
         method: Method,
         versions: &ApiVersionsMap,
         client_id: &str,
-        refusals: Arc<Mutex<Refusals>>,
+        logins: Arc<Logins>,
     ) -> Result<Self, WireError> {
         let version = versions.choose(ApiKey::SaslHandshake, HANDSHAKE)?;
         let name = StrBytes::from_static_str(method.mechanism().as_str());
@@ -101,7 +103,7 @@ impl Authenticator {
             method,
             client_id: client_id.into(),
             handshake: frame.freeze(),
-            refusals,
+            logins,
         })
     }
 
@@ -121,33 +123,26 @@ impl Authenticator {
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
+        let result = self.exchange(reader, writer).await;
+        self.logins.record(&self.peer.address, result)
+    }
+
+    /// Like [`finish`](Self::finish), for a new connection, whose whole setup counts as one login.
+    pub(crate) async fn exchange(
+        &self,
+        reader: &mut FrameReader<impl AsyncRead + Unpin>,
+        writer: &mut FrameWriter<impl AsyncWrite + Unpin>,
+    ) -> Result<Option<Instant>, WireError> {
         let body = read_response(reader, FIRST_ID).await?;
         let handshake: SaslHandshakeResponse =
             self.decode(ApiKey::SaslHandshake, HANDSHAKE.max, body)?;
         self.check_handshake(&handshake)?;
         let authenticating = pin!(self.authenticate(reader, writer));
-        let result = catch_panic(|| authenticating).await.map_err(|panic| {
+        catch_panic(|| authenticating).await.map_err(|panic| {
             self.failed(AuthenticationError::Provider(format!(
                 "the SASL mechanism panicked: {panic}"
             )))
-        })?;
-        self.classify(result)
-    }
-
-    /// Records the result of an exchange, and makes a refusal retriable unless it is final.
-    fn classify<T>(&self, mut result: Result<T, WireError>) -> Result<T, WireError> {
-        let mut refusals = self.refusals.lock().unwrap_or_else(PoisonError::into_inner);
-        let broker = &self.peer.address;
-        let now = Instant::now().into_std();
-        if result.is_ok() {
-            refusals.accepted(broker);
-        } else if let Err(WireError::Authentication { reason, .. }) = &mut result
-            && let AuthenticationError::Refused(message) = reason
-            && !refusals.refused(broker, message, now)
-        {
-            *reason = AuthenticationError::TemporarilyRefused(std::mem::take(message));
-        }
-        result
+        })?
     }
 
     async fn authenticate(
@@ -302,7 +297,12 @@ fn renewal(lifetime: Duration, random: f64) -> Duration {
 fn error_for_code(code: ErrorCode, message: Option<&str>) -> AuthenticationError {
     match code {
         ErrorCode::SASL_AUTHENTICATION_FAILED => {
-            AuthenticationError::Refused(printable(message.unwrap_or("no error message")))
+            let message = printable(message.unwrap_or("no error message"));
+            if message.to_ascii_lowercase().contains(RATE_LIMIT) {
+                AuthenticationError::TemporarilyRefused(message)
+            } else {
+                AuthenticationError::Refused(message)
+            }
         }
         ErrorCode::ILLEGAL_SASL_STATE => AuthenticationError::NotWanted,
         code => AuthenticationError::Failed(code),

@@ -44,19 +44,27 @@ pub enum AuthenticationError {
     /// unreachable.
     #[error("{0}")]
     ProviderUnavailable(String),
-    /// The broker limits its rate of connections, or has rejected credentials that worked before.
-    /// The latter becomes [`Refused`](Self::Refused) if it lasts for `default.api.timeout.ms`.
+    /// The broker limits its rate of connections, or its rejection of the credentials is not final:
+    /// they have worked before, or another bootstrap server may accept them. For a consumer, the
+    /// rejection becomes [`Refused`](Self::Refused) if it lasts for `default.api.timeout.ms`.
     #[error(
         "the broker rejected the credentials (SASL_AUTHENTICATION_FAILED: {0}); if this lasts, check them and the broker's connection limits"
     )]
     TemporarilyRefused(String),
+    /// Another failure that needs intervention if it lasts. It is not final yet, for the same
+    /// reasons as [`TemporarilyRefused`](Self::TemporarilyRefused).
+    #[error("{0}")]
+    Provisional(Box<Self>),
 }
 
 impl AuthenticationError {
     /// Whether a retry may succeed without intervention.
     pub const fn is_retriable(&self) -> bool {
         match self {
-            Self::NoToken(_) | Self::TemporarilyRefused(_) | Self::ProviderUnavailable(_) => true,
+            Self::NoToken(_)
+            | Self::TemporarilyRefused(_)
+            | Self::ProviderUnavailable(_)
+            | Self::Provisional(_) => true,
             Self::Failed(code) => code.is_retried(),
             Self::Refused(_)
             | Self::Mechanism { .. }
@@ -64,6 +72,14 @@ impl AuthenticationError {
             | Self::NotWanted
             | Self::TokenDenied(_)
             | Self::Provider(_) => false,
+        }
+    }
+
+    /// The retriable form of an error that is not retriable.
+    pub(crate) fn to_provisional(&self) -> Self {
+        match self {
+            Self::Refused(message) => Self::TemporarilyRefused(message.clone()),
+            other => Self::Provisional(Box::new(other.clone())),
         }
     }
 }

@@ -10,7 +10,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use kafka_types::{ErrorCode, Peer};
-use kafka_wire::WireError;
 use tokio::time::timeout;
 use tracing::warn;
 
@@ -76,7 +75,7 @@ pub(super) async fn any_response<T, F: Future<Output = Result<T, RequestError>>>
 
 fn concerns_every_address(error: &RequestError) -> bool {
     match error {
-        RequestError::Connection(WireError::Authentication { .. }) => !error.is_retriable(),
+        RequestError::Connection(source) if source.is_final_rejection() => true,
         _ => error.code() == Some(ErrorCode::REBOOTSTRAP_REQUIRED),
     }
 }

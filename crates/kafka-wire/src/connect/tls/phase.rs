@@ -1,8 +1,8 @@
 //! Decides whether a TLS error would recur on a new connection.
 //!
-//! Until a broker or token endpoint has accepted the client once, the client treats an error in its
-//! certificates or TLS settings as permanent. Afterwards it treats every TLS error as an ordinary
-//! disconnect and reconnects, as the Java client does.
+//! During a handshake, an error in the certificates or the TLS settings is a rejection, and
+//! `connect/logins.rs` decides whether that is final. On an established connection, every TLS error
+//! is an ordinary disconnect, as in the Java client.
 
 use rustls::{AlertDescription, Error, InvalidMessage};
 
