@@ -237,6 +237,7 @@ fn one_unusable_bootstrap_server_fails_no_client() {
     let faults = [
         Fault::error(ResponseError::SaslAuthenticationFailed).on(ApiKey::SaslAuthenticate),
         Fault::error(ResponseError::UnsupportedSaslMechanism).on(ApiKey::SaslHandshake),
+        Fault::answer_raw(&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..]).on(ApiKey::ApiVersions),
     ];
     for fault in faults {
         // The transaction's coordinator could be that server.

@@ -135,7 +135,9 @@ impl Parts<'_> {
             };
             if waited {
                 self.health.observe(activity, &sent, response, context);
-                if is_decisive {
+                // After a response, the recorded failure may be another broker's: a successful
+                // JoinGroup keeps it, because the join is not complete yet.
+                if is_decisive && response.is_err() {
                     self.health.escalate(activity, context.now);
                 }
             }
