@@ -82,10 +82,8 @@ impl TokenSource for TokenCache {
     }
 
     fn is_denied(&self) -> bool {
-        let state = self.refresher.state.borrow();
-        match state.failure {
-            Some(FetchError::Denied(_)) => true,
-            Some(FetchError::Invalid(_)) => state.cached.is_none(),
+        match self.refresher.state.borrow().failure {
+            Some(FetchError::Denied(_) | FetchError::Invalid(_)) => true,
             Some(FetchError::Unavailable(_)) | None => false,
         }
     }

@@ -45,12 +45,12 @@ pub enum FetchError {
     /// The provider is unreachable or overloaded. Retriable.
     #[error("{0}")]
     Unavailable(String),
-    /// The provider rejected the credentials. Not retriable.
+    /// The provider rejected the credentials. The client treats that like a rejected password.
     #[error("{0}")]
     Denied(String),
-    /// An unexpected response or an unreadable file. Before the first token it indicates a wrong
-    /// setting and is not retriable. Later it is retriable: a gateway may return 404 while the
-    /// provider restarts.
+    /// An unexpected response or an unreadable file. The client treats that like a rejected
+    /// password too: at the start it indicates a wrong setting, and later a gateway may return 404
+    /// while the provider restarts.
     #[error("{0}")]
     Invalid(String),
 }

@@ -66,17 +66,19 @@ async fn tokens_are_refreshed_early_until_the_cache_is_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_is_hidden_until_expiry_and_then_retriable() {
+async fn a_failure_is_hidden_until_the_token_expires() {
     for failure in [FetchError::Unavailable, FetchError::Invalid] {
         let (script, cache) = setup();
         cache.token().await.unwrap();
-        script.lock().unwrap().failure = Some(failure("down".to_owned()));
+        let failure = failure("down".to_owned());
+        let is_rejection = matches!(failure, FetchError::Invalid(_));
+        script.lock().unwrap().failure = Some(failure);
         sleep(54 * SECOND).await;
         assert_eq!(cache.token().await, Ok(token(1)));
         for _ in 0..30 {
             sleep(2 * SECOND).await;
             assert_eq!(cache.token().await, Err("down".to_owned()));
-            assert!(!cache.is_denied());
+            assert_eq!(cache.is_denied(), is_rejection);
         }
         // One success, eight attempts until the backoff reaches 10 s, and five or six more.
         assert!((14..=15).contains(&script.lock().unwrap().requests));
