@@ -149,9 +149,12 @@ impl Load {
         has_room.then_some(load)
     }
 
-    /// Whether each record of a burst could open a batch. Only senders that may not wait need that.
+    /// Whether each record of a burst could open a batch, if the load needs that.
     fn has_room_for_bursts(&self, world: &World) -> bool {
-        if self.burst_records == 1 || !world.settings.max_block().is_zero() {
+        let may_wait = !world.settings.max_block().is_zero();
+        // A busy executor sends several records at once, and so does a burst within the linger.
+        let shares_batches = !self.other_work.is_zero() || self.gap < world.settings.linger();
+        if self.burst_records == 1 || (may_wait && shares_batches) {
             return true;
         }
         let held = self.records_in(self.usual_latency(world));
