@@ -132,6 +132,13 @@ impl Outputs {
             let limit = one_of([settings.batch_bytes(), limit]).min(LARGEST_VALUE);
             outputs.fill_exactly(limit, bytes);
         }
+        // If a request outlasts its timeout on the link, no client learns that it is too large.
+        let bytes_per_second = world.cluster.bytes_per_second.unwrap_or(usize::MAX);
+        let largest_oversized = topic_limit + topic_limit / 10;
+        let transfer_seconds = largest_oversized as f64 / bytes_per_second as f64;
+        if transfer_seconds >= settings.request_timeout().as_secs_f64() {
+            outputs.oversized = Rate::Never;
+        }
         // An oversized record is as expensive as its size, so a run has only as many as its bytes
         // permit.
         if let Rate::OneIn(interval) = &mut outputs.oversized {
