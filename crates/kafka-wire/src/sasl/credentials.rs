@@ -122,7 +122,7 @@ pub trait TokenSource: Send + Sync {
     fn token(&self) -> TokenFuture<'_>;
 
     /// Whether the latest failure of [`token`](Self::token) needs intervention, as a wrong client
-    /// secret does. The consumer then reports it immediately.
+    /// secret does. The client then treats it like a rejected password.
     fn is_denied(&self) -> bool {
         false
     }
