@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use actix_rt::ArbiterHandle;
 use buffer_actor::Policy;
-use consumer_config::internal::{ConfigExt, add_validation_errors, is_set, secured};
+use consumer_config::internal::{ConfigExt, Sources, add_validation_errors, is_set, secure};
 use coordinator_actor::assign::Assignor;
 use kafka_wire::connect::{Connect, TcpConnect, TcpOptions};
-use kafka_wire::sasl::TokenSource;
+use kafka_wire::sasl::{PasswordSource, TokenSource};
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
@@ -54,7 +54,7 @@ pub struct ConsumerBuilder {
     config: ConsumerConfig,
     errors: ConfigErrors,
     connector: Option<Arc<dyn Connect>>,
-    tokens: Option<Arc<dyn TokenSource>>,
+    sources: Sources,
     policy: Policy,
     membership: Membership,
     listener: Option<Arc<dyn Callbacks>>,
@@ -289,7 +289,44 @@ impl ConsumerBuilder {
     /// ```
     #[must_use]
     pub fn token_source(mut self, source: impl TokenSource + 'static) -> Self {
-        self.tokens = Some(Arc::new(source));
+        self.sources.tokens = Some(Arc::new(source));
+        self
+    }
+
+    /// Supplies the username and password for PLAIN or SCRAM at each authentication, so that they
+    /// can be [rotated](crate::guide::security#rotation) without a restart. Connections that
+    /// authenticate at the same time share one call.
+    ///
+    /// If a call fails, panics or takes more than 2 s, the client logs a warning and uses the last
+    /// login that the source returned. Until there is one, connections fail with a retriable error.
+    /// A call is cancelled after `socket.connection.setup.timeout.max.ms`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// use consumer_app::sasl::{Login, LoginFuture, PasswordSource};
+    ///
+    /// # async fn read_secret(_: &str) -> Result<String, String> { Ok(String::new()) }
+    /// struct Vault;
+    ///
+    /// impl PasswordSource for Vault {
+    ///     fn login(&self) -> LoginFuture<'_> {
+    ///         Box::pin(async {
+    ///             let password = read_secret("kafka/billing").await?;
+    ///             Login::new("billing", &password).ok_or("the password has a NUL".to_owned())
+    ///         })
+    ///     }
+    /// }
+    ///
+    /// # fn example() {
+    /// let builder = Consumer::builder()
+    ///     .set("security.protocol", "SASL_SSL")
+    ///     .set("sasl.mechanism", "SCRAM-SHA-512")
+    ///     .password_source(Vault);
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn password_source(mut self, source: impl PasswordSource + 'static) -> Self {
+        self.sources.passwords = Some(Arc::new(source));
         self
     }
 
@@ -501,7 +538,7 @@ impl ConsumerBuilder {
             setup_timeout_max: config.socket_connection_setup_timeout_max(),
         };
         let connector = transport(self.connector, options);
-        let connector = secured(connector, &config, self.tokens)?;
+        let connector = secure(connector, &config, self.sources)?;
         Ok(Plan {
             config,
             policy: self.policy,

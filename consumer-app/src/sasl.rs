@@ -2,7 +2,8 @@
 //!
 //! The `sasl_*` methods of [`ConsumerBuilder`](crate::ConsumerBuilder) configure the built-in
 //! mechanisms. To supply OAUTHBEARER tokens yourself, pass a [`TokenSource`] to
-//! [`token_source`](crate::ConsumerBuilder::token_source). The guide is
+//! [`token_source`](crate::ConsumerBuilder::token_source). To supply passwords that change, pass a
+//! [`PasswordSource`] to [`password_source`](crate::ConsumerBuilder::password_source). The guide is
 //! [`crate::guide::security`].
 
 // Only the client runs an authentication, but this path is released.
@@ -20,6 +21,6 @@ pub use kafka_wire::sasl::Provider;
 ///
 pub use kafka_wire::sasl::TokenSource;
 pub use kafka_wire::sasl::{
-    AuthenticationError, Conversation, Credentials, Login, Mechanism, StepFuture, Token,
-    TokenFuture,
+    AuthenticationError, Conversation, Credentials, Login, LoginFuture, Mechanism, PasswordSource,
+    StepFuture, Token, TokenFuture,
 };

@@ -1,6 +1,6 @@
 //! Typed SASL settings.
 
-use consumer_config::internal::ConfigExt;
+use consumer_config::internal::{ConfigExt, Sources};
 
 use super::ConsumerBuilder;
 use crate::config::SaslMechanism;
@@ -121,7 +121,7 @@ impl ConsumerBuilder {
     }
 
     fn sasl(mut self, mechanism: SaslMechanism) -> Self {
-        self.tokens = None;
+        self.sources = Sources::default();
         self.config.clear_credentials();
         if !self.config.security_protocol().uses_sasl() {
             self = self.set("security.protocol", "SASL_SSL");

@@ -7,6 +7,7 @@ mod crypto_provider;
 mod damage;
 #[cfg(feature = "oidc")]
 mod oidc;
+mod passwords;
 mod rejections;
 mod renewal;
 mod setup;

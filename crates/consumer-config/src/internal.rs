@@ -6,10 +6,11 @@
 #[cfg(feature = "tls-core")]
 use kafka_wire::connect::tls::SuppliedProvider;
 
+pub use crate::released::secured;
 use crate::sasl::kinds::Handler;
 #[cfg(feature = "schema-registry")]
 pub use crate::security::registry::{build as build_registry, builder as registry_builder};
-pub use crate::security::secured;
+pub use crate::security::{Sources, secure};
 use crate::{ConfigError, ConfigErrors, ConfigKey, ConsumerConfig, key};
 
 pub use crate::choice::{Codec, Partitioner};

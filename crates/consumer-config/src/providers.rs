@@ -4,7 +4,7 @@
 //! none is sent as a password.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use regex::Regex;
 
@@ -147,6 +147,22 @@ impl Providers {
 
     pub(super) fn leaves_placeholder(&self, template: &str) -> bool {
         placeholders(template).any(|placeholder| !self.is_enabled(placeholder.provider))
+    }
+
+    /// Whether the template names files, all of which can be read again. A pipe cannot.
+    pub(super) fn can_read_again(&self, template: &str) -> bool {
+        let enabled = placeholders(template).filter(|found| self.is_enabled(found.provider));
+        let paths = Vec::from_iter(enabled.filter_map(|found| self.path_of(&found)));
+        !paths.is_empty() && paths.iter().all(|path| path.is_file())
+    }
+
+    fn path_of(&self, placeholder: &Placeholder<'_>) -> Option<PathBuf> {
+        let (path, name) = placeholder.reference.rsplit_once(':')?;
+        match self.provider(placeholder.provider)? {
+            Provider::Env => None,
+            Provider::File => Some(path.into()),
+            Provider::Directory => Some(Path::new(path).join(name)),
+        }
     }
 
     /// Replaces the placeholders of enabled providers. Their values are not expanded again, and

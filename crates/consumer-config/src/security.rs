@@ -18,6 +18,7 @@
 mod jaas;
 #[cfg(feature = "kerberos")]
 mod kerberos;
+mod latest;
 #[cfg(feature = "schema-registry")]
 pub(crate) mod registry;
 mod sasl;
@@ -29,17 +30,26 @@ mod tls;
 use std::sync::Arc;
 
 use kafka_wire::Address;
-use kafka_wire::connect::{Adaptive, Authenticated, Connect, LoginPolicy, Patience};
-use kafka_wire::sasl::TokenSource;
+use kafka_wire::connect::{Adaptive, Connect, LoginPolicy, Patience};
+use kafka_wire::sasl::{PasswordSource, TokenSource};
 
 use crate::{ConfigError, ConfigErrors, ConsumerConfig, MetadataRecoveryStrategy};
 
+/// The credentials that the application supplies in code.
+#[derive(Default)]
+pub struct Sources {
+    /// For OAUTHBEARER.
+    pub tokens: Option<Arc<dyn TokenSource>>,
+    /// For PLAIN and SCRAM.
+    pub passwords: Option<Arc<dyn PasswordSource>>,
+}
+
 /// Returns a connector that encrypts and authenticates the connections of `connector` within the
 /// setup timeout. Reads the files that the configuration names.
-pub fn secured(
+pub fn secure(
     mut connector: Arc<dyn Connect>,
     config: &ConsumerConfig,
-    tokens: Option<Arc<dyn TokenSource>>,
+    sources: Sources,
 ) -> Result<Arc<dyn Connect>, ConfigErrors> {
     let protocol = config.security_protocol();
     let mut errors = ConfigErrors::new();
@@ -51,7 +61,7 @@ pub fn secured(
         }
     }
     if protocol.uses_sasl() {
-        match authenticated(Arc::clone(&connector), config, tokens) {
+        match sasl::authenticated(Arc::clone(&connector), config, sources) {
             Ok(authenticated) => connector = Arc::new(authenticated),
             Err(error) => errors.push(error),
         }
@@ -81,22 +91,6 @@ fn login_policy(config: &ConsumerConfig) -> LoginPolicy {
         max_backoff: config.reconnect_backoff_max(),
         patience: Patience::For(config.default_api_timeout()),
     }
-}
-
-fn authenticated(
-    below: Arc<dyn Connect>,
-    config: &ConsumerConfig,
-    tokens: Option<Arc<dyn TokenSource>>,
-) -> Result<Authenticated, ConfigError> {
-    #[cfg(feature = "kerberos")]
-    if config.sasl_mechanism() == crate::SaslMechanism::Gssapi {
-        let provider = Arc::new(kerberos::provider(config)?);
-        return Ok(Authenticated::with_provider(below, provider));
-    }
-    Ok(Authenticated::new(
-        below,
-        sasl::credentials(config, tokens)?,
-    ))
 }
 
 fn unusable(key: &'static str, reason: impl Into<String>) -> ConfigError {

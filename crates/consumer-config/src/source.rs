@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::compat::java::BYTES_ONLY;
 use super::error::{ConfigError, ConfigErrors, ConfigWarning};
 use super::key::{self, ConfigKey, KeyStatus, Slot};
+use super::secret_files::{SecretFiles, Template};
 use super::{ConsumerConfig, Secret, compat, dialect, providers, verification};
 use crate::producer;
 
@@ -30,10 +31,11 @@ pub(super) struct Source {
     names: BTreeMap<&'static str, BTreeSet<&'static str>>,
     /// Values with placeholders, kept because their providers may follow.
     templates: BTreeMap<&'static str, (&'static ConfigKey, Secret)>,
+    pub(super) files: SecretFiles,
 }
 
 impl Source {
-    /// Ends the source. The state of the dialect and of the providers carries over to the next one.
+    /// Ends the source. The dialect, the providers and the files carry over to the next one.
     fn end(&mut self) {
         self.names.clear();
         self.templates.clear();
@@ -259,6 +261,7 @@ impl ConsumerConfig {
         self.source.refresh.record(key.name, &parsed);
         self.given.insert(target);
         self.findings.remove(target);
+        self.source.files.remove(target);
         self.source
             .names
             .entry(target)
@@ -297,6 +300,9 @@ impl ConsumerConfig {
                 }
                 other => other,
             })?;
+        if let Some(template) = Template::new(template, &self.source.providers) {
+            self.source.files.insert(key.canonical().name, template);
+        }
         if is_literal {
             self.warn(key, ConfigWarning::PlaceholderNotExpanded { key: key.name });
         }
@@ -342,6 +348,7 @@ impl ConsumerConfig {
         self.given.remove(field);
         self.findings.remove(field);
         self.source.names.remove(field);
+        self.source.files.remove(field);
         self.source
             .templates
             .retain(|_, (key, _)| key.canonical().name != field);
@@ -375,6 +382,7 @@ impl ConsumerConfig {
                 && !(is_legacy && self.has_current_key(key.name))
             {
                 (field.copy)(later, &mut self);
+                self.adopt_files(key.name, later, key.name);
                 self.source.mark_legacy(key.name, is_legacy);
                 self.given.insert(key.name);
                 self.findings.remove(key.name);

@@ -10,6 +10,7 @@ mod authenticate;
 mod credentials;
 mod error;
 mod oauthbearer;
+mod password_source;
 mod plain;
 mod provider;
 mod scram;
@@ -20,6 +21,9 @@ pub use authenticate::Authenticator;
 pub(crate) use authenticate::Method;
 pub use credentials::{Credentials, Login, Token, TokenFuture, TokenSource};
 pub use error::AuthenticationError;
+#[doc(hidden)]
+pub use password_source::PasswordProvider;
+pub use password_source::{LoginFuture, PasswordSource};
 pub use provider::{Conversation, Provider, StepFuture};
 
 use std::fmt;

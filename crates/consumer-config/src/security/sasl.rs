@@ -8,6 +8,7 @@ mod cloud;
 pub(super) mod oidc;
 #[cfg(any(feature = "aws-msk-iam", feature = "google", feature = "oidc"))]
 pub(super) mod options;
+mod passwords;
 #[cfg(feature = "oidc")]
 mod strimzi;
 #[cfg(all(test, feature = "oidc"))]
@@ -16,11 +17,12 @@ pub(super) mod tokens;
 
 use std::sync::Arc;
 
-use kafka_wire::sasl::{Credentials, Login, TokenSource};
+use kafka_wire::connect::{Authenticated, Connect};
+use kafka_wire::sasl::{Credentials, Login, PasswordProvider};
 use tracing::warn;
 
 use super::jaas::LoginModule;
-use super::unusable;
+use super::{Sources, unusable};
 use crate::sasl::kinds::Handler;
 use crate::{ConfigError, ConsumerConfig, SaslMechanism, Secret};
 
@@ -30,22 +32,37 @@ const LOG: &str = "consumer_app::security::sasl";
 const MECHANISM: &str = "sasl.mechanism";
 const JAAS: &str = "sasl.jaas.config";
 
-pub(super) fn credentials(
+pub(super) fn authenticated(
+    below: Arc<dyn Connect>,
     config: &ConsumerConfig,
-    tokens: Option<Arc<dyn TokenSource>>,
-) -> Result<Credentials, ConfigError> {
-    Ok(match config.sasl_mechanism() {
-        SaslMechanism::Plain => Credentials::Plain(login(config)?),
-        SaslMechanism::ScramSha256 => Credentials::ScramSha256(login(config)?),
-        SaslMechanism::ScramSha512 => Credentials::ScramSha512(login(config)?),
+    sources: Sources,
+) -> Result<Authenticated, ConfigError> {
+    let (fixed, renewed): (fn(_) -> _, fn(_) -> _) = match config.sasl_mechanism() {
+        SaslMechanism::Plain => (Credentials::Plain, PasswordProvider::plain),
+        SaslMechanism::ScramSha256 => (Credentials::ScramSha256, PasswordProvider::scram_sha_256),
+        SaslMechanism::ScramSha512 => (Credentials::ScramSha512, PasswordProvider::scram_sha_512),
+        _ if sources.passwords.is_some() => {
+            return Err(unusable(
+                MECHANISM,
+                "ConsumerBuilder::password_source requires PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+            ));
+        }
         // MSK's IAM listeners offer both mechanisms.
         SaslMechanism::OauthBearer | SaslMechanism::AwsMskIam => {
-            Credentials::OAuthBearer(tokens::source(config, tokens)?)
+            let tokens = tokens::source(config, sources.tokens)?;
+            return Ok(Authenticated::new(below, Credentials::OAuthBearer(tokens)));
         }
+        #[cfg(feature = "kerberos")]
+        SaslMechanism::Gssapi => {
+            let provider = Arc::new(super::kerberos::provider(config)?);
+            return Ok(Authenticated::with_provider(below, provider));
+        }
+        #[cfg(not(feature = "kerberos"))]
         SaslMechanism::Gssapi => {
             return Err(unusable(MECHANISM, "GSSAPI uses Kerberos credentials"));
         }
-    })
+    };
+    passwords::authenticated(below, config, sources.passwords, fixed, renewed)
 }
 
 fn login(config: &ConsumerConfig) -> Result<Login, ConfigError> {

@@ -159,7 +159,7 @@ impl Authenticator {
         };
         let mut bearer = None;
         let exchange: Box<dyn Exchange> = match credentials {
-            Credentials::Plain(login) => Box::new(Plain(login)),
+            Credentials::Plain(login) => Box::new(Plain::new(login)),
             Credentials::ScramSha256(login) => Box::new(Scram::<Sha256>::new(login, nonce())),
             Credentials::ScramSha512(login) => Box::new(Scram::<Sha512>::new(login, nonce())),
             Credentials::OAuthBearer(source) => {
@@ -310,7 +310,7 @@ fn error_for_code(code: ErrorCode, message: Option<&str>) -> AuthenticationError
 }
 
 /// Generates an unpredictable nonce of 192 bits.
-fn nonce() -> String {
+pub(super) fn nonce() -> String {
     use base64::prelude::{BASE64_STANDARD, Engine as _};
     let mut random = [0; 24];
     getrandom::fill(&mut random).expect("the operating system has random numbers");

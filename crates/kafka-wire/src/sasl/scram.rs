@@ -21,8 +21,8 @@ use super::{AuthenticationError, Exchange, Login};
 const ITERATIONS: RangeInclusive<u32> = 4_096..=100_000;
 
 /// The client's side of the exchange. `D` is the hash function.
-pub(super) struct Scram<'a, D> {
-    login: &'a Login,
+pub(super) struct Scram<D> {
+    login: Login,
     /// The client nonce: random, printable and without a comma.
     nonce: String,
     state: State,
@@ -39,10 +39,10 @@ enum State {
     Complete,
 }
 
-impl<'a, D: EagerHash + Digest> Scram<'a, D> {
-    pub(super) const fn new(login: &'a Login, nonce: String) -> Self {
+impl<D: EagerHash + Digest> Scram<D> {
+    pub(super) fn new(login: &Login, nonce: String) -> Self {
         Self {
-            login,
+            login: login.clone(),
             nonce,
             state: State::AwaitingServerFirst,
             hash: std::marker::PhantomData,
@@ -86,7 +86,7 @@ impl<'a, D: EagerHash + Digest> Scram<'a, D> {
     }
 }
 
-impl<D: EagerHash + Digest> Exchange for Scram<'_, D> {
+impl<D: EagerHash + Digest> Exchange for Scram<D> {
     fn begin(&mut self) -> Vec<u8> {
         // The header `n,,` requests no channel binding and no authorization id.
         format!("n,,{}", self.first_bare()).into_bytes()

@@ -123,7 +123,7 @@ fn scram_rejects_bad_iteration_counts_and_malformed_challenges() {
 #[test]
 fn plain_sends_the_username_and_password() {
     let login = login("alice", "s3cret, \u{fc}");
-    let mut ours = Plain(&login);
+    let mut ours = Plain::new(&login);
     assert_eq!(text(ours.begin()), "\0alice\0s3cret, \u{fc}");
     assert_eq!(ours.reply(b""), Ok(None));
     assert!(Login::new("a\0b", "").is_none() && Login::new("", "a\0b").is_none());

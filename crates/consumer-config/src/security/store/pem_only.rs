@@ -48,7 +48,7 @@ mod tests {
     use kafka_wire::connect::{TcpConnect, TcpOptions};
 
     use crate::ConsumerConfig;
-    use crate::security::secured;
+    use crate::security::{Sources, secure};
 
     fn error(key: &str, fixture: &str) -> String {
         let path = |name| {
@@ -63,7 +63,7 @@ mod tests {
             .unwrap();
         config.set(key, &path(fixture)).unwrap();
         let tcp = Arc::new(TcpConnect::new(TcpOptions::default()));
-        secured(tcp, &config, None)
+        secure(tcp, &config, Sources::default())
             .err()
             .expect(fixture)
             .to_string()
