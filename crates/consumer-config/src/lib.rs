@@ -215,8 +215,12 @@ impl ConsumerConfig {
 /// Shows the keys that were set and their values, with secrets hidden.
 impl fmt::Debug for ConsumerConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_map()
-            .entries(self.given_values().map(|(key, value)| (key.name, value)))
-            .finish()
+        let entries = self.given_values().map(|(key, value)| match key.name {
+            "sasl.oauthbearer.token.endpoint.url" | "bearer.auth.issuer.endpoint.url" => {
+                (key.name, secret::url_without_secrets(&value))
+            }
+            _ => (key.name, value),
+        });
+        f.debug_map().entries(entries).finish()
     }
 }

@@ -27,3 +27,14 @@ impl fmt::Debug for Secret {
 
 /// The text that is displayed in place of a secret.
 pub(super) const HIDDEN: &str = "[hidden]";
+
+/// Hides the query of a URL, which may hold a key, and a whole URL that may hold a password.
+pub(super) fn url_without_secrets(url: &str) -> String {
+    if url.contains('@') {
+        return HIDDEN.to_owned();
+    }
+    match url.split_once('?') {
+        Some((address, _)) => format!("{address}?{HIDDEN}"),
+        None => url.to_owned(),
+    }
+}

@@ -139,7 +139,8 @@ impl Endpoint {
         if self.is_loopback() {
             client = client.no_proxy();
         }
-        let content = self.request.load()?;
+        let mut content = self.request.load()?;
+        content.hide_query_of(&self.url);
         let mut request = client
             .build()
             .map_err(|error| with_causes(&error))?

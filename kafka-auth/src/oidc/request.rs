@@ -2,9 +2,13 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use percent_encoding::percent_decode_str;
+use reqwest::Url;
 
 use super::Loader;
 use crate::url_encode;
+
+/// The length below which a value in the URL's query is not treated as a secret by itself.
+const SHORTEST_KEY: usize = 6;
 
 /// What the client exchanges for a token.
 #[derive(Clone)]
@@ -144,6 +148,15 @@ impl Content {
     fn set_secret(&mut self, name: &str, value: String) {
         self.set(name, &value);
         self.secrets.push(value);
+    }
+
+    /// Treats the query and its values as secrets, since any of them may be a key.
+    pub(super) fn hide_query_of(&mut self, url: &Url) {
+        self.secrets.extend(url.query().map(str::to_owned));
+        // A short value, as in `version=2`, is no key, and would match parts of any message.
+        let values = url.query_pairs().map(|(_, value)| value.into_owned());
+        let keys = values.filter(|value| value.len() >= SHORTEST_KEY);
+        self.secrets.extend(keys);
     }
 
     pub(super) fn body(&self) -> String {

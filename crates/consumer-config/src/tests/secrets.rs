@@ -169,3 +169,23 @@ fn an_ordinary_unknown_key_is_named() {
         assert!(error.contains(&format!("{key}: unknown key")), "{error}");
     }
 }
+
+#[test]
+fn debug_output_hides_the_query_and_the_password_of_a_token_url() {
+    for key in [
+        "sasl.oauthbearer.token.endpoint.url",
+        "bearer.auth.issuer.endpoint.url",
+    ] {
+        for (url, expected) in [
+            ("https://idp/token", "https://idp/token"),
+            (
+                "https://idp/token?key=hunter2",
+                "https://idp/token?[hidden]",
+            ),
+            ("https://app:hunter2?@idp/token", "[hidden]"),
+        ] {
+            let config = ConsumerConfig::from_pairs([(key, url)]).unwrap();
+            assert_eq!(format!("{config:?}"), format!("{{{key:?}: {expected:?}}}"));
+        }
+    }
+}
