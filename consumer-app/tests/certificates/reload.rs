@@ -105,6 +105,73 @@ fn incomplete_files_leave_the_previous_stores_in_use() {
     });
 }
 
+/// The broker rejects the first key, so a connection proves that the second one is in use.
+#[test]
+fn a_key_and_its_password_are_read_again_in_either_order() {
+    for key in ["ssl.keystore.location", "ssl.keystore.key"] {
+        for is_password_first in [true, false] {
+            run(async {
+                let broker = broker("localhost", listener::named("required"));
+                let directory = tempfile::tempdir().unwrap();
+                let store = directory.path().join("store");
+                let password = directory.path().join("password");
+                let placeholder =
+                    |name| format!("${{directory:{}:{name}}}", directory.path().display());
+                fs::copy(fixture("stranger.pem"), &store).unwrap();
+                fs::write(&password, "earlier").unwrap();
+                let builder = client(&broker, &[("ssl.truststore.location", &fixture("ca.crt"))])
+                    .set("config.providers", "directory")
+                    .set("ssl.key.password", &placeholder("password"));
+                let builder = match key {
+                    "ssl.keystore.location" => builder.set(key, store.to_str().unwrap()),
+                    _ => builder
+                        .set(key, &placeholder("store"))
+                        .set("ssl.keystore.certificate.chain", &placeholder("store")),
+                };
+                let consumer = builder.spawn_local().unwrap();
+                let mut changes = [
+                    (store, fs::read(fixture("pbe-sha1-3des.pem")).unwrap()),
+                    (password, b"changeit\n".to_vec()),
+                ];
+                if is_password_first {
+                    changes.reverse();
+                }
+                for (path, content) in changes {
+                    let error = reconnect(&broker, &consumer).await.unwrap_err();
+                    assert!(error.contains("client certificate"), "{error}");
+                    fs::write(path, content).unwrap();
+                }
+                reconnect(&broker, &consumer).await.unwrap();
+            });
+        }
+    }
+}
+
+#[test]
+fn a_missing_password_file_does_not_prevent_a_renewal() {
+    run(async {
+        let broker = broker("localhost", listener::named("required"));
+        let directory = tempfile::tempdir().unwrap();
+        let store = directory.path().join("store");
+        let password = directory.path().join("password");
+        fs::copy(fixture("stranger.pem"), &store).unwrap();
+        fs::write(&password, "changeit").unwrap();
+        let paths = [
+            ("ssl.truststore.location", &*fixture("ca.crt")),
+            ("ssl.keystore.location", &store),
+        ];
+        let placeholder = format!("${{directory:{}:password}}", directory.path().display());
+        let consumer = client(&broker, &paths)
+            .set("config.providers", "directory")
+            .set("ssl.key.password", &placeholder)
+            .spawn_local()
+            .unwrap();
+        fs::remove_file(password).unwrap();
+        fs::copy(fixture("pbe-sha1-3des.pem"), &store).unwrap();
+        reconnect(&broker, &consumer).await.unwrap();
+    });
+}
+
 /// As with `ssl.keystore.location=<(vault read ...)` in a shell.
 #[cfg(target_os = "linux")]
 #[test]

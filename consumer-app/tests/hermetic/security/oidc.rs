@@ -2,17 +2,21 @@
 
 use std::net::SocketAddr;
 
-use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::body::{Body, to_bytes};
+use axum::http::{HeaderMap, Request, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
+use consumer_app::inspector::Inspector;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::LocalSet;
 use tokio_rustls::TlsAcceptor;
+use tower_service::Service;
 
 use super::credentials::{assert_invalid, assert_reads, with_properties};
 use super::crypto_provider::CountedRandom;
 use super::*;
+use crate::support::log::logged_from;
 
 const ASSERTION_TYPE: &str =
     "client_assertion_type=urn%3Aietf%3Aparams%3Aoauth%3Aclient-assertion-type%3Ajwt-bearer";
@@ -86,6 +90,13 @@ impl Setup {
                     "/denied" => {
                         (StatusCode::UNAUTHORIZED, r#"{"error":"invalid_client"}"#).into_response()
                     }
+                    "/echo" => {
+                        let query = uri.query().unwrap_or_default();
+                        let key = query.rsplit('=').next().unwrap_or_default();
+                        let reason = format!("no key {key} in version 2 for {uri}");
+                        let body = serde_json::json!({"error": reason}).to_string();
+                        (StatusCode::UNAUTHORIZED, body).into_response()
+                    }
                     "/moved" => Redirect::temporary("/").into_response(),
                     "/large" => " ".repeat(2 << 20).into_response(),
                     _ => StatusCode::NOT_FOUND.into_response(),
@@ -137,6 +148,21 @@ impl Setup {
             .set("fetch.max.wait.ms", "10")
             .set("retry.backoff.ms", "1")
             .set("reconnect.backoff.ms", "1")
+    }
+
+    /// Waits for a token request that begins with `prefix`.
+    async fn await_request(&self, prefix: &str) {
+        let has_arrived = || {
+            let requests = self.requests.lock().unwrap();
+            requests.iter().any(|request| request.starts_with(prefix))
+        };
+        let waiting = async {
+            while !has_arrived() {
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
+        };
+        let waited = tokio::time::timeout(Duration::from_secs(60), waiting).await;
+        waited.expect(prefix);
     }
 
     /// Reads a record and returns the token requests of all connections.
@@ -231,6 +257,75 @@ async fn every_dialect_and_flow_sends_one_request_for_all_connections() {
         assert_eq!(setup.read(typed).await, [secret]);
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_rotated_client_secret_serves_the_next_token_request() {
+    let secret = "${file:$FILE:secret}";
+    for properties in [
+        keys(&format!("~client.id=app\n~client.secret={secret}")),
+        java(&format!("clientId=app clientSecret='{secret}'")),
+        strimzi(&format!("oauth.client.secret='{secret}'")),
+    ] {
+        Setup::run(None, async |setup| {
+            setup.write("secret=first");
+            // The endpoint denies every request, so the client keeps sending them.
+            let properties = properties.replace("$URL", "$URL/denied");
+            let builder = setup.builder(&format!("config.providers=file\n{properties}"));
+            let builder = builder.set("sasl.login.retry.backoff.max.ms", "5");
+            let builder = builder.set("sasl.login.retry.backoff.ms", "5");
+            let consumer = builder.spawn_local().unwrap();
+            consumer.assign([tp(0)]).await.unwrap();
+            setup.await_request("[app:first]").await;
+            setup.write("secret=second");
+            setup.await_request("[app:second]").await;
+
+            // A request may have been prepared before the removal, but not two.
+            std::fs::remove_file(&setup.file).unwrap();
+            for _ in 0..2 {
+                setup.requests.lock().unwrap().clear();
+                setup.await_request("[app:second]").await;
+            }
+        })
+        .await;
+    }
+}
+
+#[test]
+fn a_secret_or_a_key_in_the_url_reaches_no_output() {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    let mut outputs = String::new();
+    let test = Setup::run(None, async |setup| {
+        let url = format!("{}/echo?version=2&key=hunter2-key", setup.url);
+        let builder = setup.builder("").sasl_oidc(&url, "app", "hunter2-secret");
+        outputs += &format!("{builder:?}");
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        let error = poll_error(&mut consumer).await;
+        let reason = "no key *** in version 2 for /echo?***";
+        assert!(error.to_string().contains(reason), "{error}");
+        outputs += &format!("{error:?} {consumer:?} {:?}", consumer.config());
+        let mut router: axum::Router = Inspector::new(consumer.handle()).router();
+        for path in [
+            "/",
+            "/snapshot",
+            "/health/live",
+            "/health/ready",
+            "/metrics",
+        ] {
+            let request = Request::get(path).body(Body::empty()).unwrap();
+            let body = router.call(request).await.unwrap().into_body();
+            outputs += &String::from_utf8_lossy(&to_bytes(body, usize::MAX).await.unwrap());
+        }
+    });
+    let (log, ()) = logged_from(tracing::Level::TRACE, || runtime.block_on(test));
+    assert!(log.contains("token request failed"), "{log}");
+    for text in [log, outputs] {
+        assert!(!text.contains("hunter2"), "{text}");
+    }
 }
 
 #[tokio::test]

@@ -171,3 +171,35 @@ impl<T> Shared<T> {
         state.error = read.error;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use tokio::time::advance;
+
+    use super::*;
+
+    /// The test runs on one thread, so it could not continue if the read blocked that thread.
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_disk_delays_one_use_and_its_result_serves_later_ones() {
+        let (disk, contents) = mpsc::channel();
+        let update = move |value: &mut &'static str| {
+            let unreadable = |_| crate::security::unusable("key", "unreadable");
+            *value = contents.recv().map_err(unreadable)?;
+            Ok(())
+        };
+        let latest = Latest::blocking("old", update, |_| {});
+        let (first, ()) = tokio::join!(biased; latest.get(), advance(READ_TIMEOUT));
+        assert_eq!(first, Ok("old"));
+
+        let stalled_at = Instant::now();
+        assert_eq!(latest.get().await, Ok("old"));
+        assert_eq!(Instant::now(), stalled_at);
+
+        disk.send("new").unwrap();
+        drop(latest.0.reading.lock().await);
+        drop(disk);
+        assert_eq!(latest.get().await, Ok("new"));
+    }
+}

@@ -10,6 +10,8 @@ pub(super) mod oidc;
 pub(super) mod options;
 mod passwords;
 #[cfg(feature = "oidc")]
+pub(super) mod renewed;
+#[cfg(feature = "oidc")]
 mod strimzi;
 #[cfg(all(test, feature = "oidc"))]
 mod tests;

@@ -7,11 +7,13 @@ mod stores;
 use std::sync::Arc;
 
 use kafka_wire::connect::Connect;
+#[cfg(any(feature = "oidc", feature = "schema-registry"))]
+use kafka_wire::connect::tls::ClientConfig;
 use kafka_wire::connect::tls::{
     TlsConnect, TlsConnectBuilder, TlsOptions, TlsOptionsError, TlsVersion,
 };
 
-use self::reload::Reloading;
+use self::reload::{Loader, Reloading};
 use self::source::Source;
 use self::stores::{KeyStore, TrustStore};
 use super::{store, unusable};
@@ -19,6 +21,19 @@ use crate::{ConfigError, ConsumerConfig, EndpointIdentification};
 
 /// The released tracing target, which log filters depend on.
 const LOG: &str = "consumer_app::security::tls";
+
+/// The fields that hold a store's password or PEM text, which a placeholder may read from a file.
+const SECRETS: &[&str] = &[
+    "ssl.truststore.password",
+    "ssl.truststore.certificates",
+    "ssl.ca.pem",
+    "ssl.keystore.password",
+    "ssl.keystore.key",
+    "ssl.keystore.certificate.chain",
+    "ssl.key.password",
+    "ssl.key.pem",
+    "ssl.certificate.pem",
+];
 
 pub(super) fn around(
     below: Arc<dyn Connect>,
@@ -34,14 +49,13 @@ pub(super) fn around(
     }
     let mut settings = Settings::open(config)?;
     let connector = settings.connector(&below)?;
-    if settings
-        .sources()
-        .iter()
-        .any(|source| source.is_reloadable())
-    {
-        return Ok(Arc::new(Reloading::new(below, settings, connector)));
+    if !settings.is_reloadable() {
+        return Ok(connector);
     }
-    Ok(connector)
+    let transport = Arc::clone(&below);
+    let loader = Loader::new(settings, move |settings| settings.connector(&transport));
+    let latest = loader.into_latest(connector);
+    Ok(Arc::new(Reloading { below, latest }))
 }
 
 /// The starting point for an HTTPS client's settings. Of the brokers' settings, only the crypto
@@ -56,31 +70,33 @@ pub(super) fn https_defaults(config: &ConsumerConfig) -> ConsumerConfig {
 
 /// The TLS settings of `config`, for an HTTPS client.
 #[cfg(feature = "schema-registry")]
-pub(super) fn client_config(
-    config: &ConsumerConfig,
-) -> Result<kafka_wire::connect::tls::ClientConfig, ConfigError> {
-    Settings::open(config)?.build(TlsConnectBuilder::client_config)
+pub(super) fn client_config(config: &ConsumerConfig) -> Result<ClientConfig, ConfigError> {
+    Settings::open(config)?.client_config()
 }
 
 /// The TLS settings of `config`, for an HTTPS client that is rebuilt for each request. Each call of
-/// the returned function reads the files again, but not the pipes.
+/// the returned function reads the files again, and so blocks. Once a call has succeeded, none
+/// fails.
 #[cfg(feature = "oidc")]
 pub(super) fn reloading_client_config(
     config: ConsumerConfig,
-) -> impl Fn() -> Result<kafka_wire::connect::tls::ClientConfig, ConfigError> {
-    let opened = std::sync::Mutex::new(None);
+) -> impl Fn() -> Result<ClientConfig, ConfigError> {
+    let opened = std::sync::Mutex::new(None::<(Loader<ClientConfig>, ClientConfig)>);
     move || {
         let mut opened = opened
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner);
-        let settings = match &mut *opened {
-            Some(settings) => settings,
-            empty => empty.insert(Settings::open(&config)?),
-        };
-        for source in settings.sources() {
-            source.reload()?;
+        if let Some((loader, current)) = &mut *opened {
+            if let Err(error) = loader.reload(current) {
+                reload::warn_of_failure(&error.to_string());
+            }
+            return Ok(current.clone());
         }
-        settings.build(TlsConnectBuilder::client_config)
+        let settings = Settings::open(&config)?;
+        let initial = settings.client_config()?;
+        let loader = Loader::new(settings, Settings::client_config);
+        *opened = Some((loader, initial.clone()));
+        Ok(initial)
     }
 }
 
@@ -94,12 +110,21 @@ struct Settings {
 
 impl Settings {
     fn open(config: &ConsumerConfig) -> Result<Self, ConfigError> {
+        // The stores are read now, so they need today's passwords, and the configuration may have
+        // been loaded long ago. The first reload reports a file that cannot be read.
+        let mut config = config.clone();
+        let _ = config.read_again(SECRETS);
         Ok(Self {
-            config: config.clone(),
-            trust: TrustStore::open(config)?,
-            keys: KeyStore::open(config)?,
+            trust: TrustStore::open(&config)?,
+            keys: KeyStore::open(&config)?,
             crls: Source::open("ssl.crl.location", config.ssl_crl_location())?,
+            config,
         })
+    }
+
+    fn is_reloadable(&mut self) -> bool {
+        self.config.has_secret_files(SECRETS)
+            || self.sources().iter().any(|source| source.is_reloadable())
     }
 
     fn sources(&mut self) -> Vec<&mut Source> {
@@ -113,6 +138,11 @@ impl Settings {
         }
         sources.extend(&mut self.crls);
         sources
+    }
+
+    #[cfg(any(feature = "oidc", feature = "schema-registry"))]
+    fn client_config(&self) -> Result<ClientConfig, ConfigError> {
+        self.build(TlsConnectBuilder::client_config)
     }
 
     fn connector(&self, below: &Arc<dyn Connect>) -> Result<Arc<TlsConnect>, ConfigError> {

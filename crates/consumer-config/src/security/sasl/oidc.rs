@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kafka_auth::TokenCache;
 use kafka_auth::oidc::{
     ClientAuth, Endpoint, Grant, Loader, SuppliedToken, TokenRequest, file_path,
 };
 use tracing::warn;
 
 use super::options::Options;
+use super::renewed::Built;
 use super::tokens::ENDPOINT;
 use super::{JAAS, assertion, unusable};
 use crate::sasl::kinds::{GrantType, Retriever};
@@ -19,20 +19,17 @@ use crate::{ConfigError, ConsumerConfig, Secret};
 /// The released tracing target, which log filters depend on.
 const LOG: &str = "consumer_app::security::sasl::oidc";
 
-pub(super) fn cache(
-    config: &ConsumerConfig,
-    mut options: Options,
-) -> Result<TokenCache, ConfigError> {
+pub(super) fn provider(config: &ConsumerConfig, options: &mut Options) -> Built {
     let url = config
         .sasl_oauthbearer_token_endpoint_url()
         .ok_or(ConfigError::Missing {
             key: ENDPOINT,
             advice: "set it to the identity provider's token endpoint",
         })?;
-    let client = Client::take(config, &mut options);
+    let client = Client::take(config, options);
     if let Some(path) = file_path(url) {
         let token = checked(move || read_text(ENDPOINT, &path))?;
-        return options.into_cache(config, SuppliedToken::new(token));
+        return Ok(Arc::new(SuppliedToken::new(token)));
     }
     if config.jwt_retriever() == Retriever::File {
         return Err(unusable(ENDPOINT, "FileJwtRetriever requires a file: URL"));
@@ -47,7 +44,7 @@ pub(super) fn cache(
     // Only librdkafka has this key, and only its jwt-bearer flow falls back. Java always sends the
     // access token.
     endpoint.id_token_fallback = config.grant_type() == GrantType::JwtBearer;
-    options.into_cache(config, endpoint)
+    Ok(Arc::new(endpoint))
 }
 
 struct Client {

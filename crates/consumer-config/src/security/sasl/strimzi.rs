@@ -1,13 +1,14 @@
 //! OIDC from the `oauth.*` JAAS options of Strimzi's login handler.
 
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
-use kafka_auth::TokenCache;
 use kafka_auth::oidc::{ClientAuth, Grant, Loader, SuppliedToken, TokenRequest};
 
 use super::oidc::{checked, endpoint, read_text};
 use super::options::Options;
+use super::renewed::Built;
 use super::{JAAS, unusable};
 use crate::{ConfigError, ConsumerConfig};
 
@@ -41,7 +42,7 @@ const TLS: [&str; 6] = [
     "truststore.type",
 ];
 
-pub(super) fn cache(config: &ConsumerConfig, options: Options) -> Result<TokenCache, ConfigError> {
+pub(super) fn provider(config: &ConsumerConfig, options: &mut Options) -> Built {
     let mut settings = Settings {
         options,
         environment: |name| std::env::var(name).ok(),
@@ -69,9 +70,7 @@ pub(super) fn cache(config: &ConsumerConfig, options: Options) -> Result<TokenCa
     let max_lifetime = settings.seconds("max.token.expiry.seconds")?;
     let accept_header = settings.parsed("include.accept.header", "true or false")?;
     if let Some(token) = settings.loader("access.token")? {
-        return settings
-            .options
-            .into_cache(config, SuppliedToken::new(token));
+        return Ok(Arc::new(SuppliedToken::new(token)));
     }
     if let (Some(own), Some(other)) = (&url, config.sasl_oauthbearer_token_endpoint_url())
         && own != other
@@ -96,17 +95,17 @@ pub(super) fn cache(config: &ConsumerConfig, options: Options) -> Result<TokenCa
     endpoint.read_timeout = timeout(read_timeout, config.sasl_login_read_timeout());
     endpoint.max_lifetime = max_lifetime.unwrap_or(endpoint.max_lifetime);
     endpoint.accept_header = accept_header.unwrap_or(endpoint.accept_header);
-    settings.options.into_cache(config, endpoint)
+    Ok(Arc::new(endpoint))
 }
 
 /// Options by their names without `oauth.`. As in Strimzi, `OAUTH_CLIENT_ID` overrides
 /// `oauth.client.id`.
-struct Settings {
-    options: Options,
+struct Settings<'a> {
+    options: &'a mut Options,
     environment: fn(&str) -> Option<String>,
 }
 
-impl Settings {
+impl Settings<'_> {
     fn take_raw(&mut self, name: &str) -> Option<String> {
         let name = format!("oauth.{name}");
         let option = self.options.0.remove(&name);
@@ -227,7 +226,7 @@ mod tests {
         let options =
             ["oauth.client.id", "oauth.scope"].map(|name| (name.to_owned(), "option".to_owned()));
         let mut settings = Settings {
-            options: Options(options.into()),
+            options: &mut Options(options.into()),
             environment: |name| (name == "OAUTH_CLIENT_ID").then(|| "variable".to_owned()),
         };
         assert_eq!(settings.take("client.id").unwrap(), "variable");

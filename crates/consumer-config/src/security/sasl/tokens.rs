@@ -101,9 +101,19 @@ pub(in crate::security) fn source(
     }
     let reason = match handler {
         #[cfg(feature = "oidc")]
-        Handler::Oidc => return Ok(Arc::new(super::oidc::cache(config, module.into())?)),
+        Handler::Oidc => {
+            return Ok(Arc::new(super::renewed::cache(
+                config,
+                super::oidc::provider,
+            )?));
+        }
         #[cfg(feature = "oidc")]
-        Handler::Strimzi => return Ok(Arc::new(super::strimzi::cache(config, module.into())?)),
+        Handler::Strimzi => {
+            return Ok(Arc::new(super::renewed::cache(
+                config,
+                super::strimzi::provider,
+            )?));
+        }
         #[cfg(not(feature = "oidc"))]
         Handler::Oidc | Handler::Strimzi => "OIDC requires the Cargo feature `oidc`",
         #[cfg(feature = "aws-msk-iam")]

@@ -5,74 +5,39 @@
 //!
 //! A file watcher would have to follow replaced symbolic links.
 
+use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use kafka_wire::connect::tls::TlsConnect;
 use kafka_wire::connect::{Connect, ConnectFuture, SetupHistory};
 use kafka_wire::sasl::{Credentials, Provider};
-use tokio::sync::{Mutex, watch};
-use tokio::task::spawn_blocking;
-use tokio::time::timeout;
-use tracing::{Span, info, warn};
+use tracing::{info, warn};
 
-use super::Settings;
+use super::{SECRETS, Settings};
 use crate::ConfigError;
+use crate::security::latest::Latest;
 
 /// The released tracing target, which log filters depend on.
 const LOG: &str = "consumer_app::security::tls::reload";
 
-/// How long a connection waits for a stalled file system. The reload itself continues.
-const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
-
 pub(super) struct Reloading {
-    below: Arc<dyn Connect>,
-    loader: Arc<Mutex<Loader>>,
-    current: watch::Receiver<Arc<TlsConnect>>,
+    pub(super) below: Arc<dyn Connect>,
+    pub(super) latest: Latest<Arc<TlsConnect>>,
 }
 
 impl Reloading {
-    pub(super) fn new(
-        below: Arc<dyn Connect>,
-        settings: Settings,
-        initial: Arc<TlsConnect>,
-    ) -> Self {
-        let (publish, current) = watch::channel(initial);
-        Self {
-            below: Arc::clone(&below),
-            loader: Arc::new(Mutex::new(Loader {
-                below,
-                settings,
-                publish,
-                changed: false,
-                last_error: None,
-            })),
-            current,
-        }
-    }
-
-    async fn latest(&self) -> Arc<TlsConnect> {
-        // File access and key derivation must not block the actors. The lock limits them to one
-        // thread.
-        let reloading = async {
-            let mut loader = Arc::clone(&self.loader).lock_owned().await;
-            let span = Span::current();
-            spawn_blocking(move || span.in_scope(|| loader.reload())).await
-        };
-        if !matches!(timeout(RELOAD_TIMEOUT, reloading).await, Ok(Ok(()))) {
-            warn!(target: LOG, "reading the TLS stores did not complete; connecting with the previous ones");
-        }
-        Arc::clone(&self.current.borrow())
+    async fn connector(&self) -> io::Result<Arc<TlsConnect>> {
+        self.latest.get().await.map_err(io::Error::other)
     }
 }
 
 impl Connect for Reloading {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
-        Box::pin(async move { self.latest().await.connect(host, port).await })
+        Box::pin(async move { self.connector().await?.connect(host, port).await })
     }
 
     fn connect_framed<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
-        Box::pin(async move { self.latest().await.connect_framed(host, port).await })
+        Box::pin(async move { self.connector().await?.connect_framed(host, port).await })
     }
 
     fn setup_history(&self) -> Option<&SetupHistory> {
@@ -88,40 +53,56 @@ impl Connect for Reloading {
     }
 }
 
-struct Loader {
-    below: Arc<dyn Connect>,
+type Build<T> = Box<dyn Fn(&Settings) -> Result<T, ConfigError> + Send>;
+
+/// Rebuilds a connector or a rustls configuration when a store or its password has changed.
+pub(super) struct Loader<T> {
     settings: Settings,
-    publish: watch::Sender<Arc<TlsConnect>>,
+    build: Build<T>,
     /// A source has content that was not parsed yet. This outlasts a failure to read another
     /// source.
     changed: bool,
-    /// Keeps a lasting failure from being logged at every connection attempt.
-    last_error: Option<String>,
 }
 
-impl Loader {
-    fn reload(&mut self) {
-        let error = self.try_reload().err().map(|error| error.to_string());
-        if error.is_some() && error != self.last_error {
-            warn!(
-                target: LOG,
-                error,
-                "cannot reload the TLS stores; keeping the previous ones"
-            );
+impl<T: Clone + Send + 'static> Loader<T> {
+    pub(super) fn new(
+        settings: Settings,
+        build: impl Fn(&Settings) -> Result<T, ConfigError> + Send + 'static,
+    ) -> Self {
+        Self {
+            settings,
+            build: Box::new(build),
+            changed: false,
         }
-        self.last_error = error;
     }
 
-    fn try_reload(&mut self) -> Result<(), ConfigError> {
+    /// Reloads before each use. `initial` was built from the loader's settings.
+    pub(super) fn into_latest(mut self, initial: T) -> Latest<T> {
+        let update = move |current: &mut T| self.reload(current);
+        Latest::blocking(initial, update, warn_of_failure)
+    }
+
+    /// Blocks on files and on key derivation.
+    pub(super) fn reload(&mut self, current: &mut T) -> Result<(), ConfigError> {
+        let mut config = self.settings.config.clone();
+        // The last password may still fit a renewed store, so this error ends nothing.
+        let secrets_read = config.read_again(SECRETS);
+        if config != self.settings.config {
+            self.settings.config = config.clone();
+            self.changed = true;
+        }
         for source in self.settings.sources() {
-            self.changed |= source.reload()?;
+            self.changed |= source.reload(&config)?;
         }
         if std::mem::take(&mut self.changed) {
             // A new connector has no cached sessions, which would resume with the old certificates.
-            self.publish
-                .send_replace(self.settings.connector(&self.below)?);
+            *current = (self.build)(&self.settings)?;
             info!(target: LOG, "reloaded the TLS stores");
         }
-        Ok(())
+        secrets_read
     }
+}
+
+pub(super) fn warn_of_failure(error: &str) {
+    warn!(target: LOG, error, "cannot reload the TLS stores; keeping the previous ones");
 }

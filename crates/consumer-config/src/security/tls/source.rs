@@ -3,7 +3,10 @@
 use std::path::PathBuf;
 
 use crate::security::{store, unusable};
-use crate::{ConfigError, Secret};
+use crate::{ConfigError, ConsumerConfig, Secret};
+
+/// The getter of a key that holds PEM text.
+type Text = fn(&ConsumerConfig) -> Option<&Secret>;
 
 pub(super) struct Source {
     pub(super) key: &'static str,
@@ -12,7 +15,7 @@ pub(super) struct Source {
 }
 
 enum Origin {
-    Inline,
+    Inline(Text),
     /// A file or directory. Symbolic links are resolved at each read, since Kubernetes renews a
     /// secret by replacing one.
     File(PathBuf),
@@ -21,11 +24,11 @@ enum Origin {
 }
 
 impl Source {
-    pub(super) fn inline(key: &'static str, text: Option<&Secret>) -> Option<Self> {
+    pub(super) fn inline(key: &'static str, config: &ConsumerConfig, text: Text) -> Option<Self> {
         Some(Self {
             key,
-            origin: Origin::Inline,
-            bytes: text?.expose().into(),
+            origin: Origin::Inline(text),
+            bytes: text(config)?.expose().into(),
         })
     }
 
@@ -76,12 +79,13 @@ impl Source {
         matches!(self.origin, Origin::File(_))
     }
 
-    /// Reads the file again, and returns whether its content changed.
-    pub(super) fn reload(&mut self) -> Result<bool, ConfigError> {
-        let Origin::File(path) = &self.origin else {
-            return Ok(false);
+    /// Reads the file or the key's text again, and returns whether the content changed.
+    pub(super) fn reload(&mut self, config: &ConsumerConfig) -> Result<bool, ConfigError> {
+        let bytes = match &self.origin {
+            Origin::File(path) => store::read(path).map_err(|reason| self.error(&reason))?,
+            Origin::Inline(text) => text(config).map_or("", Secret::expose).into(),
+            Origin::Pipe => return Ok(false),
         };
-        let bytes = store::read(path).map_err(|reason| self.error(&reason))?;
         let has_changed = bytes != self.bytes;
         self.bytes = bytes;
         Ok(has_changed)
@@ -97,7 +101,7 @@ impl Source {
     fn error(&self, reason: &str) -> ConfigError {
         match &self.origin {
             Origin::File(path) => unusable(self.key, format!("{}: {reason}", path.display())),
-            Origin::Inline | Origin::Pipe => unusable(self.key, reason),
+            Origin::Inline(_) | Origin::Pipe => unusable(self.key, reason),
         }
     }
 }

@@ -19,7 +19,8 @@ impl TrustStore {
     pub(super) fn open(config: &ConsumerConfig) -> Result<Self, ConfigError> {
         let inline = Source::inline(
             "ssl.truststore.certificates",
-            config.ssl_truststore_certificates(),
+            config,
+            ConsumerConfig::ssl_truststore_certificates,
         );
         if let (Some(_), Some(inline)) = (config.ssl_truststore_location(), &inline) {
             return Err(file_and_inline(TRUST_STORE, inline.key));
@@ -31,7 +32,7 @@ impl TrustStore {
                 config.ssl_ca_location().filter(|path| *path != "probe"),
             )?,
             inline,
-            Source::inline("ssl.ca.pem", config.ssl_ca_pem()),
+            Source::inline("ssl.ca.pem", config, ConsumerConfig::ssl_ca_pem),
         ])?;
         match source {
             Some(source) => Ok(Self::Configured(source)),
@@ -78,8 +79,12 @@ impl KeyStore {
     pub(super) fn open(config: &ConsumerConfig) -> Result<Self, ConfigError> {
         const KEY: &str = "ssl.keystore.key";
         const CHAIN: &str = "ssl.keystore.certificate.chain";
-        let key = Source::inline(KEY, config.ssl_keystore_key());
-        let chain = Source::inline(CHAIN, config.ssl_keystore_certificate_chain());
+        let key = Source::inline(KEY, config, ConsumerConfig::ssl_keystore_key);
+        let chain = Source::inline(
+            CHAIN,
+            config,
+            ConsumerConfig::ssl_keystore_certificate_chain,
+        );
         if let (Some(_), Some(inline)) = (
             config.ssl_keystore_location(),
             key.as_ref().or(chain.as_ref()),
@@ -89,7 +94,7 @@ impl KeyStore {
         let key = Source::one_of([
             Source::open("ssl.key.location", config.ssl_key_location())?,
             key,
-            Source::inline("ssl.key.pem", config.ssl_key_pem()),
+            Source::inline("ssl.key.pem", config, ConsumerConfig::ssl_key_pem),
         ])?;
         let chain = Source::one_of([
             Source::open(
@@ -97,7 +102,11 @@ impl KeyStore {
                 config.ssl_certificate_location(),
             )?,
             chain,
-            Source::inline("ssl.certificate.pem", config.ssl_certificate_pem()),
+            Source::inline(
+                "ssl.certificate.pem",
+                config,
+                ConsumerConfig::ssl_certificate_pem,
+            ),
         ])?;
         if let Some(store) = Source::open(KEY_STORE, config.ssl_keystore_location())? {
             key.iter()

@@ -1,0 +1,72 @@
+//! Applies rotated secrets to the requests for OIDC tokens.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_auth::{FetchError, FetchFuture, Provider, TokenCache};
+use tracing::warn;
+
+use super::options::Options;
+use super::{JAAS, LOG, module};
+use crate::security::latest::Latest;
+use crate::{ConfigError, ConsumerConfig};
+
+/// The fields that hold the credentials for the brokers' token endpoint.
+const FIELDS: &[&str] = &[
+    JAAS,
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret",
+    "sasl.oauthbearer.assertion.private.key.pem",
+    "sasl.oauthbearer.assertion.private.key.passphrase",
+    "https.ca.pem",
+];
+
+pub(in crate::security) type Built = Result<Arc<dyn Provider>, ConfigError>;
+
+/// Caches the tokens of the provider that `build` creates from the keys and the JAAS options.
+pub(super) fn cache(
+    config: &ConsumerConfig,
+    build: fn(&ConsumerConfig, &mut Options) -> Built,
+) -> Result<TokenCache, ConfigError> {
+    let mut options = Options::from(module(config)?);
+    let initial = build(config, &mut options)?;
+    let rebuild = move |config: &ConsumerConfig| build(config, &mut module(config)?.into());
+    options.into_cache(config, Renewed::new(initial, config, FIELDS, rebuild))
+}
+
+/// A token provider that is built again when the files behind its fields have changed.
+pub(in crate::security) struct Renewed {
+    latest: Latest<Arc<dyn Provider>>,
+    timeout: Duration,
+}
+
+impl Renewed {
+    pub(in crate::security) fn new(
+        initial: Arc<dyn Provider>,
+        config: &ConsumerConfig,
+        fields: &'static [&'static str],
+        build: impl Fn(&ConsumerConfig) -> Built + Send + 'static,
+    ) -> Self {
+        Self {
+            timeout: initial.timeout(),
+            latest: Latest::from_files(initial, config, fields, build, warn_of_failure),
+        }
+    }
+}
+
+impl Provider for Renewed {
+    fn fetch(&self) -> FetchFuture<'_> {
+        Box::pin(async {
+            let provider = self.latest.get().await.map_err(FetchError::Invalid)?;
+            provider.fetch().await
+        })
+    }
+
+    fn timeout(&self) -> Duration {
+        self.timeout
+    }
+}
+
+fn warn_of_failure(error: &str) {
+    warn!(target: LOG, error, "cannot read the OAuth credentials again; keeping the previous ones");
+}
