@@ -108,7 +108,7 @@ fn settings_that_cannot_be_applied_are_rejected() {
 }
 
 /// Responds to every request with `body`. Returns the URL.
-async fn serve_https(tls: rustls::ServerConfig, body: Value) -> String {
+pub(crate) async fn serve_https(tls: rustls::ServerConfig, body: Value) -> String {
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());

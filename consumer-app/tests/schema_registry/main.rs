@@ -8,5 +8,6 @@ mod client;
 mod connection;
 mod formats;
 mod records;
+mod rotation;
 mod subjects;
 mod support;

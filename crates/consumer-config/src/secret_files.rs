@@ -62,6 +62,19 @@ impl ConsumerConfig {
         (field.set)(self, trim(&value)).map_err(|_| "the file has an invalid value".to_owned())
     }
 
+    /// Like [`adopt_files`](Self::adopt_files), for a key whose value `other` has under the prefix
+    /// `schema.registry.`, without a field of its own.
+    #[cfg(feature = "schema-registry")]
+    pub(crate) fn adopt_registry_files(&mut self, name: &str, other: &Self) {
+        let entry = (crate::compat::registry::TLS, name.to_owned());
+        if let Some(key) = key::named(name)
+            && let Some(text) = other.registry_families.get(&entry)
+            && let Some(template) = Template::new(text.expose(), &other.source.providers)
+        {
+            self.source.files.insert(key.canonical().name, template);
+        }
+    }
+
     /// Records that `field` now has the value of `original` in `other`, and so comes from the same
     /// files, if any.
     pub(crate) fn adopt_files(&mut self, field: &'static str, other: &Self, original: &str) {

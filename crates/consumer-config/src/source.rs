@@ -26,7 +26,7 @@ pub(super) struct Source {
     /// The fields whose value comes from a legacy key.
     legacy: BTreeSet<&'static str>,
     pub(super) refresh: dialect::RefreshKeys,
-    providers: providers::Providers,
+    pub(super) providers: providers::Providers,
     /// For each field, the names under which it was set.
     names: BTreeMap<&'static str, BTreeSet<&'static str>>,
     /// Values with placeholders, kept because their providers may follow.

@@ -7,14 +7,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Proxy, Url, redirect};
+use reqwest::{Proxy, Url};
 
 use crate::cache::Cache;
 use crate::credentials::Credentials;
 use crate::http::{Api, Document};
 use crate::payload::{Payload, Schema};
 use crate::subject::{CacheKey, SchemaKey};
-use crate::{Error, ErrorKind, Format, SchemaId, Subject, TokenSource, references, wire};
+use crate::transport::{Route, Settings, Tls, Transport};
+use crate::{Error, ErrorKind, Format, Renewed, SchemaId, Subject, TokenSource, references, wire};
 
 /// A registry client. Clones share the cache and the connections. It needs a Tokio runtime.
 #[derive(Clone)]
@@ -180,7 +181,7 @@ pub struct ClientBuilder {
     urls: String,
     credentials: Option<Credentials>,
     headers: Vec<(String, String)>,
-    tls: Option<rustls::ClientConfig>,
+    tls: Option<Tls>,
     timeout: Duration,
     cache_capacity: usize,
     proxy: Option<String>,
@@ -224,7 +225,24 @@ impl ClientBuilder {
 
     /// Sets the CAs and the client certificate. Defaults to the system trust store.
     pub fn tls(mut self, config: rustls::ClientConfig) -> Self {
-        self.tls = Some(config);
+        self.tls = Some(Tls::Fixed(Box::new(config)));
+        self
+    }
+
+    /// Like [`tls`](Self::tls), for certificates that are renewed.
+    #[doc(hidden)]
+    pub fn renewed_tls(
+        mut self,
+        source: impl Renewed<Arc<rustls::ClientConfig>> + 'static,
+    ) -> Self {
+        self.tls = Some(Tls::Renewed(Arc::new(source)));
+        self
+    }
+
+    /// Like [`basic_auth`](Self::basic_auth), for a user and password that are rotated.
+    #[doc(hidden)]
+    pub fn renewed_basic_auth(mut self, source: impl Renewed<(String, String)> + 'static) -> Self {
+        self.credentials = Some(Credentials::RenewedBasic(Arc::new(source)));
         self
     }
 
@@ -297,32 +315,29 @@ impl ClientBuilder {
             Some((HeaderName::try_from(name).ok()?, value))
         });
         let headers: Option<HeaderMap> = headers.collect();
-        let mut http = reqwest::Client::builder()
-            .default_headers(
-                headers.ok_or_else(|| invalid("invalid character in a request header"))?,
-            )
-            .redirect(redirect::Policy::none())
-            .timeout(self.timeout);
-        if let Some(tls) = self.tls {
-            http = http.tls_backend_preconfigured(tls);
-        } else if urls.iter().chain(&proxy).all(|url| url.scheme() == "http") {
-            // Plain HTTP must work on a system without a trust store.
-            http = http.tls_certs_only([]);
-        }
-        if let Some(proxy) = proxy {
-            http = http.proxy(Proxy::all(proxy).map_err(|_| invalid_proxy())?);
-        } else if urls
-            .iter()
-            .all(|url| matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]")))
-        {
-            http = http.no_proxy();
-        }
-        let http = http
-            .build()
+        let headers = headers.ok_or_else(|| invalid("invalid character in a request header"))?;
+        let tls = match self.tls {
+            Some(tls) => tls,
+            None if urls.iter().chain(&proxy).all(|url| url.scheme() == "http") => Tls::Unused,
+            None => Tls::System,
+        };
+        let is_loopback =
+            |url: &Url| matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        let route = match proxy {
+            Some(url) => Route::Proxy(Box::new(Proxy::all(url).map_err(|_| invalid_proxy())?)),
+            None if urls.iter().all(is_loopback) => Route::Direct,
+            None => Route::Environment,
+        };
+        let settings = Settings {
+            headers,
+            timeout: self.timeout,
+            route,
+        };
+        let transport = Transport::new(settings, tls)
             .map_err(|_| invalid("cannot set up TLS; install CA certificates or configure a CA"))?;
         Ok(Client(Arc::new(Shared {
             api: Api {
-                http,
+                transport,
                 urls,
                 credentials: self.credentials,
                 timeout: self.timeout,

@@ -15,8 +15,22 @@ pub trait TokenSource: Send + Sync {
     fn rejected(&self, _token: &str) {}
 }
 
+/// The future of [`Renewed::latest`].
+pub type RenewedFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
+
+/// A setting that comes from files, which can change while the client runs.
+pub trait Renewed<T>: Send + Sync {
+    /// Returns the current value. It is called for each request.
+    fn latest(&self) -> RenewedFuture<'_, T>;
+}
+
 pub(crate) enum Credentials {
-    Basic { user: String, password: String },
+    Basic {
+        user: String,
+        password: String,
+    },
+    /// A user and a password.
+    RenewedBasic(Arc<dyn Renewed<(String, String)>>),
     Bearer(String),
     Source(Arc<dyn TokenSource>),
 }

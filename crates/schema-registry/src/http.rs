@@ -10,6 +10,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::credentials::Credentials;
 use crate::rules::RuleSet;
+use crate::transport::Transport;
 use crate::{Error, ErrorKind, Format, SchemaId, subject};
 
 /// The limit for a response, and for a schema together with its references.
@@ -63,7 +64,7 @@ struct ErrorBody {
 }
 
 pub(crate) struct Api {
-    pub(crate) http: reqwest::Client,
+    pub(crate) transport: Transport,
     pub(crate) urls: Vec<Url>,
     pub(crate) credentials: Option<Credentials>,
     pub(crate) timeout: Duration,
@@ -235,10 +236,15 @@ impl Api {
         if let Some((name, value)) = query {
             url.query_pairs_mut().append_pair(name, value);
         }
-        let request = self.http.get(url);
+        let client = self.transport.client().await.map_err(Failure::Transport)?;
+        let request = client.get(url);
         let response = match &self.credentials {
             None => request.send().await?,
             Some(Credentials::Basic { user, password }) => {
+                request.basic_auth(user, Some(password)).send().await?
+            }
+            Some(Credentials::RenewedBasic(source)) => {
+                let (user, password) = source.latest().await.map_err(Failure::Transport)?;
                 request.basic_auth(user, Some(password)).send().await?
             }
             Some(Credentials::Bearer(token)) => request.bearer_auth(token).send().await?,

@@ -30,9 +30,12 @@ mod protobuf;
 mod references;
 mod rules;
 mod subject;
+mod transport;
 mod wire;
 
 pub use client::{Client, ClientBuilder};
+#[doc(hidden)]
+pub use credentials::{Renewed, RenewedFuture};
 pub use credentials::{TokenFuture, TokenSource};
 pub use error::{Error, ErrorKind};
 pub use payload::{Format, Payload};

@@ -5,8 +5,9 @@ mod credentials;
 use std::net::Ipv6Addr;
 use std::num::NonZeroU16;
 
-use schema_registry::{Client, ClientBuilder};
+use schema_registry::{Client, ClientBuilder, Renewed, RenewedFuture};
 
+use super::latest::Latest;
 use super::tls;
 use crate::compat::registry::{HEADERS, TLS};
 use crate::{ConfigError, ConsumerConfig, Secret};
@@ -64,10 +65,16 @@ pub fn builder(config: &ConsumerConfig) -> Result<ClientBuilder, ConfigError> {
         builder = builder.timeout(timeout);
     }
     if urls.to_ascii_lowercase().contains("https:") {
-        let tls = tls_settings(config).and_then(|settings| tls::client_config(&settings));
-        builder = builder.tls(tls.map_err(in_tls_settings)?);
+        let tls = tls_settings(config).and_then(|settings| tls::latest_client_config(&settings));
+        builder = builder.renewed_tls(tls.map_err(in_tls_settings)?);
     }
     Ok(builder)
+}
+
+impl<T: Clone + Send + 'static> Renewed<T> for Latest<T> {
+    fn latest(&self) -> RenewedFuture<'_, T> {
+        Box::pin(self.get())
+    }
 }
 
 fn exposed(secret: Option<&Secret>) -> Option<&str> {
@@ -180,12 +187,14 @@ fn tls_settings(config: &ConsumerConfig) -> Result<ConsumerConfig, ConfigError> 
     ] {
         if let Some(value) = value {
             settings.set(key, value)?;
+            settings.adopt_files(key, config, &format!("schema.registry.{key}"));
         }
     }
     for (key, value) in config.registry_family(TLS)? {
         // A blank in a template is no setting, except that it turns off hostname verification.
         if !value.is_empty() || key == "ssl.endpoint.identification.algorithm" {
             settings.set(key, &value)?;
+            settings.adopt_registry_files(key, config);
         }
     }
     Ok(settings)

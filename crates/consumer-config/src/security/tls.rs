@@ -68,10 +68,15 @@ pub(super) fn https_defaults(config: &ConsumerConfig) -> ConsumerConfig {
     }
 }
 
-/// The TLS settings of `config`, for an HTTPS client.
+/// The TLS settings of `config`, for an HTTPS client that is rebuilt when they change.
 #[cfg(feature = "schema-registry")]
-pub(super) fn client_config(config: &ConsumerConfig) -> Result<ClientConfig, ConfigError> {
-    Settings::open(config)?.client_config()
+pub(super) fn latest_client_config(
+    config: &ConsumerConfig,
+) -> Result<super::latest::Latest<Arc<ClientConfig>>, ConfigError> {
+    let build = |settings: &Settings| settings.client_config().map(Arc::new);
+    let settings = Settings::open(config)?;
+    let initial = build(&settings)?;
+    Ok(Loader::new(settings, build).into_latest(initial))
 }
 
 /// The TLS settings of `config`, for an HTTPS client that is rebuilt for each request. Each call of

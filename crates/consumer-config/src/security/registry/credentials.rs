@@ -4,8 +4,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use kafka_wire::sasl::{Token, TokenSource};
 use schema_registry::{ClientBuilder, TokenFuture};
+use tracing::warn;
 
 use super::{exposed, filled, unusable};
+use crate::security::latest::Latest;
 use crate::security::sasl;
 use crate::{ConfigError, ConsumerConfig};
 
@@ -13,6 +15,8 @@ const USER_INFO: &str = "basic.auth.user.info";
 const SOURCE: &str = "bearer.auth.credentials.source";
 const TOKEN: &str = "bearer.auth.token";
 const ENDPOINT: &str = "bearer.auth.issuer.endpoint.url";
+const CLIENT_ID: &str = "bearer.auth.client.id";
+const CLIENT_SECRET: &str = "bearer.auth.client.secret";
 
 enum Bearer<'a> {
     Static(&'a str),
@@ -68,11 +72,15 @@ pub(super) fn apply(
             },
             rule: "set only one".to_owned(),
         }),
-        (Some(user_info), None) => {
-            let (user, password) = user_info
-                .split_once(':')
-                .ok_or_else(|| unusable(USER_INFO, "expected user:password"))?;
-            Ok(builder.basic_auth(user, password))
+        (Some(_), None) if config.has_secret_files(&[USER_INFO]) => {
+            Ok(builder.renewed_basic_auth(from_files(config, &[USER_INFO], user_and_password)?))
+        }
+        (Some(_), None) => {
+            let (user, password) = user_and_password(config)?;
+            Ok(builder.basic_auth(&user, &password))
+        }
+        (None, Some(Bearer::Static(_))) if config.has_secret_files(&[TOKEN]) => {
+            Ok(builder.token_source(from_files(config, &[TOKEN], static_token)?))
         }
         (None, Some(Bearer::Static(token))) => Ok(builder.bearer_token(token)),
         (None, Some(Bearer::Refreshed(source))) => Ok(builder.token_source(Tokens {
@@ -83,17 +91,63 @@ pub(super) fn apply(
     }
 }
 
+fn user_and_password(config: &ConsumerConfig) -> Result<(String, String), ConfigError> {
+    let (user, password) = exposed(config.registry_user_info())
+        .and_then(|user_info| user_info.split_once(':'))
+        .ok_or_else(|| unusable(USER_INFO, "expected user:password"))?;
+    Ok((user.to_owned(), password.to_owned()))
+}
+
+fn static_token(config: &ConsumerConfig) -> Result<String, ConfigError> {
+    let token = exposed(config.registry_token()).ok_or(missing(TOKEN))?;
+    Ok(token.to_owned())
+}
+
+fn from_files<T: Clone + Send + 'static>(
+    config: &ConsumerConfig,
+    fields: &'static [&'static str],
+    parse: fn(&ConsumerConfig) -> Result<T, ConfigError>,
+) -> Result<Latest<T>, ConfigError> {
+    let initial = parse(config)?;
+    Ok(Latest::from_files(
+        initial,
+        config,
+        fields,
+        parse,
+        warn_of_failure,
+    ))
+}
+
+fn warn_of_failure(error: &str) {
+    warn!(
+        error,
+        "cannot read the registry's credentials again; keeping the previous ones"
+    );
+}
+
+impl schema_registry::TokenSource for Latest<String> {
+    fn token(&self) -> TokenFuture<'_> {
+        Box::pin(self.get())
+    }
+}
+
+#[cfg(feature = "oidc")]
+fn own_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
+    const FIELDS: &[&str] = &[CLIENT_ID, CLIENT_SECRET, "https.ca.pem"];
+    let provider = sasl::renewed::Renewed::new(endpoint(config)?, config, FIELDS, endpoint);
+    let policy = sasl::options::refresh_policy(config);
+    Ok(Arc::new(kafka_auth::TokenCache::new(provider, policy)))
+}
+
 /// The client credentials grant. As in Java, the registry's TLS settings also apply to the token
 /// endpoint.
 #[cfg(feature = "oidc")]
-fn own_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
-    use kafka_auth::TokenCache;
+fn endpoint(config: &ConsumerConfig) -> sasl::renewed::Built {
     use kafka_auth::oidc::{ClientAuth, Grant, TokenRequest};
 
     let url = filled(config.registry_issuer()).ok_or(missing(ENDPOINT))?;
-    let id = filled(config.registry_client_id()).ok_or(missing("bearer.auth.client.id"))?;
-    let secret =
-        exposed(config.registry_client_secret()).ok_or(missing("bearer.auth.client.secret"))?;
+    let id = filled(config.registry_client_id()).ok_or(missing(CLIENT_ID))?;
+    let secret = exposed(config.registry_client_secret()).ok_or(missing(CLIENT_SECRET))?;
     let client = ClientAuth::Secret {
         id: id.to_owned(),
         secret: secret.to_owned(),
@@ -108,8 +162,7 @@ fn own_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigErr
         tls.reset_trust_store(None);
     }
     let endpoint = sasl::oidc::endpoint_with_tls(config, ENDPOINT, url, request, tls)?;
-    let policy = sasl::options::refresh_policy(config);
-    Ok(Arc::new(TokenCache::new(endpoint, policy)))
+    Ok(Arc::new(endpoint))
 }
 
 #[cfg(not(feature = "oidc"))]
@@ -123,23 +176,31 @@ fn own_tokens(_: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
 /// The brokers' token provider. As in Java, the registry's own keys override its settings.
 fn inherited_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
     let mut settings = config.clone();
-    for (key, value) in [
+    for (key, original, value) in [
         (
             "sasl.oauthbearer.token.endpoint.url",
+            ENDPOINT,
             filled(config.registry_issuer()),
         ),
         (
             "sasl.oauthbearer.client.credentials.client.id",
+            CLIENT_ID,
             filled(config.registry_client_id()),
         ),
         (
             "sasl.oauthbearer.client.credentials.client.secret",
+            CLIENT_SECRET,
             exposed(config.registry_client_secret()),
         ),
-        ("sasl.oauthbearer.scope", filled(config.registry_scope())),
+        (
+            "sasl.oauthbearer.scope",
+            "bearer.auth.scope",
+            filled(config.registry_scope()),
+        ),
     ] {
         if let Some(value) = value {
             settings.set_typed(key, value)?;
+            settings.adopt_files(key, config, original);
         }
     }
     sasl::tokens::source(&settings, None).map_err(|error| unusable(SOURCE, error))
