@@ -54,6 +54,79 @@ async fn only_the_registrys_own_404_means_an_unknown_schema() {
     }
 }
 
+/// Redpanda's registry responds with 403 to an id that does not exist.
+#[tokio::test]
+async fn a_403_means_an_unknown_schema_only_if_the_credentials_are_accepted() {
+    const FORBIDDEN: (u16, &str) = (403, r#"{"error_code":403,"message":"missing ACLs"}"#);
+    const SUBJECTS: (u16, &str) = (200, r#"["t-value"]"#);
+    let registry = Registry::start();
+    for bytes in [SEVEN, &with_guid(1, b"\x0e")] {
+        for (responses, expected) in [
+            (
+                &[FORBIDDEN, SUBJECTS, FORBIDDEN][..],
+                Some(ErrorKind::UnknownSchema),
+            ),
+            (&[FORBIDDEN, FORBIDDEN], Some(ErrorKind::Unavailable)),
+            (&[FORBIDDEN, (503, "")], Some(ErrorKind::Unavailable)),
+            (&[FORBIDDEN, (200, "<html>")], Some(ErrorKind::Unavailable)),
+            // The registry rejected all requests, and has just recovered.
+            (&[FORBIDDEN, SUBJECTS], None),
+        ] {
+            registry.state().failures = responses.iter().rev().copied().collect();
+            let result = to_json(&registry.client(), bytes).await;
+            assert_eq!(
+                result.err().map(|error| error.kind()),
+                expected,
+                "{responses:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn an_error_has_the_subject_and_the_registrys_reason_without_secrets() {
+    let registry = Registry::start();
+    let url = &registry.url;
+    let with_password = url.replace("//", "//u:se%63ret@");
+    let long = format!("secret{}", "x".repeat(1000));
+    for (settings, quoted, shown) in [
+        (
+            format!("{url}\nbasic.auth.user.info=u:secret"),
+            "secret dTpzZWNyZXQ=",
+            "*** ***",
+        ),
+        (with_password, "secret dTpzZWNyZXQ=", "*** ***"),
+        (
+            format!("{url}\nbearer.auth.token=secret"),
+            "a\nsecret",
+            "a ***",
+        ),
+        (
+            format!("{url}\nrequest.header.X-Key=Key secret"),
+            "secret",
+            "***",
+        ),
+        (
+            format!("{url}\nbearer.auth.token=secret"),
+            &long,
+            &format!("***{}", "x".repeat(289)),
+        ),
+    ] {
+        let body = serde_json::json!({"error_code": 40301, "message": format!("denied: {quoted}")});
+        registry.state().failures = vec![(403, &*body.to_string().leak()); 2];
+        let client = configured(&format!("schema.registry.url={settings}"));
+        let subject = consumer_app::schema::Subject::ValueOf("t");
+        let error = client.payload_of(subject, SEVEN, None).await.err().unwrap();
+        assert_eq!(
+            error.to_string(),
+            format!(
+                "schema 1: subject \"t-value\": registry {url}: HTTP 403 Forbidden (error code 40301: \
+                 denied: {shown}); check the registry credentials and their permissions"
+            )
+        );
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_silent_registry_is_an_outage() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -11,7 +11,7 @@ use reqwest::{Proxy, Url};
 
 use crate::cache::Cache;
 use crate::credentials::Credentials;
-use crate::http::{Api, Document};
+use crate::http::{Api, Document, password_of};
 use crate::payload::{Payload, Schema};
 use crate::subject::{CacheKey, SchemaKey};
 use crate::transport::{Route, Settings, Tls, Transport};
@@ -316,6 +316,13 @@ impl ClientBuilder {
         });
         let headers: Option<HeaderMap> = headers.collect();
         let headers = headers.ok_or_else(|| invalid("invalid character in a request header"))?;
+        // A response may quote a header such as `Authorization: Bearer KEY` without its first word.
+        let header_values = self
+            .headers
+            .iter()
+            .filter_map(|(_, value)| value.rsplit(' ').next());
+        let mut secrets = Vec::from_iter(header_values.map(str::to_owned));
+        secrets.extend(urls.iter().chain(&proxy).filter_map(password_of));
         let tls = match self.tls {
             Some(tls) => tls,
             None if urls.iter().chain(&proxy).all(|url| url.scheme() == "http") => Tls::Unused,
@@ -340,6 +347,7 @@ impl ClientBuilder {
                 transport,
                 urls,
                 credentials: self.credentials,
+                secrets,
                 timeout: self.timeout,
                 preferred: 0.into(),
             },

@@ -4,11 +4,14 @@ use std::error::Error as StdError;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use reqwest::{StatusCode, Url};
+use percent_encoding::percent_decode_str;
+use reqwest::header::AUTHORIZATION;
+use reqwest::{Request, StatusCode, Url};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 
 use crate::credentials::Credentials;
+use crate::reason::Reason;
 use crate::rules::RuleSet;
 use crate::transport::Transport;
 use crate::{Error, ErrorKind, Format, SchemaId, subject};
@@ -58,15 +61,12 @@ pub(crate) struct Reference {
     pub(crate) version: i32,
 }
 
-#[derive(Deserialize)]
-struct ErrorBody {
-    error_code: u32,
-}
-
 pub(crate) struct Api {
     pub(crate) transport: Transport,
     pub(crate) urls: Vec<Url>,
     pub(crate) credentials: Option<Credentials>,
+    /// The values of the custom headers and the passwords in the URLs, which no error may quote.
+    pub(crate) secrets: Vec<String>,
     pub(crate) timeout: Duration,
     /// The index of the URL to try first.
     pub(crate) preferred: AtomicUsize,
@@ -79,8 +79,13 @@ enum Failure {
     NotFound,
     #[error("the response exceeds {MAX_SCHEMA_BYTES} bytes")]
     TooLarge,
-    #[error("HTTP {0}{advice}", advice = advice(*.0))]
-    Status(StatusCode),
+    /// HTTP 403 for one schema, from a registry that accepts the credentials.
+    #[error(
+        "HTTP 403 Forbidden{0}; the schema does not exist, or the registry user lacks the permission to read its subject"
+    )]
+    Hidden(Reason),
+    #[error("HTTP {0}{1}{advice}", advice = advice(*.0))]
+    Status(StatusCode, Reason),
     #[error("unexpected response; check schema.registry.url")]
     Unexpected,
     #[error("{0}")]
@@ -115,14 +120,47 @@ impl Api {
         id: SchemaId,
         subject: Option<&str>,
     ) -> Result<Document, Error> {
-        let lookup = |url| async move {
+        let lookup = |url| self.schema_at(url, id, subject);
+        let found = self.with_failover(ErrorKind::UnknownSchema, lookup).await;
+        match (found, subject) {
+            (Ok(found), _) => Ok(found.qualify_references(subject)),
+            (Err(error), Some(subject)) => Err(error.context(format_args!("subject {subject:?}"))),
+            (Err(error), None) => Err(error),
+        }
+    }
+
+    /// A registry with ACLs may respond to an id that does not exist with 403, because permissions
+    /// are granted by subject. That is no outage, or a corrupt record would be retried forever.
+    async fn schema_at(
+        &self,
+        url: &Url,
+        id: SchemaId,
+        subject: Option<&str>,
+    ) -> Result<Document, Failure> {
+        let lookup = || async move {
             match id {
                 SchemaId::Number(id) => self.schema_by_id(url, &id.to_string(), subject).await,
                 SchemaId::Guid(guid) => self.schema_by_guid(url, &guid.to_string()).await,
             }
         };
-        let found = self.with_failover(ErrorKind::UnknownSchema, lookup).await?;
-        Ok(found.qualify_references(subject))
+        let response = lookup().await;
+        let is_forbidden = matches!(response, Err(Failure::Status(StatusCode::FORBIDDEN, _)));
+        if !is_forbidden || self.check_credentials(url).await.is_err() {
+            return response;
+        }
+        // The first 403 may have rejected credentials that have since been rotated or restored.
+        match lookup().await {
+            Err(Failure::Status(StatusCode::FORBIDDEN, reason)) => Err(Failure::Hidden(reason)),
+            other => other,
+        }
+    }
+
+    /// Lists the subjects, which needs no permission for any one of them.
+    async fn check_credentials(&self, url: &Url) -> Result<(), Failure> {
+        match self.get::<Vec<IgnoredAny>>(url, &["subjects"], None).await {
+            Ok(_) | Err(Failure::TooLarge) => Ok(()),
+            Err(failure) => Err(failure),
+        }
     }
 
     async fn schema_by_id(
@@ -149,7 +187,7 @@ impl Api {
         match self.get(url, &["schemas", "guids", guid], None).await {
             // Older registries lack this route. That is no outage, or any record that starts with
             // byte 1 would be retried forever.
-            Err(Failure::Status(StatusCode::NOT_FOUND)) => {
+            Err(Failure::Status(StatusCode::NOT_FOUND, _)) => {
                 self.get::<Vec<String>>(url, &["schemas", "types"], None)
                     .await?;
                 Err(Failure::NotFound)
@@ -175,10 +213,7 @@ impl Api {
         let result = match self.schema_by_id(url, "0", None).await {
             Ok(_) | Err(Failure::NotFound) => Ok(()),
             // Permissions are granted by subject, and an unknown id has none.
-            Err(Failure::Status(StatusCode::FORBIDDEN)) => self
-                .get::<Vec<IgnoredAny>>(url, &["subjects"], None)
-                .await
-                .map(drop),
+            Err(Failure::Status(StatusCode::FORBIDDEN, _)) => self.check_credentials(url).await,
             Err(failure) => Err(failure),
         };
         result.map_err(|failure| ErrorKind::Unavailable.error(failure))
@@ -200,7 +235,10 @@ impl Api {
                 .store((index + 1) % self.urls.len(), Ordering::Relaxed);
             let url = &self.urls[index];
             let response = lookup(url).await;
-            if matches!(response, Ok(_) | Err(Failure::NotFound | Failure::TooLarge)) {
+            if matches!(
+                response,
+                Ok(_) | Err(Failure::NotFound | Failure::Hidden(_) | Failure::TooLarge)
+            ) {
                 self.preferred.store(index, Ordering::Relaxed);
             }
             let failure = match response {
@@ -209,7 +247,7 @@ impl Api {
             };
             let message = format!("registry {}: {failure}", url.origin().ascii_serialization());
             match failure {
-                Failure::NotFound => return Err(not_found.error(message)),
+                Failure::NotFound | Failure::Hidden(_) => return Err(not_found.error(message)),
                 Failure::TooLarge => return Err(Error::unusable(message)),
                 _ => failures.push(message),
             }
@@ -238,33 +276,56 @@ impl Api {
         }
         let client = self.transport.client().await.map_err(Failure::Transport)?;
         let request = client.get(url);
-        let response = match &self.credentials {
-            None => request.send().await?,
+        // `secret` is the password or the token.
+        let (request, secret) = match &self.credentials {
+            None => (request, String::new()),
             Some(Credentials::Basic { user, password }) => {
-                request.basic_auth(user, Some(password)).send().await?
+                (request.basic_auth(user, Some(password)), password.clone())
             }
             Some(Credentials::RenewedBasic(source)) => {
                 let (user, password) = source.latest().await.map_err(Failure::Transport)?;
-                request.basic_auth(user, Some(password)).send().await?
+                (request.basic_auth(user, Some(&password)), password)
             }
-            Some(Credentials::Bearer(token)) => request.bearer_auth(token).send().await?,
+            Some(Credentials::Bearer(token)) => (request.bearer_auth(token), token.clone()),
             Some(Credentials::Source(source)) => {
                 let token = tokio::time::timeout(self.timeout, source.token())
                     .await
                     .unwrap_or_else(|_| Err("the request timed out".to_owned()))
                     .map_err(Failure::Token)?;
-                let response = request.bearer_auth(&token).send().await?;
-                if response.status() == StatusCode::UNAUTHORIZED {
-                    source.rejected(&token);
-                }
-                response
+                (request.bearer_auth(&token), token)
             }
         };
-        receive(response).await
+        let request = request.build()?;
+        let mut secrets = self.secrets.clone();
+        secrets.extend(encoded_credentials(&request));
+        let response = client.execute(request).await?;
+        if let Some(Credentials::Source(source)) = &self.credentials
+            && response.status() == StatusCode::UNAUTHORIZED
+        {
+            source.rejected(&secret);
+        }
+        secrets.push(secret);
+        receive(response, &secrets).await
     }
 }
 
-async fn receive<T: DeserializeOwned>(mut response: reqwest::Response) -> Result<T, Failure> {
+/// The `Authorization` header without its scheme.
+fn encoded_credentials(request: &Request) -> Option<String> {
+    let header = request.headers().get(AUTHORIZATION)?.to_str().ok()?;
+    let (_, credentials) = header.split_once(' ')?;
+    Some(credentials.to_owned())
+}
+
+/// The password in a URL, decoded.
+pub(crate) fn password_of(url: &Url) -> Option<String> {
+    let decoded = percent_decode_str(url.password()?).decode_utf8_lossy();
+    Some(decoded.into_owned())
+}
+
+async fn receive<T: DeserializeOwned>(
+    mut response: reqwest::Response,
+    secrets: &[String],
+) -> Result<T, Failure> {
     let status = response.status();
     let mut body = Vec::new();
     while body.len() <= MAX_SCHEMA_BYTES
@@ -272,14 +333,18 @@ async fn receive<T: DeserializeOwned>(mut response: reqwest::Response) -> Result
     {
         body.extend_from_slice(&chunk);
     }
-    let is_unknown = || {
-        serde_json::from_slice(&body)
-            .is_ok_and(|error: ErrorBody| NOT_FOUND.contains(&error.error_code))
-    };
-    match status {
-        StatusCode::OK if body.len() > MAX_SCHEMA_BYTES => Err(Failure::TooLarge),
-        StatusCode::OK => serde_json::from_slice(&body).map_err(|_| Failure::Unexpected),
-        StatusCode::NOT_FOUND if is_unknown() => Err(Failure::NotFound),
-        _ => Err(Failure::Status(status)),
+    if status == StatusCode::OK {
+        if body.len() > MAX_SCHEMA_BYTES {
+            return Err(Failure::TooLarge);
+        }
+        return serde_json::from_slice(&body).map_err(|_| Failure::Unexpected);
     }
+    let reason = Reason::parse(&body, secrets);
+    let is_unknown = reason
+        .error_code
+        .is_some_and(|code| NOT_FOUND.contains(&code));
+    if status == StatusCode::NOT_FOUND && is_unknown {
+        return Err(Failure::NotFound);
+    }
+    Err(Failure::Status(status, reason))
 }

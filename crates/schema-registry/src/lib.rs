@@ -27,6 +27,7 @@ mod memory;
 mod payload;
 #[cfg(feature = "protobuf")]
 mod protobuf;
+mod reason;
 mod references;
 mod rules;
 mod subject;
