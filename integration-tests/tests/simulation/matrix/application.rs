@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::processor::ProcessorError;
+use consumer_app::sasl::{Login, LoginFuture, PasswordSource};
 use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, OffsetReset};
 
 pub(super) use self::processor::route_name;
@@ -46,6 +47,14 @@ fn topics(process: &Process) -> &'static [&'static str] {
 
 fn pattern(process: &Process) -> String {
     topics(process).join("|")
+}
+
+struct Vault;
+
+impl PasswordSource for Vault {
+    fn login(&self) -> LoginFuture<'_> {
+        Box::pin(async { Ok(Login::new(USER, PASSWORD).unwrap()) })
+    }
 }
 
 fn builder(process: &Arc<Process>) -> ConsumerBuilder {
@@ -87,9 +96,15 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
         builder = builder.ready_when_caught_up(true);
     }
     if scenario.broker == Broker::RefusedLogins {
-        builder = builder
-            .sasl_plain(USER, PASSWORD)
-            .set("security.protocol", "SASL_PLAINTEXT");
+        // The members of a group take turns in how they supply the password.
+        builder = if process.slot.is_multiple_of(2) {
+            builder
+                .set("sasl.mechanism", "PLAIN")
+                .password_source(Vault)
+        } else {
+            builder.sasl_plain(USER, PASSWORD)
+        };
+        builder = builder.set("security.protocol", "SASL_PLAINTEXT");
     }
     let is_safe_by_default = scenario.api.is_processor() && !scenario.api.is_share();
     builder = match scenario.start {
