@@ -60,6 +60,7 @@ mod share_batches;
 mod share_group;
 mod share_isolation;
 mod share_leaders;
+mod share_stop;
 mod short_calls;
 mod shutdown_sources;
 mod simulated_faults;

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use processor_machine::{Allowed, Arrival, LastDeliveries, RecordId, RouteId, Tracker};
+use processor_machine::{Allowed, Arrival, LastDeliveries, RecordId, RouteId, Stop, Tracker};
 use record_batch::PackedRecord;
 use share_actor::IdleLeaders;
 use tokio::time::{Instant, timeout_at};
@@ -101,11 +101,14 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
             "releasing records that no handler has started; each has spent a delivery attempt"
         );
     }
-    handover::cancel(shared, &shared.assigned());
-    // This waits for the cancelled calls to be dropped, and acknowledges any that still finish.
-    feed.drain(Instant::now() + CANCEL_TIMEOUT).await;
+    feed.cancel_calls().await;
+    // Dead letters get the rest of the drain, and then at most half of the time for the close.
+    let close_begins = deadline + CANCEL_TIMEOUT;
+    let spare = CLOSE_TIMEOUT / 2;
+    feed.give_up_last_deliveries(close_begins + spare).await;
+    let used = close_begins.elapsed().min(spare);
     handover::release(shared, &shared.assigned());
-    consumer.close(CLOSE_TIMEOUT).await
+    consumer.close(CLOSE_TIMEOUT - used).await
 }
 
 /// An unfinished record, with its latest delivery.
@@ -117,7 +120,7 @@ struct HeldRecord {
 }
 
 struct Feed<'a> {
-    shared: &'a Shared,
+    shared: &'a Arc<Shared>,
     consumer: &'a mut ShareConsumer,
     kind: HandlerKind,
     /// The records that the scheduler has received and the feed has yet to acknowledge.
@@ -503,6 +506,20 @@ impl Feed<'_> {
                     .queue_acknowledgement(&entry.remove().receipt, kind);
             }
         }
+    }
+
+    /// Cancels the running calls, and starts no other. Their records stay in the scheduler, and the
+    /// producer continues to write.
+    async fn cancel_calls(&mut self) {
+        let assignments = self.shared.with(|state| {
+            state.scheduler.stop(Stop::NoHandler);
+            Vec::from_iter(state.assignments.values().cloned())
+        });
+        for assignment in assignments {
+            assignment.cancel();
+        }
+        // This waits for the cancelled calls to be dropped, and acknowledges any that still finish.
+        self.drain(Instant::now() + CANCEL_TIMEOUT).await;
     }
 
     /// Acknowledges records as they finish, and returns whether all handlers ended by `deadline`.

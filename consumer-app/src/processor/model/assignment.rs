@@ -20,9 +20,9 @@ pub(crate) struct Assignment {
     /// The partition was cancelled only because its topic was deleted, so no other member will
     /// repeat its records.
     is_deleted: AtomicBool,
-    /// The partition waits for its last transaction, which can still commit a record that an
-    /// operator gives up.
-    is_committing: AtomicBool,
+    /// A record that is given up still counts although the partition is cancelled, because its last
+    /// transaction or its last acknowledgement is yet to come.
+    allows_dismissals: AtomicBool,
     /// The handler has called `exclude_from_breaker` for one of the partition's records.
     has_exclusions: AtomicBool,
     /// The offsets whose calls an operator wants to end.
@@ -36,7 +36,7 @@ pub(crate) struct Assignment {
 pub(crate) enum Task {
     /// A handler is called for the record.
     Handling,
-    /// An operator gives the record up, with `skip` or `dead_letter`.
+    /// An operator gives the record up, or a share group's stop gives up its last delivery.
     Dismissal,
 }
 
@@ -47,7 +47,7 @@ impl Assignment {
             route,
             is_cancelled: false.into(),
             is_deleted: false.into(),
-            is_committing: false.into(),
+            allows_dismissals: false.into(),
             has_exclusions: false.into(),
             interrupted: Mutex::default(),
             changed: Notify::new(),
@@ -56,7 +56,7 @@ impl Assignment {
 
     /// Ends the partition's handler calls, and any `skip` or `dead_letter` that is in progress.
     pub(crate) fn cancel(&self) {
-        self.is_committing.store(false, Ordering::Release);
+        self.allows_dismissals.store(false, Ordering::Release);
         self.is_cancelled.store(true, Ordering::Release);
         self.changed.notify_waiters();
     }
@@ -86,17 +86,18 @@ impl Assignment {
         self.is_deleted.load(Ordering::Acquire)
     }
 
-    /// Allows an operator's `skip` and `dead_letter` again, until the next
-    /// [`cancel`](Self::cancel).
-    pub(crate) fn begin_last_transaction(&self) {
-        self.is_committing.store(true, Ordering::Release);
+    /// Allows records to be given up again, until the next [`cancel`](Self::cancel).
+    pub(crate) fn allow_dismissals(&self) {
+        self.allows_dismissals.store(true, Ordering::Release);
     }
 
     /// Whether no commit would include the task's result.
     pub(crate) fn is_too_late_for(&self, task: Task) -> bool {
         match task {
             Task::Handling => self.is_cancelled(),
-            Task::Dismissal => self.is_cancelled() && !self.is_committing.load(Ordering::Acquire),
+            Task::Dismissal => {
+                self.is_cancelled() && !self.allows_dismissals.load(Ordering::Acquire)
+            }
         }
     }
 

@@ -80,7 +80,7 @@ pub enum ProcessorError {
         offset: i64,
     },
     /// The actor has stopped, or the service's `poll_ready` has failed. No record is skipped or
-    /// dead-lettered for that.
+    /// dead-lettered for that, except a share group's last delivery, which the broker would drop.
     #[error("the handler is unavailable: {0}")]
     HandlerUnavailable(BoxError),
     /// [`shutdown_on_signals`](crate::processor::Processor::shutdown_on_signals) has stopped a job

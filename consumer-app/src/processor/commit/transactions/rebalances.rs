@@ -87,7 +87,7 @@ pub(crate) async fn commit_finally(
         return Ok(());
     }
     for assignment in &assignments {
-        assignment.begin_last_transaction();
+        assignment.allow_dismissals();
     }
     let released = BTreeSet::from_iter(partitions);
     // The wait needs a complete round that began after this call, and after the latest dismissal.
