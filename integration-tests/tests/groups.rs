@@ -29,7 +29,7 @@ mod groups {
     pub(crate) mod service;
     pub(crate) mod share;
     pub(crate) mod share_compacted;
-
+    pub(crate) mod share_stop;
     pub(crate) mod share_throttled;
     pub(crate) mod shared;
     pub(crate) mod slow_polls;

@@ -17,6 +17,8 @@ mod dead_letters;
 mod pipeline;
 #[path = "security/publishing.rs"]
 mod publishing;
+#[path = "groups/share_stop.rs"]
+mod share_stop;
 #[path = "older_brokers/transactions.rs"]
 mod transactions;
 
@@ -70,6 +72,15 @@ async fn kafka_4_1_has_share_groups_without_renewal() -> Result<()> {
         consumer.commit().await?.into_result()?;
     }
     Ok(consumer.close(LIMIT).await?)
+}
+
+#[tokio::test]
+async fn a_draining_processor_leaves_its_partitions_to_the_others_on_kafka_4_2() -> Result<()> {
+    let kafka = Cluster::builder()
+        .older(OlderRelease::V4_2)
+        .short_share_timeouts()
+        .start()?;
+    share_stop::check(&kafka).await
 }
 
 #[tokio::test]

@@ -254,6 +254,12 @@ impl ShareConsumer {
         self.base.send_to_share(ShareCommand::Exclude(partitions));
     }
 
+    /// Gives the partitions to the other members. Acquired records can still be taken, renewed and
+    /// acknowledged.
+    pub(crate) fn begin_drain(&self) {
+        self.base.send_to_share(ShareCommand::BeginDrain);
+    }
+
     /// Returns up to `count` records that are already acquired, and acquires no others.
     pub(crate) fn take_acquired(&mut self, count: usize) -> ShareRecords {
         self.receive();

@@ -295,6 +295,10 @@ impl Handler<ShareCommand> for ShareActor {
             }
             ShareCommand::Exclude(partitions) => Input::Exclude(partitions),
             ShareCommand::Unreadable(error) => Input::Unreadable(error),
+            ShareCommand::BeginDrain => {
+                self.machine.begin_drain();
+                Input::Timer
+            }
             ShareCommand::Close(timeout, done) => {
                 self.close = Some(done);
                 Input::Close(timeout)

@@ -27,6 +27,9 @@ pub enum ShareCommand {
     Exclude(BTreeSet<TopicPartition>),
     /// Back off from the partition of this [`ShareError::CorruptBatch`].
     Unreadable(ShareError),
+    /// Give the partitions to the other members, but keep the locks and stay in the group.
+    #[doc(hidden)]
+    BeginDrain,
     /// Finish the acknowledgements, close the sessions, leave the group and stop, within this time.
     Close(Duration, Done),
 }

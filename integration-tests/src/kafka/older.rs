@@ -26,6 +26,8 @@ pub enum OlderRelease {
     V3_9ZooKeeper,
     /// 4.1.1, with its preview of share groups enabled.
     V4_1,
+    /// 4.2.0, the first release with complete share groups.
+    V4_2,
     /// 4.3.2. It rejects a commit after its own abort with another code than 4.4.0 (KAFKA-20785).
     V4_3,
 }
@@ -39,6 +41,7 @@ impl OlderRelease {
             Self::V3_5 => Jars::fetch_broker("3.5.2", "2.13"),
             Self::V3_9 | Self::V3_9ZooKeeper => Jars::fetch_broker("3.9.1", "2.12"),
             Self::V4_1 => Jars::fetch_broker("4.1.1", "2.13"),
+            Self::V4_2 => Jars::fetch_broker("4.2.0", "2.13"),
             Self::V4_3 => Jars::fetch_broker("4.3.2", "2.13"),
         }
     }

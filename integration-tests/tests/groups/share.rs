@@ -102,6 +102,11 @@ async fn a_processor_renews_the_locks_of_slow_handlers() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_draining_processor_leaves_its_partitions_to_the_others() -> Result<()> {
+    super::share_stop::check(&KAFKA).await
+}
+
 /// Each batch exceeds the byte limit, so its partition is fetched alone, and the others in turns.
 #[tokio::test]
 async fn a_turn_acknowledges_the_partition_that_it_omits_without_acquiring_from_it() -> Result<()> {

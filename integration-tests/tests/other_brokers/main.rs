@@ -28,6 +28,7 @@ mod groups {
     mod replays;
     mod resume;
     mod share;
+    mod share_stop;
     pub(crate) mod shared;
     mod static_members;
     mod takeover;

@@ -81,6 +81,8 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         last_deliveries: LastDeliveries::new(single_polls),
     };
     feed.take_records().await;
+    // Kafka may have assigned a partition to this member alone, and the drain can take minutes.
+    feed.consumer.begin_drain();
     feed.finish_watches().await;
     let drain_timeout = shared.settings.drain_timeout;
     let deadline = Instant::now() + drain_timeout;

@@ -98,3 +98,45 @@ fn a_stop_logs_the_last_delivery_that_gets_no_dead_letter() {
         assert!(lines[0].contains("partition=t-0 offset=0"), "{log}");
     }
 }
+
+/// Starts a processor whose calls take `call_time`, and stops it during its first call.
+async fn draining(broker: &TestBroker, call_time: Duration) -> JoinHandle<Journal> {
+    let processor = worker(broker).drain_timeout(SECOND * 600);
+    let service = Service::start(processor, move |_| async move {
+        sleep(call_time).await;
+        Ok(())
+    });
+    until(|| service.handle.metrics().in_flight == 1).await;
+    spawn_local(service.stop())
+}
+
+#[test]
+fn a_draining_member_gives_up_its_partitions_and_leaves_after_its_last_acknowledgement() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        let stop = draining(&broker, SECOND * 8).await;
+        sleep(SECOND * 2).await;
+        let members = broker.group("g").unwrap().members;
+        assert_eq!(members.len(), 1);
+        assert!(members[0].assignment.is_empty(), "{members:?}");
+        assert_eq!(stop.await.unwrap().len(), 1);
+        assert_eq!(in_state(&broker, Accepted), [0]);
+        assert!(broker.group("g").unwrap().members.is_empty());
+    });
+}
+
+#[test]
+fn a_draining_member_that_is_fenced_finishes_its_records_without_rejoining() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        let stop = draining(&broker, SECOND * 8).await;
+        let heartbeats = || broker.requests_of(ApiKey::ShareGroupHeartbeat).len();
+        sleep(SECOND).await;
+        let before = heartbeats();
+        let fenced = Fault::error(ResponseError::FencedMemberEpoch);
+        broker.inject(fenced.on(ApiKey::ShareGroupHeartbeat).times(1));
+        stop.await.unwrap();
+        assert_eq!(heartbeats(), before + 1);
+        assert_eq!(in_state(&broker, Accepted), [0]);
+    });
+}

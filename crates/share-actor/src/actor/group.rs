@@ -30,17 +30,18 @@ pub(super) async fn find_coordinator(
 pub(super) async fn heartbeat(
     link: &Link,
     config: &ShareConfig,
-    Heartbeat { epoch, topics }: Heartbeat,
+    heartbeat: Heartbeat,
 ) -> Result<GroupResponse, WireError> {
     let text = |text: &str| StrBytes::from_string(text.to_owned());
-    let names = topics.iter().map(|topic| text(topic).into());
+    let names = heartbeat
+        .subscription()
+        .map(|topics| topics.iter().map(|topic| text(topic).into()).collect());
     let request = ShareGroupHeartbeatRequest::default()
         .with_group_id(text(&config.group_id).into())
         .with_member_id(text(&config.member_id))
-        .with_member_epoch(epoch)
+        .with_member_epoch(heartbeat.epoch)
         .with_rack_id(config.rack.as_deref().map(text))
-        // Only a leave has no topics, and it omits the subscription.
-        .with_subscribed_topic_names((!topics.is_empty()).then(|| names.collect()));
+        .with_subscribed_topic_names(names);
     let response = link
         .client()
         .await?

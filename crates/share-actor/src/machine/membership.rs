@@ -8,6 +8,7 @@ use kafka_types::{ClusterSnapshot, ErrorCode, Peer};
 use kafka_wire::WireError;
 use kafka_wire::share::PartitionKey;
 
+use super::ShareMachine;
 use super::context::{Context, Effect};
 use super::retry::Retry;
 use crate::ShareError;
@@ -31,6 +32,13 @@ pub(crate) struct Heartbeat {
     /// The subscription. Every heartbeat has it, which makes the coordinator repeat the assignment,
     /// so a lost response needs no special case.
     pub(crate) topics: BTreeSet<Arc<str>>,
+}
+
+impl Heartbeat {
+    /// The subscription to send. A leave has none, whereas an empty one gives up all partitions.
+    pub(crate) fn subscription(&self) -> Option<&BTreeSet<Arc<str>>> {
+        (self.epoch != LEAVE).then_some(&self.topics)
+    }
 }
 
 /// A successful response to FindCoordinator or to a heartbeat.
@@ -65,6 +73,18 @@ pub(super) struct Membership {
     lookups: usize,
     /// The member has not been able to leave yet, and tries until this time.
     leaves_until: Option<Instant>,
+    /// The member only finishes the records that it holds, so its heartbeats name no topic.
+    is_draining: bool,
+}
+
+impl ShareMachine {
+    /// Gives the member's partitions to the others, from the next input on. The member keeps its
+    /// locks, and stays in the group until it closes, because a broker may end the sessions of a
+    /// member that has left.
+    pub(crate) const fn begin_drain(&mut self) {
+        self.member.is_draining = true;
+        self.member.interval = Duration::ZERO;
+    }
 }
 
 impl Membership {
@@ -72,6 +92,7 @@ impl Membership {
     /// reported.
     pub(super) fn subscribe(&mut self, topics: BTreeSet<Arc<str>>) {
         self.topics = topics;
+        self.is_draining = false;
         self.interval = Duration::ZERO;
         self.retry.end_outage();
     }
@@ -92,6 +113,9 @@ impl Membership {
         cluster: &ClusterSnapshot,
         cx: &mut Context,
     ) {
+        // The coordinator rejects a join without topics, so a draining member does not rejoin.
+        let cannot_join = self.is_draining && self.epoch == JOIN;
+        let should_be_member = should_be_member && !cannot_join;
         // An unfinished leave is abandoned when the member should rejoin, or its time is up.
         if let Some(until) = self.leaves_until
             && (should_be_member || cx.is_due(until))
@@ -126,9 +150,14 @@ impl Membership {
         if !is_due {
             return None;
         }
+        let topics = if self.is_draining {
+            BTreeSet::new()
+        } else {
+            self.topics.clone()
+        };
         let heartbeat = Heartbeat {
             epoch: self.epoch,
-            topics: self.topics.clone(),
+            topics,
         };
         Some(Effect::Heartbeat(coordinator.clone(), heartbeat))
     }
