@@ -532,7 +532,10 @@ impl Feed<'_> {
             let has_changed = |state: &mut State| {
                 (!is_busy(state) || !state.acknowledgements.is_empty()).then_some(())
             };
-            let changed = timeout_at(deadline, self.shared.until(has_changed));
+            // The share actor stops renewing the locks unless a poll or a commit arrives within
+            // `max.poll.interval.ms`, and a drain can be longer than that.
+            let next_commit = deadline.min(Instant::now() + IDLE_POLL);
+            let changed = timeout_at(next_commit, self.shared.until(has_changed));
             let is_cut_short = self.shared.exit.unless_cut_short(changed).await.is_none();
             let is_busy = self.shared.with(is_busy);
             self.acknowledge();

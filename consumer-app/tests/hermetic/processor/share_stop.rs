@@ -140,3 +140,12 @@ fn a_draining_member_that_is_fenced_finishes_its_records_without_rejoining() {
         assert_eq!(in_state(&broker, Accepted), [0]);
     });
 }
+
+#[test]
+fn a_drain_keeps_its_locks_beyond_the_poll_interval() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        draining(&broker, SECOND * 60).await.await.unwrap();
+        assert_eq!(in_state(&broker, Accepted), [0]);
+    });
+}
