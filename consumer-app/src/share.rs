@@ -30,6 +30,7 @@ mod consumer;
 mod reader;
 mod records;
 mod results;
+mod unreadable;
 
 pub use kafka_wire::share::AcknowledgeType;
 pub use share_actor::{AcknowledgeError, Acknowledged, ShareError, ShareMetrics};

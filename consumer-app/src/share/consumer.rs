@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use tracing::warn;
 
 use super::reader::{Outbox, ShareReader};
+use super::unreadable::has_wrong_crc;
 use super::{
     AcknowledgeType, Acknowledged, CommitResults, Receipt, ShareError, ShareRecord, ShareRecords,
     Unconfirmed,
@@ -242,8 +243,13 @@ impl ShareConsumer {
     fn read(&mut self, count: usize, now: Instant) -> ShareRecords {
         let (records, unreadable) = self.reader.read(count, now, &mut self.outbox);
         for error in unreadable {
-            self.base
-                .send_to_share(ShareCommand::Unreadable(error.clone()));
+            // The backoff leaves the batch to other members, none of which can read a wrong CRC.
+            if let ShareError::CorruptBatch { cause, .. } = &error
+                && !has_wrong_crc(cause)
+            {
+                self.base
+                    .send_to_share(ShareCommand::Unreadable(error.clone()));
+            }
             self.failure = Some(error);
         }
         records

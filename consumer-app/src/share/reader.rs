@@ -2,7 +2,7 @@
 //!
 //! A response has whole batches, of which only the acquired ranges are delivered. Each acquired
 //! offset is either delivered or acknowledged here: as a gap if it has no record, or with a release
-//! if its record cannot be read.
+//! or a rejection if its record cannot be read.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use record_batch::{
 };
 use share_actor::{Acknowledgements, Acquisition, Fetched};
 
+use super::unreadable::UnreadableBatches;
 use super::{AcknowledgeType, ShareError, ShareRecords};
 use crate::RecordsIter;
 use crate::records::{Chunk, Span};
@@ -35,6 +36,7 @@ pub(super) struct ShareReader {
     backlog: VecDeque<Part>,
     decoder: Decoder,
     memory: Memory,
+    unreadable: UnreadableBatches,
 }
 
 impl ShareReader {
@@ -43,6 +45,7 @@ impl ShareReader {
             backlog: VecDeque::new(),
             decoder: Decoder::new(options),
             memory,
+            unreadable: UnreadableBatches::default(),
         }
     }
 
@@ -85,7 +88,8 @@ impl ShareReader {
         }
     }
 
-    /// Returns up to `limit` records, and the first unreadable batch of each partition.
+    /// Returns up to `limit` records, and the first batch of each partition that is unreadable and
+    /// was released.
     pub(super) fn read(
         &mut self,
         limit: usize,
@@ -120,10 +124,8 @@ impl ShareReader {
                     Ok(Some(chunk)) => output.push(chunk, &part.acquisition, range.delivery_count),
                     Ok(None) => {}
                     Err(cause) => {
-                        part.hole = Some(AcknowledgeType::Release);
-                        failure.get_or_insert_with(|| {
-                            ShareError::corrupt_batch(part.state.name().clone(), cause)
-                        });
+                        let error = part.pass_unreadable(cause, &mut self.unreadable);
+                        failure = failure.or(error);
                     }
                 }
             }
@@ -234,6 +236,29 @@ impl Part {
             self.opened = Some((batch, RecordCursor::default()));
         }
         Ok(None)
+    }
+
+    /// Chooses the acknowledgement for the offsets of an unreadable batch. Returns the error for
+    /// the application, unless the batch is rejected: its first delivery has reported that.
+    fn pass_unreadable(
+        &mut self,
+        cause: BatchError,
+        batches: &mut UnreadableBatches,
+    ) -> Option<ShareError> {
+        let partition = self.state.name();
+        let mut ranges = self.ranges.iter();
+        let own_range = ranges.find(|range| range.offsets.end > cause.base_offset());
+        let delivery_count = own_range.map_or(1, |range| range.delivery_count);
+        let kind = batches.judge(partition, &cause, delivery_count);
+        // Adjacent unreadable batches share one acknowledgement, because their offsets are
+        // unverified. A rejection must not include the records of a batch that is to be released.
+        if self.hole != Some(AcknowledgeType::Release) {
+            self.hole = Some(kind);
+        }
+        if kind == AcknowledgeType::Reject {
+            return None;
+        }
+        Some(ShareError::corrupt_batch(partition.clone(), cause))
     }
 
     fn consume(&mut self, bytes: usize) {

@@ -39,8 +39,10 @@ pub enum ShareError {
         /// The last error code.
         error: ErrorCode,
     },
-    /// A batch cannot be decoded. Its records are released, and this member leaves the partition to
-    /// the others for 30 s. The broker drops the records at the delivery limit.
+    /// A batch cannot be decoded, and its records are released. If its CRC is wrong again at the
+    /// next delivery, they are rejected without another error. After any other defect, this member
+    /// leaves the partition to the others for 30 s, and the broker drops the records at the
+    /// delivery limit.
     #[error("{partition}: released the unreadable batch at offset {}: {}", cause.base_offset(), cause.kind())]
     #[non_exhaustive]
     CorruptBatch {

@@ -5,10 +5,11 @@ use consumer_app::Error;
 use consumer_app::share::AcknowledgeType::{Accept, Release};
 use consumer_app::share::ShareError;
 use record_batch::Compression;
-use test_broker::ShareRecordState::{Accepted, Acquired, Gap};
+use test_broker::ShareRecordState::{Accepted, Acquired, Gap, Rejected};
 use test_broker::{BatchBuilder, Fault};
 
 use super::*;
+use crate::support::log::logged;
 use crate::support::{broker, produce_many, run};
 
 /// Appends transactions, compacted and empty batches and holes. Returns the committed offsets,
@@ -110,28 +111,97 @@ fn sg7_markers_and_gaps_are_acknowledged_and_leave_nothing_behind() {
     });
 }
 
+fn assert_corrupt(polled: consumer_app::Result<ShareRecords>) {
+    let error = polled.unwrap_err();
+    assert!(
+        matches!(error, Error::Share(ShareError::CorruptBatch { .. })),
+        "{error}"
+    );
+}
+
 #[test]
-fn a_corrupt_batch_is_reported_and_released_without_affecting_the_others() {
+fn a_batch_that_was_damaged_in_transit_is_reported_and_delivered_again() {
     run(async {
         let broker = broker(1);
         produce_many(&broker, 0, 2, 2);
         broker.inject(Fault::flip_records(70, 1).on(ApiKey::ShareFetch).times(1));
         let mut consumer = member(&broker, &[]).await;
         assert_eq!(deliveries(&poll(&mut consumer).await), [(2, 1), (3, 1)]);
-        let error = consumer.poll(SECOND).await.unwrap_err();
-        assert!(
-            matches!(error, Error::Share(ShareError::CorruptBatch { .. })),
-            "{error}"
-        );
-        assert!(
-            poll(&mut consumer).await.is_empty(),
-            "the partition is in backoff"
-        );
+        assert_corrupt(consumer.poll(SECOND).await);
+        assert_eq!(deliveries(&poll(&mut consumer).await), [(0, 2), (1, 2)]);
+    });
+}
+
+/// A batch of `count` records from `base` on, each of 100 bytes.
+fn batch(base: i64, count: usize) -> BatchBuilder {
+    let empty = BatchBuilder::new().base_offset(base);
+    (0..count).fold(empty, |batch, _| batch.record(vec![0_u8; 100]))
+}
+
+fn append_with_wrong_crc(broker: &TestBroker, batch: BatchBuilder) {
+    let mut bytes = batch.build().to_vec();
+    *bytes.last_mut().unwrap() ^= 1;
+    broker.append_raw("t", 0, &bytes.into()).unwrap();
+}
+
+#[test]
+fn a_wrong_crc_is_reported_once_and_its_batch_is_rejected() {
+    for limit in ["7", "500"] {
+        let (log, ()) = logged(|| {
+            run(async {
+                let broker = broker(1);
+                append_with_wrong_crc(&broker, batch(0, 50));
+                broker.append_raw("t", 0, &batch(50, 3).build()).unwrap();
+                let mut consumer = member(&broker, &[("max.poll.records", limit)]).await;
+                let mut delivered = 0;
+                let mut errors = 0;
+                for _ in 0..4 {
+                    match consumer.poll(SECOND).await {
+                        Ok(records) => delivered += records.len(),
+                        Err(_) => errors += 1,
+                    }
+                }
+                assert_eq!((delivered, errors), (3, 1));
+                assert_eq!(in_state(&broker, Rejected), Vec::from_iter(0..50));
+            })
+        });
+        assert_eq!(log.matches("rejecting a corrupt").count(), 1, "{log}");
+    }
+}
+
+/// The error stops a processor, so its successor must not report the same batch.
+#[test]
+fn the_next_member_rejects_a_wrong_crc_without_an_error() {
+    run(async {
+        let broker = broker(1);
+        append_with_wrong_crc(&broker, batch(0, 50));
+        broker.append_raw("t", 0, &batch(50, 1).build()).unwrap();
+        let keys = [("max.poll.records", "7")];
+        let mut first = member(&broker, &keys).await;
+        assert_corrupt(first.poll(SECOND * 5).await);
+        first.close(SECOND).await.unwrap();
+        assert_eq!(drain(&mut member(&broker, &keys).await).await, [50]);
+    });
+}
+
+#[test]
+fn a_batch_that_another_member_may_read_is_released_with_a_backoff() {
+    run(async {
+        let broker = broker(1);
+        let large = batch(0, 20).compression(Compression::Lz4);
+        broker.append_raw("t", 0, &large.build()).unwrap();
+        // The rejection of the next batch must not include this one.
+        append_with_wrong_crc(&broker, batch(20, 1));
+        let mut consumer = member(&broker, &[("max.decompressed.batch.bytes", "1024")]).await;
+        assert_corrupt(consumer.poll(SECOND * 5).await);
+        assert!(poll(&mut consumer).await.is_empty());
+        assert_eq!(attempts(&broker), 21);
         assert!(!consumer.handle().health().await.is_ready());
-        assert_eq!(
-            deliveries(&consumer.poll(SECOND * 60).await.unwrap()),
-            [(0, 2), (1, 2)]
-        );
+        assert_corrupt(consumer.poll(SECOND * 60).await);
+        consumer.close(SECOND).await.unwrap();
+        let mut other = member(&broker, &[]).await;
+        assert_eq!(drain(&mut other).await, Vec::from_iter(0..20));
+        assert_eq!(in_state(&broker, Rejected), [20]);
     });
 }
 
