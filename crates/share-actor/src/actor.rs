@@ -3,6 +3,7 @@
 
 mod group;
 mod leader;
+mod renewal_log;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::{debug, info, warn};
 
 use self::leader::LeaderConnection;
+use self::renewal_log::RenewalLog;
 use crate::machine::{Effect, GroupResponse, Input, LinkEvent, ShareMachine};
 use crate::messages::{Done, ShareCommand};
 use crate::{Acknowledged, Event, ShareConfig, ShareError, ShareReport};
@@ -51,6 +53,7 @@ pub struct ShareActor {
     leaders: BTreeMap<NodeId, LeaderTask>,
     /// Counts the connections to leaders, and gives each its number.
     connections: u64,
+    renewal_log: RenewalLog,
     /// The replies to the pending poll, commit and close.
     poll: Option<Done>,
     commit: Option<Done>,
@@ -93,6 +96,7 @@ impl ShareActor {
             coordinator: Pool::default(),
             leaders: BTreeMap::new(),
             connections: 0,
+            renewal_log: RenewalLog::default(),
             poll: None,
             commit: None,
             close: None,
@@ -143,6 +147,7 @@ impl ShareActor {
             }),
             Effect::Connect(node, peer) => self.connect(node, peer, ctx),
             Effect::Send(node, request) => {
+                self.renewal_log.sent(node, &request);
                 if let Some(leader) = self.leaders.get(&node) {
                     // If the connection has just failed, that event is in the mailbox.
                     let _ = leader.requests.send(request);
@@ -329,6 +334,10 @@ impl Handler<FromLeader> for ShareActor {
         // An event of an earlier connection to this broker may still be in the mailbox.
         let leader = self.leaders.get(&node);
         if leader.is_some_and(|leader| leader.connection == connection) {
+            if let LinkEvent::Responded(response) = &event {
+                self.renewal_log
+                    .responded(node, response, &self.config.group_id);
+            }
             self.run(Input::Link(node, event), ctx);
         }
     }

@@ -141,6 +141,8 @@ pub(crate) struct Acknowledgement {
     /// When its lock ends; `None` until the session has found the lock and queued the
     /// acknowledgement.
     pub(crate) expires_at: Option<Instant>,
+    /// Whether this is a renewal that the application has not requested.
+    pub(crate) is_automatic: bool,
 }
 
 impl Acknowledgement {
@@ -195,6 +197,7 @@ impl Acknowledgements {
             offsets,
             kind,
             expires_at: None,
+            is_automatic: false,
         });
     }
 

@@ -267,6 +267,51 @@ fn background_renewal_ends_with_the_poll_interval() {
 }
 
 #[test]
+fn a_rejected_background_renewal_is_one_warning_and_fails_no_commit_or_close() {
+    let (log, ()) = logged(|| {
+        run(async {
+            let broker = broker_with(&[2, 2]);
+            let builder = testing::share_builder(&broker, "g").set(EXPLICIT.0, EXPLICIT.1);
+            let mut consumer = builder.renew_share_locks().spawn_share_local().unwrap();
+            broker.configure_share_group("g", earliest().renewal(false));
+            consumer.subscribe(["t"]).await.unwrap();
+            let records = poll(&mut consumer).await;
+            sleep(SECOND * 12).await;
+            consumer.commit().await.unwrap().into_result().unwrap();
+            sleep(SECOND * 12).await;
+            acknowledge(&mut consumer, &records, Accept);
+            consumer.close(SECOND).await.unwrap();
+            assert_eq!(in_state(&broker, Accepted).len(), records.len());
+        })
+    });
+    assert_eq!(log.matches("WARN").count(), 1, "{log}");
+    assert!(log.contains("rejected the renewal"), "{log}");
+}
+
+#[test]
+fn a_rejected_explicit_renewal_and_an_expired_lock_still_fail_a_commit() {
+    run(async {
+        let broker = broker_with(&[1]);
+        let builder = testing::share_builder(&broker, "g").set(EXPLICIT.0, EXPLICIT.1);
+        let mut consumer = builder.renew_share_locks().spawn_share_local().unwrap();
+        broker.configure_share_group("g", earliest().renewal(false));
+        consumer.subscribe(["t"]).await.unwrap();
+        let records = poll(&mut consumer).await;
+        acknowledge(&mut consumer, &records, Renew);
+        assert!(matches!(
+            commit(&mut consumer).await,
+            Err(AcknowledgeError::Rejected(ErrorCode::INVALID_RECORD_STATE))
+        ));
+        sleep(SECOND * 35).await;
+        acknowledge(&mut consumer, &records, Accept);
+        assert!(matches!(
+            commit(&mut consumer).await,
+            Err(AcknowledgeError::NotHeld)
+        ));
+    });
+}
+
+#[test]
 fn a_slow_loop_sends_its_acknowledgements_before_the_locks_expire() {
     run(async {
         let broker = broker_with(&[400]);

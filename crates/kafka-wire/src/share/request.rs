@@ -68,6 +68,16 @@ impl ShareRequest {
         }
     }
 
+    /// The partitions in which the request renews locks.
+    #[doc(hidden)]
+    pub fn renewed_partitions(&self) -> impl Iterator<Item = PartitionKey> {
+        let is_renewal = |(_, kind): &AcknowledgementBatch| *kind == Some(AcknowledgeType::Renew);
+        self.partitions
+            .iter()
+            .filter(move |(_, batches)| batches.iter().any(is_renewal))
+            .map(|(key, _)| *key)
+    }
+
     /// Appends the request as one frame.
     ///
     /// # Errors
@@ -91,12 +101,7 @@ impl ShareRequest {
                 limits.encode(version, out);
             }
             if version >= RENEWAL_SINCE {
-                let mut batches = self.partitions.values().flatten();
-                out.put_u8(
-                    batches
-                        .any(|(_, kind)| *kind == Some(AcknowledgeType::Renew))
-                        .into(),
-                );
+                out.put_u8(self.renewed_partitions().next().is_some().into());
             }
             put_topics(out, self.partitions.keys(), |out, key| {
                 put_batches(out, &self.partitions[key])

@@ -37,6 +37,8 @@ pub struct PartitionResponse {
     pub fetch_error: ErrorCode,
     /// The result of all acknowledgements for this partition.
     pub acknowledge_error: ErrorCode,
+    /// The broker's explanation of `acknowledge_error`, if it has sent one.
+    pub acknowledge_message: Option<String>,
     /// The current leader and its epoch. Meaningful only with a leadership error (KIP-951).
     pub leader: Option<(NodeId, i32)>,
     /// Whole batches, which may include records that were not acquired.
@@ -113,7 +115,8 @@ fn partition(
         } else {
             ErrorCode::NONE
         },
-        acknowledge_error: error(cursor)?,
+        acknowledge_error: ErrorCode(cursor.i16("error_code")?),
+        acknowledge_message: cursor.string("error_message")?.map(text),
         ..PartitionResponse::default()
     };
     let node = cursor.i32("leader_id")?;
@@ -163,6 +166,10 @@ fn error(cursor: &mut Cursor<'_>) -> Result<ErrorCode, Malformed> {
     let code = cursor.i16("error_code")?;
     cursor.string("error_message")?;
     Ok(ErrorCode(code))
+}
+
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
 }
 
 fn millis(value: i32) -> Duration {

@@ -112,6 +112,7 @@ proptest! {
                 (read.key.index, read.fetch_error.0, read.acknowledge_error.0, Some(&read.records)),
                 (sent.partition_index, sent.error_code, sent.acknowledge_error_code, sent.records.as_ref())
             );
+            prop_assert_eq!(read.acknowledge_message.as_deref(), sent.acknowledge_error_message.as_deref());
             prop_assert!(read.acquired.is_sorted_by(|a, b| a.offsets.end <= b.offsets.start));
             for offset in 0..100 {
                 prop_assert_eq!(

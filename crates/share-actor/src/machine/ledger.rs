@@ -37,12 +37,14 @@ struct Lock {
 }
 
 impl Lock {
+    /// An acknowledgement that the member makes by itself.
     fn acknowledgement(&self, kind: AcknowledgeType) -> Acknowledgement {
         Acknowledgement {
             acquisition: Arc::clone(&self.acquisition),
             offsets: self.offsets.clone(),
             kind: Some(kind),
             expires_at: Some(self.expires_at),
+            is_automatic: kind == AcknowledgeType::Renew,
         }
     }
 
@@ -78,6 +80,13 @@ const fn is_retriable(code: ErrorCode) -> bool {
                 | ErrorCode::INVALID_SHARE_SESSION_EPOCH
                 | ErrorCode::SHARE_SESSION_LIMIT_REACHED
         )
+}
+
+/// Reports the failure of acknowledgements, except for automatic renewals. Their records may still
+/// be accepted in time, and otherwise that acknowledgement fails.
+fn fail(mut failed: Vec<Acknowledgement>, error: AcknowledgeError, cx: &mut Context) {
+    failed.retain(|each| !each.is_automatic);
+    cx.complete(&failed, &Err(error));
 }
 
 #[derive(Debug, Default)]
@@ -155,7 +164,7 @@ impl Ledger {
             queued.offsets.start < offsets.end && offsets.start < queued.offsets.end
         };
         let stale: Vec<_> = self.queued.extract_if(.., overlaps).collect();
-        cx.complete(&stale, &Err(AcknowledgeError::NotHeld));
+        fail(stale, AcknowledgeError::NotHeld, cx);
         self.lock(Arc::clone(acquisition), offsets, timeout, cx.now);
     }
 
@@ -305,8 +314,10 @@ impl Ledger {
         let renews = self.has_renewals();
         let limit = self.limit.unwrap_or(usize::MAX);
         self.queued.sort_by_key(|queued| queued.offsets.start);
-        self.queued
-            .dedup_by(|next, first| first.absorb(&next.acquisition, &next.offsets, next.kind));
+        self.queued.dedup_by(|next, first| {
+            first.is_automatic == next.is_automatic
+                && first.absorb(&next.acquisition, &next.offsets, next.kind)
+        });
         // A range that overlaps the previous one stays queued for a later request.
         let mut end = 0;
         let sendable = self.queued.extract_if(.., |queued| {
@@ -342,7 +353,7 @@ impl Ledger {
             return;
         }
         if !code.is_ok() {
-            return cx.complete(&sent, &Err(AcknowledgeError::Rejected(code)));
+            return fail(sent, AcknowledgeError::Rejected(code), cx);
         }
         cx.complete(&sent, &Ok(()));
         self.limit = self.limit.and_then(|limit| limit.checked_mul(2));
@@ -364,14 +375,14 @@ impl Ledger {
         self.failures = self.failures.saturating_add(1);
         self.retry_at = (!held.is_empty()).then_some(retry_at);
         self.queued.extend(held);
-        cx.complete(&sent, &Err(AcknowledgeError::Rejected(code)));
+        fail(sent, AcknowledgeError::Rejected(code), cx);
     }
 
     /// Fails all pending acknowledgements and reports all locks as lost, because the broker has
     /// dropped them.
     pub(super) fn lose(mut self, error: &AcknowledgeError, cx: &mut Context) {
         self.sent.append(&mut self.queued);
-        cx.complete(&self.sent, &Err(error.clone()));
+        fail(self.sent, error.clone(), cx);
         for lock in self.locks.into_values() {
             lock.lose(cx);
         }
