@@ -160,6 +160,10 @@ impl<S> Processor<S> {
     /// not its slot. After a run of such records, their partition waits until one of them finishes,
     /// and the other partitions continue. `enable.auto.commit` must not be set.
     ///
+    /// The broker delivers only `share.partition.max.record.locks` offsets, 2,000 by default, from
+    /// a partition's oldest unfinished record on. Even one failing record thus stops its partition
+    /// until it is given up, so keep [`retry_for`](Self::retry_for) short.
+    ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
     /// let processor = builder.group_id("thumbnails").processor(["uploads"]).share_group();

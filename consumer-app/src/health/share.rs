@@ -149,8 +149,17 @@ pub(super) fn partitions(reports: &Reports) -> impl Iterator<Item = PartitionSna
 
 fn diagnose(reports: &Reports, partition: &PartitionReport) -> Diagnosis {
     let unfinished = reports.handlers.unfinished.get(&partition.name);
-    if let Some(halt) = unfinished.and_then(|record| record.halt()) {
-        return halt;
+    match unfinished.and_then(|record| record.halt()) {
+        // A member can read neither the group's setting nor the partition's end, so it cannot know
+        // whether the broker is withholding records yet.
+        Some((status @ PartitionStatus::HandlerStuck, Some(detail))) => {
+            return status.because(format_args!(
+                "{detail}; until it finishes, the broker delivers at most \
+                 share.partition.max.record.locks offsets from there on"
+            ));
+        }
+        Some(halt) => return halt,
+        None => {}
     }
     let session = partition.leader.and_then(|node| session(reports, node));
     if let Some(error) = session.and_then(|session| lasting(&session.failure)) {

@@ -4,6 +4,7 @@
 use consumer_app::health::PartitionStatus;
 use consumer_app::processor::{Outage, Permanent};
 use test_broker::ShareRecordState::{Accepted, Acquired};
+use test_broker::{ShareGroupConfig, ShareOffsetReset};
 
 use super::share_group::worker;
 use super::sink::Store;
@@ -54,6 +55,23 @@ fn scattered_failing_records_do_not_stop_their_own_partition() {
         until(|| service.journal.len() == 360).await;
         service.stop().await;
         assert_eq!(attempts(&broker), 400);
+    });
+}
+
+#[test]
+fn the_health_names_the_window_that_a_failing_record_holds_back() {
+    run(async {
+        let broker = with_backlog(100, 1);
+        let processor = worker(&broker).retry_for(SECOND * 600);
+        let group = ShareGroupConfig::default().offset_reset(ShareOffsetReset::Earliest);
+        broker.configure_share_group("g", group.max_record_locks(10));
+        let service = Service::start(processor, |record| fail_if(record.offset() == 0));
+        sleep(SECOND * 45).await;
+        assert!(service.journal.len() < 99);
+        let health = service.handle.consumer().await.unwrap().health().await;
+        let text = health.to_string();
+        assert!(text.contains("offset 0 is unfinished"), "{text}");
+        assert!(text.contains("share.partition.max.record.locks"), "{text}");
     });
 }
 
