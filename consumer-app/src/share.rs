@@ -27,6 +27,7 @@
 //! The guide is [`crate::guide::share_groups`].
 
 mod consumer;
+mod downloads;
 mod reader;
 mod records;
 mod results;

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use kafka_wire::share::FetchLimits;
 use share_actor::messages::ShareCommand;
-use share_actor::{Acquisition, Demand, Event, IdleLeaders};
+use share_actor::{Acquisition, Demand, Event, Fetched, IdleLeaders};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 use tracing::warn;
 
+use super::downloads::Downloads;
 use super::reader::{Outbox, ShareReader};
 use super::unreadable::has_wrong_crc;
 use super::{
@@ -53,12 +54,15 @@ pub struct ShareConsumer {
     callback: Option<Callback>,
     /// In implicit mode, until the warning about held records has been logged.
     held: Option<HeldToken>,
+    /// In `record_limit` mode, until the warning about repeated downloads has been logged.
+    downloads: Option<Downloads>,
 }
 
 impl ShareConsumer {
     pub(crate) fn new(base: Consumer, events: UnboundedReceiver<Event>) -> Self {
         let is_implicit =
             base.config().share_acknowledgement_mode() == ShareAcknowledgementMode::Implicit;
+        let splits_batches = base.config().share_acquire_mode() == ShareAcquireMode::RecordLimit;
         Self {
             reader: ShareReader::new(
                 ReaderOptions::new(base.config()).decode,
@@ -77,6 +81,7 @@ impl ShareConsumer {
             unconfirmed: None,
             callback: None,
             held: is_implicit.then(HeldToken::default),
+            downloads: splits_batches.then(Downloads::default),
         }
     }
 
@@ -528,6 +533,15 @@ impl ShareConsumer {
         }
     }
 
+    fn count_download(&mut self, fetched: &Fetched) {
+        if let Some(downloads) = &mut self.downloads {
+            downloads.add(fetched);
+        }
+        if let Some(downloads) = self.downloads.take_if(|totals| totals.is_excessive()) {
+            downloads.warn(self.base.config().group_id());
+        }
+    }
+
     /// The result completes when all acknowledgements are settled.
     fn flush(&mut self) -> oneshot::Receiver<()> {
         let (done, settled) = oneshot::channel();
@@ -541,6 +555,7 @@ impl ShareConsumer {
             match event {
                 Event::Fetched(fetched) => {
                     self.received += 1;
+                    self.count_download(&fetched);
                     self.round_trip = fetched.round_trip.or(self.round_trip);
                     let state = self
                         .base

@@ -269,3 +269,21 @@ fn offsets_without_a_record_before_a_partial_batch_are_gaps() {
         );
     });
 }
+
+#[test]
+fn repeated_downloads_of_a_batch_are_logged_once() {
+    for (mode, warnings) in [("record_limit", 1), ("batch_optimized", 0)] {
+        let (log, ()) = logged(|| {
+            run(async {
+                let broker = broker(1);
+                let large = (0..50).fold(BatchBuilder::new(), |batch, _| {
+                    batch.record(vec![0_u8; 18_000])
+                });
+                broker.append_raw("t", 0, &large.build()).unwrap();
+                let keys = [("share.acquire.mode", mode), ("max.poll.records", "1")];
+                assert_eq!(drain(&mut member(&broker, &keys).await).await.len(), 50);
+            })
+        });
+        assert_eq!(log.matches("batch_optimized").count(), warnings, "{log}");
+    }
+}
