@@ -56,6 +56,9 @@ impl ConsumerBuilder {
     /// or the application exceeds `max.poll.interval.ms`. A record that is never acknowledged then
     /// stays locked, and eventually stops its partition.
     ///
+    /// That interval is five minutes by default. A job that takes longer, without a poll or a
+    /// commit meanwhile, loses its lock at every delivery until the broker drops its record.
+    ///
     /// ```
     /// # use consumer_app::Consumer;
     /// # async fn example() -> consumer_app::Result<()> {
@@ -64,6 +67,7 @@ impl ConsumerBuilder {
     ///     .bootstrap_servers("localhost:9092")
     ///     .group_id("transcoding")
     ///     .renew_share_locks()
+    ///     .set("max.poll.interval.ms", "3600000")
     ///     .build_share()
     ///     .await?;
     /// # Ok(()) }
