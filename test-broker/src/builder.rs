@@ -11,6 +11,7 @@ use crate::broker::TestBroker;
 use crate::clock::Clock;
 use crate::cluster::NewTopic;
 use crate::error::Error;
+use crate::groups::ShareAssignor;
 use crate::sasl::SaslSettings;
 use crate::session_cache::SessionCacheConfig;
 use crate::settings::{GroupSettings, NodeSettings, Settings, TransactionSettings};
@@ -59,6 +60,7 @@ impl Default for Builder {
                 request_log_capacity: DEFAULT_REQUEST_LOG,
                 groups: GroupSettings {
                     initial_rebalance_delay: Duration::ZERO,
+                    share_assignor: ShareAssignor::default(),
                     session_timeouts: Duration::from_secs(6)..=Duration::from_secs(1_800),
                     consumer_session_timeout: Duration::from_secs(45),
                     heartbeat_interval: Duration::from_secs(5),
@@ -308,6 +310,19 @@ impl Builder {
     /// ```
     pub fn replica_fetch_wait(mut self, wait: Duration) -> Self {
         self.settings.replica_fetch_wait = wait;
+        self
+    }
+
+    /// `group.share.assignors`. By default, every member of a share group reads all partitions,
+    /// which hides that in Kafka a partition's records wait for a busy or stopping member.
+    ///
+    /// ```
+    /// use test_broker::{ShareAssignor, TestBroker};
+    ///
+    /// let like_kafka = TestBroker::builder().share_assignor(ShareAssignor::Simple);
+    /// ```
+    pub fn share_assignor(mut self, assignor: ShareAssignor) -> Self {
+        self.settings.groups.share_assignor = assignor;
         self
     }
 

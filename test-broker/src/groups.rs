@@ -26,6 +26,7 @@ pub(crate) use coordinators::{Coordinators, partition_of};
 pub use describe::{GroupDescription, GroupMember, GroupProtocol, GroupState};
 use kafka_protocol::ResponseError;
 pub(crate) use offsets::{Committed, Offsets, Orphans};
+pub use share::ShareAssignor;
 use share::ShareGroup;
 
 use crate::cluster::Topics;

@@ -85,8 +85,9 @@
 //! - A group cannot mix the two protocols (`group.consumer.migration.policy=disabled`).
 //! - The `uniform` assignor is as balanced and sticky as Kafka's, but may choose different
 //!   partitions.
-//! - Every member of a share group is assigned all partitions of its topics, at once. Kafka spreads
-//!   them, after a few heartbeats.
+//! - Every member of a share group is assigned all partitions of its topics, unless
+//!   [`Builder::share_assignor`] spreads them as Kafka does. A new group gets its partitions at
+//!   once, and in Kafka after a few heartbeats.
 //! - Share state is written at once, so a ShareFetch can reacquire the records that it releases
 //!   without waiting.
 //! - Share groups have no admin APIs, dead-letter topics or limits on members and sessions.
@@ -138,7 +139,7 @@ pub use counters::NodeCounters;
 pub use counters::assert_no_reused_sequences;
 pub use error::Error;
 pub use fault::{Fault, FaultId};
-pub use groups::{GroupDescription, GroupMember, GroupProtocol, GroupState};
+pub use groups::{GroupDescription, GroupMember, GroupProtocol, GroupState, ShareAssignor};
 pub use kafka_protocol::ResponseError;
 pub use kafka_protocol::messages::ApiKey;
 pub use link::Link;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::api::Versions;
 use crate::clock::Clock;
+use crate::groups::ShareAssignor;
 use crate::sasl::SaslSettings;
 use crate::session_cache::SessionCacheConfig;
 
@@ -51,6 +52,8 @@ pub(crate) struct GroupSettings {
     pub(crate) consumer_session_timeout: Duration,
     /// `group.consumer.heartbeat.interval.ms`.
     pub(crate) heartbeat_interval: Duration,
+    /// `group.share.assignors`.
+    pub(crate) share_assignor: ShareAssignor,
     /// `offsets.retention.minutes`; `None` keeps offsets forever.
     pub(crate) offsets_retention: Option<Duration>,
     /// `max.message.bytes` of `__consumer_offsets`.

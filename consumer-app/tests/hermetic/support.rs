@@ -13,7 +13,7 @@ use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use consumer_app::{Consumer, ConsumerBuilder, Error, Records, TopicPartition, testing};
-use test_broker::{ApiKey, Fault, TestBroker};
+use test_broker::{ApiKey, Fault, ShareAssignor, TestBroker};
 
 /// A builder that is set up for `broker`.
 pub(crate) fn builder(broker: &TestBroker) -> ConsumerBuilder {
@@ -85,6 +85,7 @@ pub(crate) fn broker(partitions: i32) -> TestBroker {
 pub(crate) fn broker_of(nodes: i32, partitions: i32) -> TestBroker {
     TestBroker::builder()
         .nodes(nodes)
+        .share_assignor(ShareAssignor::Simple)
         .topic("t", partitions)
         .start_in_memory()
         .expect("a broker")

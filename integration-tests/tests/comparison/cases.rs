@@ -58,6 +58,7 @@ pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
             share::acknowledgements::run,
         ),
         subject(totals, "share_members", Two, share::members::run),
+        subject(totals, "share_assignment", Two, share::assignment::run),
         // This subject is ignored by default, because it starts and restarts its own broker.
         subject(
             totals,

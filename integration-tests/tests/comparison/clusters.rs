@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use integration_tests::kafka::{Cluster, OlderRelease};
-use test_broker::{SessionCacheConfig, TestBroker};
+use test_broker::{SessionCacheConfig, ShareAssignor, TestBroker};
 
 /// The node that accepts transactional batches without verifying them with a coordinator.
 pub(crate) const TRANSACTIONS: i32 = 2;
@@ -126,6 +126,7 @@ impl Clusters {
                     broker = broker.rack(node, rack);
                 }
                 let broker = broker.rack_aware_replica_selector(true);
+                let broker = broker.share_assignor(ShareAssignor::Simple);
                 (&KAFKA, broker.start().await?)
             }
             Self::Disrupted => (&DISRUPTED, TestBroker::builder().start().await?),

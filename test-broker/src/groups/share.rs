@@ -1,10 +1,13 @@
-//! The members of a share group (KIP-932). Each is assigned every partition of its topics.
+//! The members of a share group (KIP-932).
+
+mod assignor;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
 
+pub use self::assignor::ShareAssignor;
 use super::timers::Timers;
 use crate::cluster::{PartitionId, Topics};
 
@@ -17,6 +20,10 @@ pub(crate) struct ShareGroup {
     pub(crate) epoch: i32,
     /// The members in join order.
     pub(crate) members: Vec<Member>,
+    /// The partitions of all subscribed topics, as of the latest heartbeat.
+    partitions: BTreeSet<PartitionId>,
+    /// The epoch for which the members' targets were computed.
+    assignment_epoch: i32,
     session_timeout: Duration,
     expiry: Timers<String>,
 }
@@ -28,6 +35,8 @@ pub(crate) struct Member {
     pub(crate) rack: Option<String>,
     pub(crate) epoch: i32,
     pub(crate) assigned: BTreeSet<PartitionId>,
+    /// What the member's next heartbeat assigns to it.
+    target: BTreeSet<PartitionId>,
     /// The previous epoch is still accepted, because the response with the current one may have
     /// been lost.
     previous_epoch: i32,
@@ -43,6 +52,7 @@ pub(crate) struct Heartbeat<'a> {
     /// `None` if unchanged.
     pub(crate) topics: Option<BTreeSet<String>>,
     pub(crate) session_timeout: Duration,
+    pub(crate) assignor: ShareAssignor,
 }
 
 pub(crate) struct MemberUpdate {
@@ -57,6 +67,8 @@ impl Default for ShareGroup {
             // As in Kafka, the epoch starts at 1, so that the first member gets epoch 2.
             epoch: 1,
             members: Vec::new(),
+            partitions: BTreeSet::new(),
+            assignment_epoch: 1,
             session_timeout: Duration::ZERO,
             expiry: Timers::default(),
         }
@@ -83,8 +95,9 @@ impl ShareGroup {
                 ..Member::default()
             });
         }
-        let member = self.members.iter_mut().find(|member| member.id == id);
-        let member = member.ok_or(ResponseError::UnknownMemberId)?;
+        let index = self.members.iter().position(|member| member.id == id);
+        let index = index.ok_or(ResponseError::UnknownMemberId)?;
+        let member = &mut self.members[index];
         if ![JOIN, member.epoch, member.previous_epoch].contains(&heartbeat.epoch) {
             return Err(ResponseError::FencedMemberEpoch);
         }
@@ -96,17 +109,18 @@ impl ShareGroup {
         if let Some(names) = subscription {
             member.topics = names;
         }
-        let subscribed = member.topics.iter().filter_map(|name| topics.get(name));
-        let assigned: BTreeSet<_> = subscribed
-            .flat_map(|topic| {
-                (0..)
-                    .take(topic.partitions.len())
-                    .map(|index| (topic.id, index))
-            })
-            .collect();
-        let reassigned = assigned != member.assigned;
-        member.assigned = assigned;
-        self.epoch += i32::from(resubscribed || reassigned);
+        let names: BTreeSet<_> = self.members.iter().flat_map(|it| &it.topics).collect();
+        let partitions = assignor::partitions_of(names, topics);
+        if resubscribed || partitions != self.partitions {
+            self.partitions = partitions;
+            self.epoch += 1;
+        }
+        if self.assignment_epoch != self.epoch {
+            self.assign(heartbeat.assignor, topics);
+        }
+        let member = &mut self.members[index];
+        let reassigned = member.target != member.assigned;
+        member.assigned.clone_from(&member.target);
         if member.epoch != self.epoch {
             member.previous_epoch = std::mem::replace(&mut member.epoch, self.epoch);
         }
@@ -116,6 +130,14 @@ impl ShareGroup {
             epoch: member.epoch,
             assignment: (is_full || reassigned).then(|| member.assigned.clone()),
         })
+    }
+
+    fn assign(&mut self, assignor: ShareAssignor, topics: &Topics) {
+        let targets = assignor.assign(&self.members, topics);
+        for (member, target) in self.members.iter_mut().zip(targets) {
+            member.target = target;
+        }
+        self.assignment_epoch = self.epoch;
     }
 
     /// Removes a member. Returns whether it was in the group.

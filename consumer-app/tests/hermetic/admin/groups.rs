@@ -88,7 +88,7 @@ fn groups_of_each_type_are_listed_and_described() {
                     )
                 );
                 assert_eq!(ours.host, "/127.0.0.1");
-                assert_eq!(ours.partitions.len(), if name == "share" { 4 } else { 2 });
+                assert_eq!(ours.partitions.len(), 2);
             }
         }
     });

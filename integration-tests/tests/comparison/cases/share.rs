@@ -3,6 +3,7 @@
 pub(super) mod acknowledgements;
 pub(super) mod acls;
 pub(super) mod acquisition;
+pub(super) mod assignment;
 mod group;
 pub(super) mod leaders;
 pub(super) mod locks;

@@ -5,7 +5,9 @@ use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use test_broker::{ApiKey, Clock, Fault, ShareGroupConfig, ShareOffsetReset, TestBroker};
+use test_broker::{
+    ApiKey, Clock, Fault, ShareAssignor, ShareGroupConfig, ShareOffsetReset, TestBroker,
+};
 use tokio::time::{Instant, sleep};
 
 use super::axes::{
@@ -95,6 +97,7 @@ impl World {
             } else {
                 0
             })
+            .share_assignor(ShareAssignor::Simple)
             .group_consumer_session_timeout(SESSION_TIMEOUT)
             .group_consumer_heartbeat_interval(HEARTBEAT_INTERVAL);
         if scenario.fetches == Fetches::FromFollowers {

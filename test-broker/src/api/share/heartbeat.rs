@@ -67,6 +67,7 @@ fn apply(
         epoch,
         topics: names.map(|names| names.iter().map(|name| name.to_string()).collect()),
         session_timeout: cluster.shares.config(group).session_timeout,
+        assignor: cluster.settings.groups.share_assignor,
     };
     cluster
         .groups
