@@ -29,6 +29,7 @@ pub struct ShareSession {
 #[non_exhaustive]
 pub struct ShareProgress {
     /// The first unfinished offset; `None` before the group's first ShareFetch of the partition.
+    /// As in Kafka, it passes aborted records only with the next acknowledgement.
     pub start_offset: Option<i64>,
     /// Every offset that the group has reached, including the finished ones.
     pub records: BTreeMap<i64, ShareRecord>,

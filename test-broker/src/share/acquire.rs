@@ -87,11 +87,14 @@ impl SharePartition {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
             return Default::default();
         };
-        self.update(|offset, record| {
-            if offset < first.offsets.start && record.is_available() {
-                record.unlock(ShareRecordState::Deleted);
-            }
-        });
+        if from < first.offsets.start {
+            self.update(|offset, record| {
+                if offset < first.offsets.start && record.is_available() {
+                    record.unlock(ShareRecordState::Deleted);
+                }
+            });
+            self.move_start();
+        }
         let room = self.room();
         let mut selection = Selection {
             offsets: Vec::new(),
@@ -181,6 +184,9 @@ impl SharePartition {
             return;
         };
         let start = self.end.max(first.offsets.start);
+        if self.start == self.end {
+            self.start = start;
+        }
         let limit = last.offsets.end.min(start.saturating_add(selection.wanted));
         let end = batch_with(batches, limit - 1).map_or(limit, |batch| batch.offsets.end);
         let mut cohort_start = start;

@@ -14,7 +14,7 @@ use crate::cluster::Partition;
 #[derive(Debug)]
 pub(crate) struct SharePartition {
     pub(super) config: ShareGroupConfig,
-    /// The first unfinished offset.
+    /// The start of the lock window. All earlier offsets are finished.
     pub(super) start: i64,
     /// The first offset after the batches in flight.
     pub(super) end: i64,
@@ -92,6 +92,7 @@ impl SharePartition {
                     record.unlock(ShareRecordState::Deleted);
                 }
             });
+            self.move_start();
         }
     }
 
@@ -101,11 +102,16 @@ impl SharePartition {
 
     fn release_if(&mut self, condition: impl Fn(&ShareRecord) -> bool) {
         let limit = self.config.delivery_limit;
+        let mut released = false;
         self.update(|_, record| {
             if condition(record) {
                 record.release(limit);
+                released = true;
             }
         });
+        if released {
+            self.move_start();
+        }
     }
 
     /// Applies all of the validated batches, or none.
@@ -151,19 +157,27 @@ impl SharePartition {
             }
             Some(AcknowledgeType::Unknown(_)) | None => {}
         });
+        if changes.values().any(|kind| *kind != AcknowledgeType::Renew) {
+            self.move_start();
+        }
         Ok(())
     }
 
-    /// Changes the records in flight, then recomputes the start offset and the next lock expiry.
+    /// Changes the records in flight, then recomputes the next lock expiry.
     pub(super) fn update(&mut self, mut change: impl FnMut(i64, &mut ShareRecord)) {
         for (offset, record) in self.records.range_mut(self.start..) {
             change(*offset, record);
         }
-        let mut in_flight = self.records.range(self.start..);
-        let locks = in_flight
-            .clone()
-            .filter_map(|(_, record)| record.lock.as_ref());
+        let in_flight = self.records.range(self.start..);
+        let locks = in_flight.filter_map(|(_, record)| record.lock.as_ref());
         self.next_expiry = locks.map(|lock| lock.expires).min();
+    }
+
+    /// Moves the lock window past the finished offsets. Kafka does so when a lock ends or records
+    /// are deleted, but not when it skips aborted records. A long aborted transaction therefore
+    /// fills the window, and stalls the partition.
+    pub(super) fn move_start(&mut self) {
+        let mut in_flight = self.records.range(self.start..);
         let unfinished = in_flight.find(|(_, record)| !record.state.is_finished());
         self.start = unfinished.map_or(self.end, |(offset, _)| *offset);
     }

@@ -20,7 +20,8 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     delivery_limit(pair).await?;
     retention(pair).await?;
     transactions(pair, "share-uncommitted", &[]).await?;
-    transactions(pair, "share-committed", &[Setting::ReadCommitted]).await
+    transactions(pair, "share-committed", &[Setting::ReadCommitted]).await?;
+    aborted_window(pair).await
 }
 
 async fn limits(pair: &mut Pair) -> Result<()> {
@@ -204,5 +205,36 @@ async fn transactions(pair: &mut Pair, topic: &'static str, settings: &[Setting]
     log.write(group.pair, &[Step::Abort(3)]).await?;
     group
         .run([("aborted at last", fetch().at(TRANSACTIONS))])
+        .await
+}
+
+/// Aborted records count towards the lock window until an acknowledgement moves it.
+async fn aborted_window(pair: &mut Pair) -> Result<()> {
+    let settings = [Setting::ReadCommitted, Setting::Window(100)];
+    let mut group = Group::configure(pair, "aborted-window", &settings).await?;
+    let mut log = TransactionLog::create(group.pair, "share-aborted-window").await?;
+    group.join(1).await?;
+    let data = |batches| Step::Data(1, batches, Compression::None);
+    let steps = [
+        data(99),
+        Step::Abort(1),
+        Step::Plain(1),
+        data(101),
+        Step::Abort(1),
+        Step::Plain(1),
+    ];
+    log.write(group.pair, &steps).await?;
+    let cases = [
+        ("only aborted records", open().exactly(50)),
+        ("the marker fills the window", fetch()),
+        ("full", idle()),
+        ("the marker as a gap", ack(99..=99, GAP)),
+        ("open again", fetch().exactly(1)),
+        ("accept", ack(100..=100, ACCEPT)),
+        ("a window of aborted records", fetch()),
+        ("stalled", idle()),
+    ];
+    group
+        .run(cases.map(|(case, request)| (case, request.at(TRANSACTIONS))))
         .await
 }
