@@ -17,7 +17,7 @@ use std::time::Duration;
 
 pub use acknowledgement::{AcknowledgeType, AcknowledgementBatch};
 pub use acquire::ShareAcquireMode;
-pub(crate) use acquire::{AcquiredRange, Demand};
+pub(crate) use acquire::{AcquiredRange, Acquisition, Demand};
 pub use config::{ShareGroupConfig, ShareOffsetReset};
 pub(crate) use partition::SharePartition;
 pub use record::{ShareRecord, ShareRecordState};

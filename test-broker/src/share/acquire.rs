@@ -39,6 +39,16 @@ pub(crate) struct AcquiredRange {
     pub(crate) delivery_count: u16,
 }
 
+/// What a ShareFetch has taken from one partition.
+#[derive(Debug, Default)]
+pub(crate) struct Acquisition {
+    pub(crate) ranges: Vec<AcquiredRange>,
+    /// All batches from the first range to the last.
+    pub(crate) records: Vec<Bytes>,
+    /// How much was read from the log, whether or not it was acquired.
+    pub(crate) bytes_read: usize,
+}
+
 /// The offsets chosen so far, ascending, and how many more are wanted.
 struct Selection {
     offsets: Vec<i64>,
@@ -60,6 +70,14 @@ impl SharePartition {
         }
     }
 
+    /// Caches the position of the fetch offset. Returns whether it had to be looked up.
+    pub(crate) fn locate(&mut self) -> bool {
+        let Some(offset) = self.fetch_offset() else {
+            return false;
+        };
+        self.located.replace(offset) != Some(offset)
+    }
+
     /// The bytes that count towards `MinBytes`.
     pub(crate) fn available_bytes(&self, log: &PartitionLog) -> u64 {
         let end = log.position_of(log.end_for(self.config.isolation, None));
@@ -67,13 +85,13 @@ impl SharePartition {
             .map_or(0, |offset| end.saturating_sub(log.position_of(offset)))
     }
 
-    /// Locks records. Returns their ranges and all batches from the first range to the last.
+    /// Reads from the fetch offset, and locks records.
     pub(crate) fn acquire(
         &mut self,
         log: &PartitionLog,
         demand: &Demand<'_>,
         now: Duration,
-    ) -> (Vec<AcquiredRange>, Vec<Bytes>) {
+    ) -> Acquisition {
         let Some(from) = self.fetch_offset() else {
             return Default::default();
         };
@@ -87,6 +105,8 @@ impl SharePartition {
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
             return Default::default();
         };
+        let available = usize::try_from(self.available_bytes(log)).unwrap_or(usize::MAX);
+        let bytes_read = available.min(demand.max_bytes.max(first.bytes.len()));
         if from < first.offsets.start {
             self.update(|offset, record| {
                 if offset < first.offsets.start && record.is_available() {
@@ -115,7 +135,12 @@ impl SharePartition {
         if batches.len() == 1 && !ranges.is_empty() {
             // Kafka does not trim a read of one whole batch, so the start of the next one may
             // follow it.
-            return (ranges, log.read(from, limits).unwrap_or_default().records);
+            let records = log.read(from, limits).unwrap_or_default().records;
+            return Acquisition {
+                ranges,
+                records,
+                bytes_read,
+            };
         }
         let span = ranges.first().zip(ranges.last());
         let sent = batches.into_iter().filter(|batch| {
@@ -123,8 +148,12 @@ impl SharePartition {
                 low.first < batch.offsets.end && batch.offsets.start <= high.last
             })
         });
-        let sent = sent.map(|batch| batch.bytes).collect();
-        (ranges, sent)
+        let records = sent.map(|batch| batch.bytes).collect();
+        Acquisition {
+            ranges,
+            records,
+            bytes_read,
+        }
     }
 
     fn select_redeliveries(&self, end: i64, mode: ShareAcquireMode, selection: &mut Selection) {

@@ -21,6 +21,8 @@ pub(crate) struct SharePartition {
     pub(super) highest_acquired: Option<i64>,
     /// Entries below `start` are kept for inspection only.
     pub(super) records: BTreeMap<i64, ShareRecord>,
+    /// The fetch offset whose position in the log the leader has cached.
+    pub(super) located: Option<i64>,
     /// The epoch of the leader that holds the state in memory. A new leader loads it at its first
     /// ShareFetch.
     loaded_in: Option<i32>,
@@ -39,6 +41,7 @@ impl SharePartition {
             end: start,
             highest_acquired: None,
             records: BTreeMap::new(),
+            located: None,
             loaded_in: None,
             next_expiry: None,
         }
@@ -73,6 +76,7 @@ impl SharePartition {
             .take_if(|epoch| *epoch != partition.leader_epoch)
             .is_some()
         {
+            self.located = None;
             // Kafka does not persist acquisitions.
             self.update(|_, record| {
                 if record.lock.is_some() {

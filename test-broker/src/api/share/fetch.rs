@@ -8,7 +8,9 @@ use super::{acknowledge, admit, close_if_final, continue_session, millis};
 use crate::api::{RequestContext, Step};
 use crate::cluster::{Cluster, Partition, PartitionId};
 use crate::request::{ShareFetchOptions, ShareRequest};
-use crate::share::{CLOSE_EPOCH, Demand, OPEN_EPOCH, Session, SessionKey, SharePartition};
+use crate::share::{
+    Acquisition, CLOSE_EPOCH, Demand, OPEN_EPOCH, Session, SessionKey, SharePartition,
+};
 use crate::wire::Payload;
 
 const API: ApiKey = ApiKey::ShareFetch;
@@ -176,43 +178,89 @@ impl DelayedShareFetch {
         {
             return None;
         }
+        self.locate(cluster);
         let expiries = self
             .readable(cluster)
             .filter_map(|(_, state)| state.next_expiry());
         expiries.chain([deadline]).min()
     }
 
-    /// Acquires what is available and encodes the response.
-    pub(crate) fn respond(mut self, cluster: &mut Cluster, now: Duration) -> Payload {
-        let mut results = std::mem::take(&mut self.results);
+    /// Caches the position of each fetch offset. Returns the partitions whose position was already
+    /// cached, and then the others.
+    fn locate(&self, cluster: &mut Cluster) -> [Vec<PartitionId>; 2] {
+        let (mut cached, mut looked_up) = (Vec::new(), Vec::new());
+        for id in &self.partitions {
+            let key = self.session.share_partition(*id);
+            let state = cluster.shares.partitions.get_mut(&key);
+            match state.is_some_and(SharePartition::locate) {
+                true => looked_up.push(*id),
+                false => cached.push(*id),
+            }
+        }
+        [cached, looked_up]
+    }
+
+    /// Kafka divides `MaxBytes` evenly among the partitions whose lock window is open, including
+    /// the empty ones. It reads the partitions whose position it must look up separately from the
+    /// others, and only the first batch of each read may exceed its partition's part.
+    fn read_all(
+        &self,
+        cluster: &mut Cluster,
+        now: Duration,
+    ) -> Vec<(PartitionId, PartitionResult)> {
         let max_bytes = self.options.max_bytes.min(cluster.settings.fetch_max_bytes);
+        let max_bytes = usize::try_from(max_bytes).unwrap_or(0);
         let open = self
             .readable(cluster)
             .filter_map(|(_, state)| state.fetch_offset());
-        let mut demand = Demand {
-            member: &self.session.member,
-            mode: self.options.mode,
-            max_records: self.options.max_records.into(),
-            batch_size: self.options.batch_size.into(),
-            max_bytes: usize::try_from(max_bytes).unwrap_or(0) / open.count().max(1),
-            at_least_one: true,
-        };
-        for id in &self.partitions {
-            let mut result = self
-                .read(cluster, *id, &demand, now)
-                .unwrap_or_else(PartitionResult::failed);
-            for range in &result.acquired {
-                demand.max_records -= range.last - range.first + 1;
-                demand.at_least_one = false;
+        let part = max_bytes / open.count().max(1);
+        let mut records_left = i64::from(self.options.max_records);
+        let mut results = Vec::new();
+        for partitions in self.locate(cluster) {
+            let mut bytes_read = 0;
+            for id in partitions {
+                let demand = Demand {
+                    member: &self.session.member,
+                    mode: self.options.mode,
+                    max_records: records_left,
+                    batch_size: self.options.batch_size.into(),
+                    max_bytes: part.min(max_bytes.saturating_sub(bytes_read)),
+                    at_least_one: bytes_read == 0,
+                };
+                let acquisition = match self.read(cluster, id, &demand, now) {
+                    Ok(acquisition) => acquisition,
+                    Err(error) => {
+                        results.push((id, PartitionResult::failed(error)));
+                        continue;
+                    }
+                };
+                bytes_read += acquisition.bytes_read;
+                for range in &acquisition.ranges {
+                    records_left -= range.last - range.first + 1;
+                }
+                let result = PartitionResult {
+                    acquired: acquisition.ranges,
+                    records: acquisition.records,
+                    ..PartitionResult::default()
+                };
+                results.push((id, result));
             }
+        }
+        results
+    }
+
+    /// Acquires what is available and encodes the response.
+    pub(crate) fn respond(mut self, cluster: &mut Cluster, now: Duration) -> Payload {
+        let mut results = std::mem::take(&mut self.results);
+        for (id, mut result) in self.read_all(cluster, now) {
             let session = cluster.shares.sessions.get_mut(&self.session);
-            let changed = session
-                .is_none_or(|session| session.must_report(*id, result.fetch_error.is_some()));
+            let changed =
+                session.is_none_or(|session| session.must_report(id, result.fetch_error.is_some()));
             if changed || !result.acquired.is_empty() {
                 result.acknowledge_error = results
-                    .get(id)
+                    .get(&id)
                     .and_then(|earlier| earlier.acknowledge_error);
-                results.insert(*id, result);
+                results.insert(id, result);
             }
         }
         self.apply_quota(cluster, &mut results, now);
@@ -251,7 +299,7 @@ impl DelayedShareFetch {
         id: PartitionId,
         demand: &Demand<'_>,
         now: Duration,
-    ) -> Result<PartitionResult, ResponseError> {
+    ) -> Result<Acquisition, ResponseError> {
         let (node, (_, index)) = (self.context.node, id);
         let state = cluster
             .shares
@@ -261,30 +309,26 @@ impl DelayedShareFetch {
         let (Ok((topic, partition)), Some(state)) = (cluster.topics.led_by(id, node), state) else {
             // The partition was lost during the wait. As in Kafka, only the next request reports
             // that.
-            return Ok(PartitionResult::default());
+            return Ok(Acquisition::default());
         };
         let forced = self.context.forced_at(topic, index);
         if let Some(forced) = forced.filter(|forced| !forced.after_applying) {
             return Err(forced.error);
         }
-        let (acquired, mut records) = state.acquire(&partition.log, demand, now);
-        if !acquired.is_empty() {
+        let mut acquisition = state.acquire(&partition.log, demand, now);
+        if !acquisition.ranges.is_empty() {
             // Other waiting fetches need to know when the new locks expire.
             cluster.purgatory.wake(id);
             if let Some(replacement) = cluster.faults.records_for(node, API, topic, index) {
-                records = vec![replacement];
+                acquisition.records = vec![replacement];
             }
             cluster
                 .faults
-                .flip_records(node, API, topic, index, &mut records);
+                .flip_records(node, API, topic, index, &mut acquisition.records);
         }
         match forced {
             Some(forced) => Err(forced.error),
-            None => Ok(PartitionResult {
-                acquired,
-                records,
-                ..PartitionResult::default()
-            }),
+            None => Ok(acquisition),
         }
     }
 }

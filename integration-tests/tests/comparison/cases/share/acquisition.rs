@@ -16,6 +16,7 @@ use crate::requests::share::{ACCEPT, GAP, RELEASE, ack, fetch, idle, open};
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     limits(pair).await?;
     waiting(pair).await?;
+    large_batches(pair).await?;
     window(pair).await?;
     delivery_limit(pair).await?;
     retention(pair).await?;
@@ -100,6 +101,32 @@ async fn waiting(pair: &mut Pair) -> Result<()> {
     }
     group
         .run([("bytes are divided", fetch().max_bytes(480))])
+        .await
+}
+
+/// Each batch has about 190 bytes, and so exceeds its partition's part of `MaxBytes`.
+async fn large_batches(pair: &mut Pair) -> Result<()> {
+    let mut group = Group::with_batches(pair, "large-batches", &[], 1).await?;
+    group.run([("open", open().partition(1).late())]).await?;
+    for partition in [0, 1] {
+        group.append(partition).await?;
+    }
+    // The fetch offset has moved only in partition 0, so Kafka reads the two separately.
+    group
+        .run([
+            ("a batch from each read", fetch().max_bytes(300)),
+            ("idle", idle()),
+        ])
+        .await?;
+    for partition in [0, 1].repeat(2) {
+        group.append(partition).await?;
+    }
+    group
+        .run([
+            ("a batch from the only read", fetch().max_bytes(300)),
+            ("two reads of one byte", fetch().max_bytes(1)),
+            ("the last batch", fetch().max_bytes(300)),
+        ])
         .await
 }
 
