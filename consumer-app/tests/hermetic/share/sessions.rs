@@ -4,7 +4,7 @@ use consumer_app::ErrorCode;
 use consumer_app::share::AcknowledgeType::Accept;
 use test_broker::ShareRecordState::{Accepted, Acquired};
 use test_broker::{Fault, ResponseError};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::support::{broker_of, broker_with, produce, produce_each, run};
@@ -50,6 +50,25 @@ fn a_session_that_is_opened_again_keeps_its_locks() {
             (in_state(&broker, Accepted), attempts(&broker)),
             (vec![0], 1)
         );
+    });
+}
+
+#[test]
+fn a_session_that_cannot_be_opened_again_backs_off_and_fails_a_commit_when_the_locks_end() {
+    run(async {
+        let broker = broker_with(&[3]);
+        let mut consumer = member(&broker, &[]).await;
+        assert_eq!(poll(&mut consumer).await.len(), 3);
+        for api in [ApiKey::ShareFetch, ApiKey::ShareAcknowledge] {
+            broker.inject(Fault::error(ResponseError::UnknownServerError).on(api));
+        }
+        let result = timeout(SECOND * 35, commit(&mut consumer)).await.unwrap();
+        assert!(matches!(
+            result,
+            Err(AcknowledgeError::Rejected(ErrorCode::UNKNOWN_SERVER_ERROR))
+        ));
+        // The backoff grows to one second, and the locks last for 30.
+        assert!((20..50).contains(&fetches(&broker)), "{}", fetches(&broker));
     });
 }
 

@@ -253,7 +253,8 @@ impl Session {
 
     /// Sends the queued acknowledgements without acquiring anything.
     pub(super) fn flush(&mut self, cx: &mut Context) {
-        if self.state == State::Idle && self.ledgers.values().any(|ledger| ledger.can_send(cx)) {
+        let has_queued = self.ledgers.values().any(|ledger| ledger.can_send(cx));
+        if self.state == State::Idle && has_queued && self.retry.is_due(cx) {
             let mut request = ShareRequest::default();
             // Only a ShareFetch opens a session, and it must carry no acknowledgements.
             request.fetch = (self.epoch == OPEN).then(FetchLimits::default);
@@ -485,6 +486,11 @@ impl Session {
             self.lose_locks(&AcknowledgeError::Rejected(code), cx);
         }
         for ledger in self.ledgers.values_mut() {
+            // A request that opens the session carries no acknowledgements. Its failure counts as
+            // an attempt of the queued ones, so that they too are retried only while locks last.
+            if self.epoch == OPEN {
+                ledger.send();
+            }
             ledger.responded(code, self.lock_timeout, cx);
         }
         self.reset(cx);
