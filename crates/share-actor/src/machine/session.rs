@@ -49,7 +49,7 @@ enum State {
     Connecting,
     Idle,
     Fetching {
-        max_wait: Duration,
+        limits: FetchLimits,
         purpose: Purpose,
     },
     Acknowledging,
@@ -90,8 +90,6 @@ pub(super) struct Session {
     pub(super) selection: Selection,
     /// Whether the broker leads an assigned partition, and the member is not closing.
     pub(super) is_needed: bool,
-    /// The limits of the latest ShareFetch.
-    limits: FetchLimits,
     pub(super) ledgers: BTreeMap<PartitionKey, Ledger>,
     /// The duration of a lock, as the broker last stated it.
     lock_timeout: Duration,
@@ -122,7 +120,6 @@ impl Session {
             epoch: OPEN,
             selection: Selection::default(),
             is_needed: false,
-            limits: FetchLimits::default(),
             ledgers: BTreeMap::new(),
             lock_timeout: DEFAULT_LOCK_TIMEOUT,
             throttled_until: now,
@@ -173,7 +170,7 @@ impl Session {
     /// When a poll stops waiting for the request in flight; `None` if there is none.
     fn overdue_at(&self) -> Option<Instant> {
         match self.state {
-            State::Fetching { max_wait, .. } => Some(self.started + max_wait + GRACE),
+            State::Fetching { limits, .. } => Some(self.started + limits.max_wait + GRACE),
             State::Acknowledging => Some(self.started + GRACE),
             State::Disconnected | State::Connecting | State::Idle => None,
         }
@@ -276,7 +273,6 @@ impl Session {
             .max(1);
         self.quota.restrict(&mut limits, cx.now);
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
-        self.limits = limits;
         if self.selection.is_priority_fetch() {
             // The omitted partitions may have records, so the broker must not wait for these.
             limits.max_wait = Duration::ZERO;
@@ -305,7 +301,7 @@ impl Session {
             }
         }
         self.state = match request.fetch {
-            Some(FetchLimits { max_wait, .. }) => State::Fetching { max_wait, purpose },
+            Some(limits) => State::Fetching { limits, purpose },
             None => State::Acknowledging,
         };
         self.started = cx.now;
@@ -423,55 +419,70 @@ impl Session {
                 });
             ledger.responded(code, self.lock_timeout, cx);
         }
-        if let State::Fetching { max_wait, purpose } = state {
-            let is_requested = |key: &_| self.selection.requested(key).is_some();
-            routes.fetched(self.node, is_requested, &partitions, cx);
-            // The broker empties a throttled response, which then says nothing about the
-            // partitions.
-            if !is_throttled {
-                let served = partitions
-                    .values()
-                    .filter(|found| !found.acquired.is_empty());
-                let ranges = served.clone().flat_map(|found| &found.acquired);
-                let sizes = ranges.map(|range| range.offsets.end.abs_diff(range.offsets.start));
-                let is_full = sizes.fold(0, u64::saturating_add) >= self.limits.max_records as u64;
-                // A partition that takes over half of the byte limit has large batches, and
-                // `selection` may fetch it alone.
-                let bulky = served
-                    .clone()
-                    .find(|found| found.records.len() as u64 > self.limits.max_bytes / 2);
-                // A priority fetch that is not full says nothing about the omitted partitions. A
-                // watch is full with one record, for which it has waited, so it shows no backlog.
-                if is_full || !self.selection.is_priority_fetch() {
-                    self.pace.has_backlog = purpose == Purpose::Round && is_full;
-                }
-                // Other responses may have waited for records, so their time is not the round trip.
-                if purpose == Purpose::Round && (is_full || bulky.is_some()) {
-                    self.selection.fairness.measured(cx.now - self.started);
-                }
-                self.selection.responded(
-                    served.map(|found| found.key),
-                    is_full,
-                    bulky.map(|found| found.key),
-                    cx.now,
-                );
-            }
-            let mut bytes = 0;
-            for partition in partitions.into_values() {
-                bytes += self.acquire(partition, cx);
-            }
-            if !is_throttled {
-                self.quota.passed(bytes, cx.now);
-                self.link_limit
-                    .observe(bytes, read_time, self.lock_timeout / LOCK_TO_READ_TIME);
-            }
-            // An empty priority fetch does not make the leader idle, because the omitted partitions
-            // may have records.
-            if bytes > 0 || !self.selection.is_priority_fetch() {
-                self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
-            }
-            cx.traffic.fetched(bytes, self.started, cx.now);
+        let State::Fetching { limits, purpose } = state else {
+            return;
+        };
+        let is_requested = |key: &_| self.selection.requested(key).is_some();
+        routes.fetched(self.node, is_requested, &partitions, cx);
+        if is_throttled || limits.max_records == 0 {
+            // The broker empties a throttled response, and a request for no records only opens the
+            // session or tests the quota. Neither says whether the partitions have records.
+            self.pace.has_backlog = false;
+        } else {
+            self.note_records(limits, purpose, &partitions, cx.now);
         }
+        let mut bytes = 0;
+        for partition in partitions.into_values() {
+            bytes += self.acquire(partition, cx);
+        }
+        if !is_throttled {
+            self.quota.passed(bytes, cx.now);
+            self.link_limit
+                .observe(bytes, read_time, self.lock_timeout / LOCK_TO_READ_TIME);
+        }
+        // An empty priority fetch does not make the leader idle, because the omitted partitions may
+        // have records.
+        if bytes > 0 || !self.selection.is_priority_fetch() {
+            self.pace
+                .fetched(bytes > 0, self.started, limits.max_wait, cx.now);
+        }
+        cx.traffic.fetched(bytes, self.started, cx.now);
+    }
+
+    /// Notes what a ShareFetch with these `limits` has found, which shapes the next ones.
+    fn note_records(
+        &mut self,
+        limits: FetchLimits,
+        purpose: Purpose,
+        partitions: &BTreeMap<PartitionKey, PartitionResponse>,
+        now: Instant,
+    ) {
+        let served = partitions
+            .values()
+            .filter(|found| !found.acquired.is_empty());
+        let ranges = served.clone().flat_map(|found| &found.acquired);
+        let sizes = ranges.map(|range| range.offsets.end.abs_diff(range.offsets.start));
+        let is_full = sizes.fold(0, u64::saturating_add) >= limits.max_records as u64;
+        // A partition that takes over half of the byte limit has large batches, and `selection` may
+        // fetch it alone.
+        let bulky = served
+            .clone()
+            .find(|found| found.records.len() as u64 > limits.max_bytes / 2);
+        // A priority fetch that is not full says nothing about the omitted partitions. A watch is
+        // full with one record, for which it has waited, so it shows no backlog.
+        if is_full || !self.selection.is_priority_fetch() {
+            self.pace.has_backlog = purpose == Purpose::Round && is_full;
+        }
+        // Other responses may have waited for records, so their time is not the round trip.
+        if purpose == Purpose::Round && (is_full || bulky.is_some()) {
+            self.selection.fairness.measured(now - self.started);
+        }
+        self.selection.responded(
+            served.map(|found| found.key),
+            is_full,
+            bulky.map(|found| found.key),
+            now,
+        );
     }
 
     /// Handles an error of the whole request. The broker's epoch is then unknown, so the session is
