@@ -193,6 +193,7 @@ impl ShareMachine {
         // The acknowledgements that no ShareFetch has taken along get a request of their own.
         for session in self.sessions.values_mut() {
             session.flush(&mut self.cx);
+            session.refresh_if_late(&mut self.cx);
         }
         std::mem::take(&mut self.cx.effects)
     }

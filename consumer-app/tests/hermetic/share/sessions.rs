@@ -108,6 +108,24 @@ fn sg2_sg4_a_former_leader_gets_its_acknowledgements_and_forgets_the_partition()
 }
 
 #[test]
+fn a_frozen_leaders_partition_is_read_from_the_next_leader_before_the_request_times_out() {
+    run(async {
+        let broker = broker_of(2, 2);
+        let mut consumer = member(&broker, &[]).await;
+        assert!(poll(&mut consumer).await.is_empty());
+        let healthy = broker.coordinator("g").unwrap();
+        let partition = (0..2)
+            .find(|index| leader(&broker, *index) != healthy)
+            .unwrap();
+        broker.freeze_node(leader(&broker, partition)).unwrap();
+        assert!(poll(&mut consumer).await.is_empty());
+        broker.move_leader("t", partition, healthy).unwrap();
+        produce(&broker, partition, 1);
+        assert_eq!(poll(&mut consumer).await.len(), 1);
+    });
+}
+
+#[test]
 fn sg3_a_restart_between_requests_fails_the_acknowledgements() {
     run(async {
         let broker = broker_with(&[2]);

@@ -43,6 +43,10 @@ const FIRST_LINK_LIMIT: u64 = 1 << 20;
 /// the application.
 const LOCK_TO_READ_TIME: u32 = 6;
 
+/// As in a consumer group, a broker that is this late triggers a metadata refresh, and another
+/// after each further interval.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Disconnected,
@@ -80,6 +84,8 @@ pub(super) struct Session {
     state: State,
     /// When the last request or connection attempt began.
     started: Instant,
+    /// When the session last requested metadata because the broker was late.
+    refreshed_at: Instant,
     /// The response that is still arriving, with the time of its first bytes.
     arriving: Option<(ApiKey, PartialBody, Instant)>,
     /// The version of ShareFetch and ShareAcknowledge on the latest connection; 0 before the first.
@@ -115,6 +121,7 @@ impl Session {
             address,
             state: State::Disconnected,
             started: now,
+            refreshed_at: now,
             arriving: None,
             version: 0,
             epoch: OPEN,
@@ -231,6 +238,21 @@ impl Session {
             }
             State::Idle if !self.can_piggyback(cx) => self.flush(cx),
             _ => {}
+        }
+    }
+
+    /// Requests metadata while the broker is late. It may be frozen, and the controller then moves
+    /// its partitions long before the request times out.
+    pub(super) fn refresh_if_late(&mut self, cx: &mut Context) {
+        let expected_at = match self.state {
+            State::Fetching { limits, .. } => self.started + limits.max_wait,
+            State::Connecting | State::Acknowledging => self.started,
+            State::Disconnected | State::Idle => return,
+        };
+        // After a refresh, the second test of the condition sets the timer for the next one.
+        while self.is_needed && cx.is_due(expected_at.max(self.refreshed_at) + REFRESH_INTERVAL) {
+            self.refreshed_at = cx.now;
+            cx.refresh_metadata(Some(self.node));
         }
     }
 
