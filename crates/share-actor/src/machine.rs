@@ -353,7 +353,8 @@ impl ShareMachine {
         self.sessions.retain(|node, session| {
             session.is_needed = !is_closing && self.routes.is_leader(*node);
             session.advance(application, cx);
-            let ends = is_overdue || session.has_ended();
+            let ends =
+                is_overdue || session.has_ended() || (is_closing && session.is_dispensable(cx));
             if ends {
                 session.lose_locks(&AcknowledgeError::Closed, cx);
                 cx.effects.push(Effect::Disconnect(*node));

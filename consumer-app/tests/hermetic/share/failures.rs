@@ -334,3 +334,25 @@ fn close_does_not_wait_long_for_a_coordinator_that_keeps_loading() {
         closed.await.unwrap().unwrap();
     });
 }
+
+#[test]
+fn close_waits_for_a_silent_leader_only_if_it_has_acknowledgements() {
+    run(async {
+        for has_acknowledgements in [false, true] {
+            let broker = broker_with(&[1]);
+            let mut consumer = member(&broker, &[EXPLICIT]).await;
+            let records = poll(&mut consumer).await;
+            broker.inject(Fault::delay(SECOND * 10).on(ApiKey::ShareFetch));
+            assert!(consumer.poll(SECOND).await.unwrap().is_empty());
+            if has_acknowledgements {
+                acknowledge(&mut consumer, &records, AcknowledgeType::Accept);
+            }
+            let patience = if has_acknowledgements { 12 } else { 2 };
+            let closed = tokio::time::timeout(SECOND * patience, consumer.close(SECOND * 30));
+            closed.await.unwrap().unwrap();
+            let accepted = in_state(&broker, ShareRecordState::Accepted);
+            assert_eq!(accepted.len(), usize::from(has_acknowledgements));
+            assert!(broker.group("g").unwrap().members.is_empty());
+        }
+    });
+}

@@ -174,6 +174,12 @@ impl Session {
         self.overdue_at().is_some_and(|at| !cx.is_due(at))
     }
 
+    /// Whether a close can drop the connection: the broker's response is overdue, and no
+    /// acknowledgement depends on it. The broker then releases the session's locks by itself.
+    pub(super) fn is_dispensable(&self, cx: &mut Context) -> bool {
+        self.is_settled() && self.overdue_at().is_some_and(|at| cx.is_due(at))
+    }
+
     /// When a poll stops waiting for the request in flight; `None` if there is none.
     fn overdue_at(&self) -> Option<Instant> {
         match self.state {
