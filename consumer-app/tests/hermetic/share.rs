@@ -9,7 +9,7 @@
 //! | SG3 | a restart between requests goes unnoticed (KAFKA-20330) | idle connections are read |
 //! | SG4 | a partition stays in its former leader's session (KAFKA-20736) | it is forgotten, or the session is closed |
 //! | SG5 | acknowledging a partition adds it to the session | unassigned partitions use ShareAcknowledge; a turn forgets the omitted partitions that it acknowledges |
-//! | SG6 | errors stall or spin | every error and early empty response has a backoff |
+//! | SG6 | errors stall or spin | every error has a backoff, and early empty responses have a bounded rate |
 //! | SG7 | transaction markers leak | the reader acknowledges them as gaps |
 
 mod acknowledging;
@@ -24,7 +24,8 @@ use std::time::Duration;
 use consumer_app::share::{AcknowledgeError, AcknowledgeType, ShareRecords};
 use consumer_app::{ShareConsumer, testing};
 use test_broker::{
-    ApiKey, ShareGroupConfig, ShareOffsetReset, ShareRecordState, ShareSummary, TestBroker,
+    ApiKey, BatchBuilder, ShareGroupConfig, ShareOffsetReset, ShareRecordState, ShareSummary,
+    TestBroker,
 };
 
 use crate::support::tp;
@@ -45,6 +46,16 @@ async fn member(broker: &TestBroker, keys: &[(&str, &str)]) -> ShareConsumer {
 
 fn earliest() -> ShareGroupConfig {
     ShareGroupConfig::default().offset_reset(ShareOffsetReset::Earliest)
+}
+
+/// Appends an aborted transaction to an empty partition, and makes the group skip its records.
+pub(crate) fn abort_records(broker: &TestBroker, partition: i32, count: i64) {
+    broker.configure_share_group("g", earliest().read_committed(true));
+    let batch = (0..count).fold(BatchBuilder::new(), |batch, _| batch.record("aborted"));
+    let batch = batch.producer(1, 0, 0).transactional();
+    let marker = BatchBuilder::end_transaction(1, 0, false).base_offset(count);
+    broker.append_raw("t", partition, &batch.build()).unwrap();
+    broker.append_raw("t", partition, &marker.build()).unwrap();
 }
 
 async fn poll(consumer: &mut ShareConsumer) -> ShareRecords {

@@ -32,6 +32,7 @@ mod context;
 mod fairness;
 mod ledger;
 mod membership;
+mod pace;
 mod quota;
 mod relapses;
 mod retry;

@@ -205,3 +205,34 @@ fn the_turn_of_an_empty_partition_does_not_leave_a_poll_empty() {
         }
     });
 }
+
+#[test]
+fn polls_for_one_record_pass_aborted_offsets_without_a_backoff() {
+    run(async {
+        for nodes in [1, 3] {
+            let broker = broker_of(nodes, 3);
+            let mut consumer = member(&broker, &[("max.poll.records", "1")]).await;
+            abort_records(&broker, 0, 300);
+            produce(&broker, 0, 1);
+            assert_eq!(deliveries(&poll(&mut consumer).await), [(301, 1)]);
+        }
+    });
+}
+
+#[test]
+fn a_poll_loop_passes_aborted_offsets_beside_another_leaders_traffic() {
+    run(async {
+        let broker = broker_of(2, 2);
+        let mut consumer = member(&broker, &[]).await;
+        abort_records(&broker, 0, 1500);
+        produce(&broker, 0, 1);
+        let mut partitions = Vec::new();
+        for _ in 0..20 {
+            produce(&broker, 1, 1);
+            let records = poll(&mut consumer).await;
+            partitions.extend(records.iter().map(|record| record.partition()));
+            sleep(SECOND / 10).await;
+        }
+        assert!(partitions.contains(&0));
+    });
+}

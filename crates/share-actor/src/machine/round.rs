@@ -9,73 +9,22 @@
 //! no poll waits. That record counts against the demand of later polls, so the caller has room to
 //! start it. A watch ends by the deadline of the poll that opened it.
 //!
-//! A leader is *idle* if its latest response had no records. Beside a leader that has records, an
-//! idle one is *probed*: the round asks it for only one record.
+//! A leader is *idle* if its latest response had no records; see [`pace`](super::pace). Beside a
+//! leader with a backlog, an idle one is *probed*: the round asks it for only one record.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kafka_types::NodeId;
 use kafka_wire::share::FetchLimits;
 
 use super::context::Context;
+use super::pace::SHORT_WAIT;
 use super::session::{Purpose, Session};
 use crate::{Demand, IdleLeaders};
 
 /// How late a response may be before the poll continues without it.
 pub(super) const GRACE: Duration = Duration::from_millis(500);
-
-/// The limit for a long poll that delays another leader's records, or acknowledgements on its own
-/// connection. While one leader has records, the others are fetched at this interval.
-const SHORT_WAIT: Duration = Duration::from_millis(100);
-
-/// What a session's recent fetches returned. An empty response does not count if its request has
-/// omitted some partitions.
-#[derive(Debug, Default)]
-pub(super) struct Pace {
-    /// The latest response had records.
-    pub(super) has_records: bool,
-    /// The latest response had all the records that a round had requested.
-    pub(super) has_backlog: bool,
-    /// When the latest response arrived; `None` before the first.
-    pub(super) fetched_at: Option<Instant>,
-    /// The count of all ShareFetch requests when this session last took part in a round. The lowest
-    /// has waited longest.
-    last_round: u64,
-    /// The delay after `fetched_at`. It doubles with each empty response that comes early.
-    backoff: Duration,
-}
-
-impl Pace {
-    /// Notes the response to a ShareFetch that was sent at `sent_at`, and could wait for
-    /// `max_wait`.
-    pub(super) fn fetched(
-        &mut self,
-        has_records: bool,
-        sent_at: Instant,
-        max_wait: Duration,
-        now: Instant,
-    ) {
-        // A broker that responds at once without records must not cause a busy loop.
-        self.backoff = if !has_records && now < sent_at + max_wait / 2 {
-            (self.backoff * 2).clamp(Duration::from_millis(1), SHORT_WAIT)
-        } else {
-            Duration::ZERO
-        };
-        self.has_records = has_records;
-        self.fetched_at = Some(now);
-    }
-
-    pub(super) fn is_due(&self, cx: &mut Context) -> bool {
-        self.fetched_at
-            .is_none_or(|at| cx.is_due(at + self.backoff))
-    }
-
-    /// Whether a fetch is likely to return records: the latest one did, or there has been none.
-    const fn is_promising(&self) -> bool {
-        self.has_records || self.fetched_at.is_none()
-    }
-}
 
 /// Whether the poll waits for the session's request in flight.
 pub(super) fn awaits(demand: &Demand, session: &Session, cx: &mut Context) -> bool {
@@ -121,7 +70,7 @@ fn watch_idle_leaders(
     // A backlog needs all the room that watches would keep idle.
     let has_backlog = sessions
         .values()
-        .any(|session| session.pace.has_backlog && session.can_fetch(cx));
+        .any(|session| session.pace.has_backlog() && session.can_fetch(cx));
     // A single leader delays no other, and the demand must have one record for each leader.
     let may_watch =
         (2..=limits.max_records).contains(&leaders) && !has_backlog && !watch.max_wait.is_zero();
@@ -153,34 +102,27 @@ fn start_round(
     let Some(first) = ready.first() else {
         return false;
     };
-    // `longest` limits the time for which the brokers may wait for records.
-    let longest = if has_one_leader {
-        // The acknowledgements of held records cannot be sent until this request has returned.
-        if first.ledgers.values().any(|ledger| ledger.held() > 0) {
-            SHORT_WAIT
-        } else {
-            Duration::MAX
-        }
-    } else if ready.iter().any(|session| session.pace.is_promising()) {
-        // Records are likely, so no request may wait. An idle leader takes part only once per
-        // `SHORT_WAIT`.
-        ready.retain(|Session { pace, .. }| {
-            pace.has_records || pace.fetched_at.is_none_or(|at| at + SHORT_WAIT <= cx.now)
-        });
-        Duration::ZERO
-    } else {
+    let is_hurried = !has_one_leader && ready.iter().any(|session| session.pace.is_promising());
+    let mut max_wait = limits.max_wait;
+    if is_hurried {
+        // Records are likely, so an idle leader takes part only once per `SHORT_WAIT`.
+        ready.retain(|session| session.pace.next_turn(cx.now) <= cx.now);
+    } else if !has_one_leader {
         // With fewer records than leaders, it takes several rounds to visit them all.
-        SHORT_WAIT.div_f64(ready.len().div_ceil(limits.max_records) as f64)
-    };
+        let rounds = ready.len().div_ceil(limits.max_records);
+        max_wait = max_wait.min(SHORT_WAIT.div_f64(rounds as f64));
+    } else if first.ledgers.values().any(|ledger| ledger.held() > 0) {
+        // The acknowledgements of held records cannot be sent until this request has returned.
+        max_wait = max_wait.min(SHORT_WAIT);
+    }
     // Each request needs at least one record of the demand. If there are too few, the leaders that
     // have waited longest go first.
-    ready.sort_by_key(|session| session.pace.last_round);
+    ready.sort_by_key(|session| session.pace.last_request);
     ready.truncate(limits.max_records);
-    limits.max_wait = limits.max_wait.min(longest);
-    // Beside a leader that has records, one record suffices to find out whether another has some
-    // too.
-    let has_promising = ready.iter().any(|session| session.pace.is_promising());
-    let is_probed = |session: &Session| has_promising && !session.pace.is_promising();
+    // A backlog can use the whole demand, and one record suffices to find out whether another
+    // leader has some too.
+    let has_backlog = ready.iter().any(|session| session.pace.has_backlog());
+    let is_probed = |session: &Session| has_backlog && !session.pace.is_promising();
     let probes = ready.iter().filter(|session| is_probed(session)).count();
     let mut records = limits.max_records - probes;
     let mut leaders = ready.len() - probes;
@@ -193,8 +135,12 @@ fn start_round(
             records -= limits.max_records;
             leaders -= 1;
         }
+        limits.max_wait = if is_hurried {
+            max_wait.min(session.pace.least_wait())
+        } else {
+            max_wait
+        };
         session.fetch(limits, Purpose::Round, cx);
-        session.pace.last_round = cx.traffic.fetch_requests;
         has_priority_fetch |= session.selection.is_priority_fetch();
     }
     !has_priority_fetch

@@ -20,10 +20,11 @@ use kafka_wire::share::{
 
 use super::context::{Context, Effect, count};
 use super::ledger::Ledger;
+use super::pace::{Found, Pace};
 use super::quota::Quota;
 use super::relapses::{RECOVERY, Relapses};
 use super::retry::Retry;
-use super::round::{GRACE, Pace};
+use super::round::GRACE;
 use super::routes::Routes;
 use super::selection::Selection;
 use crate::{AcknowledgeError, Acquisition, Event, Fetched, SessionReport, ShareError};
@@ -315,6 +316,7 @@ impl Session {
         }
         request.fetch = Some(limits);
         self.send(request, purpose, cx);
+        self.pace.last_request = cx.traffic.fetch_requests;
     }
 
     /// Sends a request with all acknowledgements that are ready. A request that opens the session
@@ -455,7 +457,7 @@ impl Session {
         if is_throttled || limits.max_records == 0 {
             // The broker empties a throttled response, and a request for no records only opens the
             // session or tests the quota. Neither says whether the partitions have records.
-            self.pace.has_backlog = false;
+            self.pace.fetched(Found::Nothing, cx.now);
         } else {
             self.note_records(limits, purpose, &partitions, cx.now);
         }
@@ -467,12 +469,6 @@ impl Session {
             self.quota.passed(bytes, cx.now);
             self.link_limit
                 .observe(bytes, read_time, self.lock_timeout / LOCK_TO_READ_TIME);
-        }
-        // An empty priority fetch does not make the leader idle, because the omitted partitions may
-        // have records.
-        if bytes > 0 || !self.selection.is_priority_fetch() {
-            self.pace
-                .fetched(bytes > 0, self.started, limits.max_wait, cx.now);
         }
         cx.traffic.fetched(bytes, self.started, cx.now);
     }
@@ -496,14 +492,22 @@ impl Session {
         let bulky = served
             .clone()
             .find(|found| found.records.len() as u64 > limits.max_bytes / 2);
-        // A priority fetch that is not full says nothing about the omitted partitions. A watch is
-        // full with one record, for which it has waited, so it shows no backlog.
-        if is_full || !self.selection.is_priority_fetch() {
-            self.pace.has_backlog = purpose == Purpose::Round && is_full;
-        }
         // Other responses may have waited for records, so their time is not the round trip.
         if purpose == Purpose::Round && (is_full || bulky.is_some()) {
             self.selection.fairness.measured(now - self.started);
+        }
+        let has_records = served.clone().any(|found| found.fetch_error.is_ok());
+        let omits_partitions = self.selection.is_priority_fetch();
+        // An error also ends the broker's wait.
+        let is_early = now < self.started + limits.max_wait / 2
+            && partitions.values().all(|found| found.fetch_error.is_ok());
+        match has_records {
+            true if is_full || omits_partitions => self.pace.fetched(Found::Part, now),
+            true => self.pace.fetched(Found::All, now),
+            // The omitted partitions may have records, so the leader is not idle.
+            false if omits_partitions => {}
+            false if is_early => self.pace.fetched(Found::NothingEarly, now),
+            false => self.pace.fetched(Found::Nothing, now),
         }
         self.selection.responded(
             served.map(|found| found.key),
@@ -599,7 +603,7 @@ impl Session {
             is_connected: !matches!(self.state, State::Disconnected | State::Connecting),
             epoch: self.epoch.max(OPEN),
             partitions: self.selection.requested_count(),
-            has_records: self.pace.has_records,
+            has_records: self.pace.has_records(),
             is_fetching: self.is_fetching(),
             throttle: self.unthrottled_at().saturating_duration_since(now),
             rate_limit: self.quota.rate(now),
