@@ -40,6 +40,7 @@ mod round;
 mod routes;
 mod selection;
 mod session;
+mod sizing;
 #[cfg(test)]
 mod tests;
 

@@ -236,3 +236,60 @@ fn a_poll_loop_passes_aborted_offsets_beside_another_leaders_traffic() {
         assert!(partitions.contains(&0));
     });
 }
+
+#[test]
+fn large_records_of_many_partitions_are_read_in_few_polls() {
+    run(async {
+        for (partitions, busy, records) in [(48, 48, 5), (48, 1, 100), (300, 1, 100)] {
+            let broker = broker(partitions);
+            (0..busy).for_each(|partition| produce_batches(&broker, partition, records, 50_000));
+            let mut consumer = member(&broker, &[]).await;
+            let mut delivered = 0;
+            for _ in 0..12 {
+                delivered += poll(&mut consumer).await.len();
+            }
+            assert_eq!(delivered, busy as usize * records, "{partitions}, {busy}");
+        }
+    });
+}
+
+#[test]
+fn a_quiet_topics_large_records_leave_all_partitions_in_the_session() {
+    run(async {
+        let broker = broker(48);
+        let mut consumer = member(&broker, &[]).await;
+        for partition in 0..5 {
+            produce_batches(&broker, partition, 1, 50_000);
+            assert_eq!(drain(&mut consumer).await, [0]);
+        }
+        let requests = requests(&broker);
+        assert!(
+            requests
+                .iter()
+                .all(|(_, request)| request.forgotten.is_empty())
+        );
+    });
+}
+
+#[test]
+fn a_backlog_of_small_batches_is_requested_by_their_size_and_starves_no_larger_ones() {
+    run(async {
+        let broker = broker(2);
+        produce_batches(&broker, 0, 1000, 100);
+        let mut consumer = member(&broker, &[("max.poll.records", "16")]).await;
+        for _ in 0..5 {
+            assert_eq!(poll(&mut consumer).await.len(), 16);
+        }
+        let (_, latest) = requests(&broker).pop().unwrap();
+        assert!(latest.max_bytes < 16_000, "{}", latest.max_bytes);
+        produce_batches(&broker, 1, 1, 500_000);
+        let mut partitions = Vec::new();
+        for _ in 0..10 {
+            let records = poll(&mut consumer).await;
+            partitions.extend(records.iter().map(|record| record.partition()));
+            sleep(SECOND / 2).await;
+            consumer.commit().await.unwrap().into_result().unwrap();
+        }
+        assert!(partitions.contains(&1));
+    });
+}

@@ -6,8 +6,8 @@
 //! ShareFetch whose session has only the partitions that have waited longest.
 //!
 //! A partition is *offered* while the session wants its records. A response is *full* if it has
-//! reached the request's record limit, and otherwise *has room*. A full response *passes over* the
-//! offered partitions of which it has no record, and they then *wait*.
+//! reached the request's limit of records or of bytes, and otherwise *has room*. A full response
+//! *passes over* the offered partitions of which it has no record, and they then *wait*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};

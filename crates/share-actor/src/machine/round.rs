@@ -33,8 +33,7 @@ pub(super) fn awaits(demand: &Demand, session: &Session, cx: &mut Context) -> bo
 }
 
 /// Starts a round, unless the poll still waits for a response. Returns whether the poll has now had
-/// its round. It has not if a request is a [priority fetch](super::fairness), which omits some
-/// partitions.
+/// its round. It has not if a request [omits partitions](super::selection).
 pub(super) fn start(
     sessions: &mut BTreeMap<NodeId, Session>,
     demand: &Demand,
@@ -88,7 +87,7 @@ fn watch_idle_leaders(
 }
 
 /// Divides the limits among the sessions that can fetch, and sends their requests. Returns whether
-/// it has sent any, and none of them is a priority fetch.
+/// it has sent any, and none of them omits partitions.
 fn start_round(
     sessions: &mut BTreeMap<NodeId, Session>,
     mut limits: FetchLimits,
@@ -127,7 +126,7 @@ fn start_round(
     let mut records = limits.max_records - probes;
     let mut leaders = ready.len() - probes;
     limits.max_bytes /= ready.len() as u64;
-    let mut has_priority_fetch = false;
+    let mut omits_partitions = false;
     for session in ready {
         limits.max_records = 1;
         if !is_probed(session) {
@@ -141,7 +140,7 @@ fn start_round(
             max_wait
         };
         session.fetch(limits, Purpose::Round, cx);
-        has_priority_fetch |= session.selection.is_priority_fetch();
+        omits_partitions |= session.selection.omits_partitions();
     }
-    !has_priority_fetch
+    !omits_partitions
 }

@@ -2,7 +2,8 @@
 //! changed since the previous one.
 //!
 //! A [priority fetch](super::fairness) omits some of the wanted partitions, so that the broker
-//! serves the others.
+//! serves the others. A *narrowed* request omits some, so that the others have
+//! [room](super::sizing) for their batches.
 //!
 //! A partition is *wanted* if this broker leads it, and it is assigned and neither excluded by the
 //! application nor in backoff. It is *requested* if the broker has it in the session. A request
@@ -17,19 +18,32 @@ use kafka_wire::share::{PartitionKey, ShareRequest};
 use super::fairness::Fairness;
 use super::routes::Partitions;
 
+/// Which of the wanted partitions a ShareFetch has.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Scope {
+    #[default]
+    All,
+    Priority,
+    Narrowed,
+}
+
+/// Limits a request to `count` partitions. It has the `busiest` in any case, and the others take
+/// turns.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Narrowing {
+    pub(super) busiest: PartitionKey,
+    pub(super) count: usize,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Selection {
     /// The partitions that were wanted at the latest ShareFetch.
     offered: Partitions,
-    /// The wanted partitions that the latest ShareFetch omitted, so that the broker would serve the
-    /// others.
+    /// The wanted partitions that the latest ShareFetch omitted.
     left_out: BTreeSet<PartitionKey>,
-    /// A partition with large batches, which is fetched alone between the priority fetches of the
-    /// others. The broker divides the byte limit equally, and returns a larger batch only if no
-    /// partition before it has had a record.
-    bulky: Option<PartitionKey>,
-    /// Whether the latest ShareFetch had only the `bulky` partition.
-    is_alone: bool,
+    scope: Scope,
+    /// The partition from which the next narrowed request continues.
+    next_turn: PartitionKey,
     /// How the wanted partitions differ from `offered`.
     added: Partitions,
     removed: BTreeSet<PartitionKey>,
@@ -59,7 +73,7 @@ impl Selection {
         self.offered.len() + self.added.len() > self.removed.len()
     }
 
-    /// Whether the next ShareFetch reads the partition, unless it is a priority fetch for others.
+    /// Whether the next ShareFetch reads the partition, unless it omits partitions.
     pub(super) fn wants(&self, key: &PartitionKey) -> bool {
         self.added.contains_key(key)
             || (self.offered.contains_key(key) && !self.removed.contains(key))
@@ -82,10 +96,15 @@ impl Selection {
         }
     }
 
+    /// The scope of the latest ShareFetch.
+    pub(super) const fn scope(&self) -> Scope {
+        self.scope
+    }
+
     /// Whether the latest ShareFetch has omitted wanted partitions. An empty response then says
     /// nothing about those.
-    pub(super) fn is_priority_fetch(&self) -> bool {
-        !self.left_out.is_empty()
+    pub(super) fn omits_partitions(&self) -> bool {
+        self.scope != Scope::All
     }
 
     /// The broker has dropped the session.
@@ -95,7 +114,11 @@ impl Selection {
 
     /// Returns a request with the partitions that the next ShareFetch adds to the session and
     /// removes from it.
-    pub(super) fn next_request(&mut self, now: Instant) -> ShareRequest {
+    pub(super) fn next_request(
+        &mut self,
+        narrowing: Option<Narrowing>,
+        now: Instant,
+    ) -> ShareRequest {
         let added = std::mem::take(&mut self.added);
         let removed = std::mem::take(&mut self.removed);
         // `absent` collects the wanted partitions that the broker's session does not have.
@@ -114,12 +137,11 @@ impl Selection {
             absent.insert(key);
         }
         self.left_out = self.fairness.left_out(&self.offered, now);
-        self.bulky.take_if(|key| !self.offered.contains_key(key));
-        // A priority fetch that is due goes before the partition with large batches.
-        self.is_alone = self.bulky.is_some() && self.left_out.is_empty();
-        if self.is_alone {
-            let others = self.offered.keys().filter(|key| Some(**key) != self.bulky);
-            self.left_out = others.copied().collect();
+        self.scope = Scope::All;
+        if !self.left_out.is_empty() {
+            self.scope = Scope::Priority;
+        } else if let Some(narrowing) = narrowing {
+            self.narrow(narrowing);
         }
         if self.is_established {
             // The omitted partitions leave the broker's session, unless they are outside it
@@ -139,36 +161,33 @@ impl Selection {
         request
     }
 
-    /// Notes the response to the latest ShareFetch, which has acquired records of the partitions
-    /// `served`. It `is_full` if it has reached its record limit. `bulky` is a partition that has
-    /// taken more than half of its byte limit.
-    pub(super) fn responded(
-        &mut self,
-        served: impl Iterator<Item = PartitionKey>,
-        is_full: bool,
-        bulky: Option<PartitionKey>,
-        now: Instant,
-    ) {
-        // The session was opened only for acknowledgements, so the request had no partitions.
-        if !self.is_established {
+    /// Omits the partitions for which the request has no room, if there are any.
+    fn narrow(&mut self, Narrowing { busiest, count }: Narrowing) {
+        let count = count.max(1);
+        if count >= self.offered.len() || !self.offered.contains_key(&busiest) {
             return;
         }
-        // A partition is fetched alone for as long as its batches stay large.
-        if self.is_alone || (bulky.is_some() && !is_full) {
-            self.bulky = bulky;
-        } else if is_full {
-            // Another partition has a backlog too, for which priority fetches would be too rare.
-            self.bulky = None;
-        }
-        // In each of these cases, a partition without records in the response may still have some.
-        if is_full || self.is_alone || bulky.is_some() {
-            let served = Vec::from_iter(served.filter(|key| self.requested(key).is_some()));
+        let later = self.offered.range(self.next_turn..);
+        let earlier = self.offered.range(..self.next_turn);
+        let in_turn = later.chain(earlier).map(|(key, _)| *key);
+        let others = in_turn.filter(|key| *key != busiest);
+        let omitted = Vec::from_iter(others.skip(count - 1));
+        self.next_turn = omitted.first().copied().unwrap_or(self.next_turn);
+        self.left_out = omitted.into_iter().collect();
+        self.scope = Scope::Narrowed;
+    }
+
+    /// Notes the response to the latest ShareFetch, which has acquired records of the partitions
+    /// `served`. It `is_limited` if it has reached its limit of records or of bytes.
+    pub(super) fn responded(&mut self, served: Vec<PartitionKey>, is_limited: bool, now: Instant) {
+        // In both cases, a partition without records in the response may still have some.
+        if is_limited || self.scope == Scope::Narrowed {
             self.fairness.passed_over_all_but(served, now);
         } else {
             self.fairness.served_all_but(&self.left_out, now);
         }
-        if self.is_priority_fetch() && !self.is_alone {
-            if is_full {
+        if self.scope == Scope::Priority {
+            if is_limited {
                 self.fairness.ended_full(now);
             } else {
                 self.fairness.ended_with_room(now);

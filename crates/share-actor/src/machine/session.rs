@@ -1,9 +1,7 @@
 //! The share session with one leader. It has one request in flight, and its locks end with its
 //! connection.
 //!
-//! A *ledger* holds one partition's locks and acknowledgements. A *priority fetch* is a ShareFetch
-//! that omits some partitions, so that the broker serves the others. A response is *full* if it has
-//! reached the request's record limit.
+//! A *ledger* holds one partition's locks and acknowledgements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,6 +25,7 @@ use super::retry::Retry;
 use super::round::GRACE;
 use super::routes::Routes;
 use super::selection::Selection;
+use super::sizing::{Reached, Sizes, Sizing};
 use crate::{AcknowledgeError, Acquisition, Event, Fetched, SessionReport, ShareError};
 
 /// The epoch of a request that opens a session. A session with this epoch is not open yet.
@@ -106,6 +105,7 @@ pub(super) struct Session {
     quota: Quota,
     /// The most bytes to request, given the measured speed of the connection.
     link_limit: LinkLimit,
+    sizing: Sizing,
     /// What the recent fetches returned, which decides the session's part of a poll's demand.
     pub(super) pace: Pace,
     pub(super) retry: Retry,
@@ -133,6 +133,7 @@ impl Session {
             throttled_until: now,
             quota: Quota::default(),
             link_limit: LinkLimit::new(FIRST_LINK_LIMIT),
+            sizing: Sizing::default(),
             pace: Pace::default(),
             retry: Retry::default(),
             relapses: Relapses::default(),
@@ -288,21 +289,24 @@ impl Session {
         }
     }
 
-    /// Sends a ShareFetch within `limits`, which the link's speed and the quota may lower.
+    /// Sends a ShareFetch within `limits`, which the link's speed, the quota and the sizes in the
+    /// latest response may lower.
     pub(super) fn fetch(&mut self, mut limits: FetchLimits, purpose: Purpose, cx: &mut Context) {
-        let mut request = self.selection.next_request(cx.now);
-        let partition_bytes = cx
-            .config
-            .max_partition_bytes
-            .saturating_mul(self.selection.requested_count() as u64);
-        limits.max_bytes = limits
-            .max_bytes
-            .min(partition_bytes)
-            .min(self.link_limit.bytes())
-            .max(1);
+        limits.max_bytes = limits.max_bytes.min(self.link_limit.bytes()).max(1);
         self.quota.restrict(&mut limits, cx.now);
+        let most = cx.config.max_partition_bytes;
+        let narrowing = self.sizing.narrowing(limits.max_bytes, most);
+        let mut request = self.selection.next_request(narrowing, cx.now);
+        let room = self
+            .sizing
+            .room(limits.max_records, self.selection.scope(), most);
+        let total_room = room.saturating_mul(self.selection.requested_count() as u64);
+        limits.max_bytes = limits.max_bytes.min(total_room.max(1));
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
-        if self.selection.is_priority_fetch() {
+        if self.sizing.is_cut() {
+            limits.max_wait = Duration::ZERO;
+        }
+        if self.selection.omits_partitions() {
             // The omitted partitions may have records, so the broker must not wait for these.
             limits.max_wait = Duration::ZERO;
             // An acknowledgement adds its partition to the session, unless the same request forgets
@@ -481,40 +485,33 @@ impl Session {
         partitions: &BTreeMap<PartitionKey, PartitionResponse>,
         now: Instant,
     ) {
-        let served = partitions
-            .values()
-            .filter(|found| !found.acquired.is_empty());
-        let ranges = served.clone().flat_map(|found| &found.acquired);
-        let sizes = ranges.map(|range| range.offsets.end.abs_diff(range.offsets.start));
-        let is_full = sizes.fold(0, u64::saturating_add) >= limits.max_records as u64;
-        // A partition that takes over half of the byte limit has large batches, and `selection` may
-        // fetch it alone.
-        let bulky = served
-            .clone()
-            .find(|found| found.records.len() as u64 > limits.max_bytes / 2);
+        let is_served = |found: &&PartitionResponse| {
+            found.fetch_error.is_ok()
+                && !found.acquired.is_empty()
+                && self.selection.requested(&found.key).is_some()
+        };
+        let served = Vec::from_iter(partitions.values().filter(is_served));
+        let sizes = Sizes::of(&served, limits, self.selection.requested_count());
+        let is_limited = sizes.is_some_and(|sizes| sizes.reached != Reached::Neither);
         // Other responses may have waited for records, so their time is not the round trip.
-        if purpose == Purpose::Round && (is_full || bulky.is_some()) {
+        if purpose == Purpose::Round && is_limited {
             self.selection.fairness.measured(now - self.started);
         }
-        let has_records = served.clone().any(|found| found.fetch_error.is_ok());
-        let omits_partitions = self.selection.is_priority_fetch();
+        let omits_partitions = self.selection.omits_partitions();
         // An error also ends the broker's wait.
         let is_early = now < self.started + limits.max_wait / 2
             && partitions.values().all(|found| found.fetch_error.is_ok());
-        match has_records {
-            true if is_full || omits_partitions => self.pace.fetched(Found::Part, now),
-            true => self.pace.fetched(Found::All, now),
+        match sizes {
+            Some(_) if is_limited || omits_partitions => self.pace.fetched(Found::Part, now),
+            Some(_) => self.pace.fetched(Found::All, now),
             // The omitted partitions may have records, so the leader is not idle.
-            false if omits_partitions => {}
-            false if is_early => self.pace.fetched(Found::NothingEarly, now),
-            false => self.pace.fetched(Found::Nothing, now),
+            None if omits_partitions => {}
+            None if is_early => self.pace.fetched(Found::NothingEarly, now),
+            None => self.pace.fetched(Found::Nothing, now),
         }
-        self.selection.responded(
-            served.map(|found| found.key),
-            is_full,
-            bulky.map(|found| found.key),
-            now,
-        );
+        self.sizing.responded(sizes, self.selection.scope(), limits);
+        let keys = served.iter().map(|found| found.key).collect();
+        self.selection.responded(keys, is_limited, now);
     }
 
     /// Handles an error of the whole request. The broker's epoch is then unknown, so the session is

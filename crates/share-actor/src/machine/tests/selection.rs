@@ -7,7 +7,7 @@ use kafka_types::TopicPartition;
 use kafka_wire::share::PartitionKey;
 
 use super::growth::key;
-use crate::machine::selection::Selection;
+use crate::machine::selection::{Narrowing, Selection};
 
 type Keys = BTreeSet<PartitionKey>;
 
@@ -74,7 +74,7 @@ fn the_brokers_session_has_the_wanted_partitions_or_those_that_are_due_for_prior
                 Keys::from_iter(all.filter(|key| selection.wants(key))),
                 model.wanted
             );
-            let request = selection.next_request(now);
+            let request = selection.next_request(None, now);
             assert!((request.forgotten.iter()).all(|key| session.remove(key)));
             assert!((request.partitions.keys()).all(|key| session.insert(*key)));
             assert_eq!(session, model.request(now), "seed {seed}");
@@ -82,30 +82,28 @@ fn the_brokers_session_has_the_wanted_partitions_or_those_that_are_due_for_prior
 
             let served = Keys::from_iter(session.iter().copied().filter(|_| random.u8(..4) == 0));
             let is_full = random.u8(..8) > 0;
-            selection.responded(served.iter().copied(), is_full, None, now);
+            selection.responded(served.iter().copied().collect(), is_full, now);
             model.respond(&session, &served, is_full, now);
         }
     }
 }
 
 #[test]
-fn a_partition_with_large_batches_is_fetched_alone_between_the_priority_fetches_of_the_others() {
-    let (mut selection, mut now) = (Selection::default(), actor_kit::now());
-    (0..3).for_each(|index| selection.add(key(index), TopicPartition::new("t", index)));
-    let mut fetch = |bulky: Option<PartitionKey>| {
-        now += Duration::from_millis(400);
-        selection.next_request(now);
-        let requested =
-            Vec::from_iter((0..3).filter(|index| selection.requested(&key(*index)).is_some()));
-        selection.responded(bulky.into_iter(), false, bulky, now);
-        requested
+fn a_narrowed_request_has_the_busiest_partition_and_the_others_in_turn() {
+    let (mut selection, now) = (Selection::default(), actor_kit::now());
+    (0..6).for_each(|index| selection.add(key(index), TopicPartition::new("t", index)));
+    let mut fetch = |busiest: i32, count: usize| {
+        let busiest = key(busiest);
+        selection.next_request(Some(Narrowing { busiest, count }), now);
+        selection.responded(vec![busiest], true, now);
+        Vec::from_iter((0..6).filter(|index| selection.requested(&key(*index)).is_some()))
     };
-    assert_eq!(fetch(Some(key(1))), [0, 1, 2]);
-    assert_eq!(fetch(Some(key(1))), [1]);
-    assert_eq!(fetch(Some(key(1))), [1]);
-    assert_eq!(fetch(None), [0, 2]);
-    assert_eq!(fetch(None), [1]);
-    assert_eq!(fetch(None), [0, 1, 2]);
+    assert_eq!(fetch(1, 3), [0, 1, 2]);
+    assert_eq!(fetch(1, 3), [1, 3, 4]);
+    assert_eq!(fetch(1, 3), [0, 1, 5]);
+    assert_eq!(fetch(1, 0), [1]);
+    assert_eq!(fetch(1, 6), [0, 1, 2, 3, 4, 5]);
+    assert_eq!(fetch(9, 3), [0, 1, 2, 3, 4, 5]);
 }
 
 /// The partitions of each request to a distant broker, which fills a response from the first one
@@ -115,13 +113,13 @@ fn distant_requests(partitions: i32, backlogs: i32) -> Vec<Vec<i32>> {
     let (mut selection, mut now) = (Selection::default(), actor_kit::now());
     (0..partitions).for_each(|index| selection.add(key(index), TopicPartition::new("t", index)));
     Vec::from_iter((0..150).map(|_| {
-        selection.next_request(now);
+        selection.next_request(None, now);
         let is_requested = |index: &i32| selection.requested(&key(*index)).is_some();
         let requested = Vec::from_iter((0..partitions).filter(is_requested));
         let served = (requested[0] < backlogs).then(|| key(requested[0]));
         now += round_trip;
         selection.fairness.measured(round_trip);
-        selection.responded(served.into_iter(), served.is_some(), None, now);
+        selection.responded(Vec::from_iter(served), served.is_some(), now);
         requested
     }))
 }
