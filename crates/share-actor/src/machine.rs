@@ -191,6 +191,11 @@ impl ShareMachine {
             self.reroute();
         }
         self.advance_sessions();
+        // A silent coordinator must not use up the timeout of a close that has nothing else to do.
+        let is_only_leaving = self.closes_at.is_some() && self.sessions.is_empty();
+        if is_only_leaving && self.member.is_unanswered(&mut self.cx) {
+            self.closes_at = Some(now);
+        }
         self.serve_poll();
         // The acknowledgements that no ShareFetch has taken along get a request of their own.
         for session in self.sessions.values_mut() {

@@ -359,3 +359,17 @@ fn close_waits_for_a_silent_leader_only_if_it_has_acknowledgements() {
         }
     });
 }
+
+#[test]
+fn close_does_not_wait_long_for_a_frozen_coordinator() {
+    run(async {
+        let broker = broker(1);
+        let mut consumer = member(&broker, &[]).await;
+        assert!(poll(&mut consumer).await.is_empty());
+        broker
+            .freeze_node(broker.coordinator("g").unwrap())
+            .unwrap();
+        let closed = tokio::time::timeout(SECOND * 4, consumer.close(SECOND * 30));
+        closed.await.unwrap().unwrap();
+    });
+}

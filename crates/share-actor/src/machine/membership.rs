@@ -105,6 +105,11 @@ impl Membership {
             && (self.in_flight.is_none() || self.coordinator.is_none())
     }
 
+    /// Whether the request in flight has had no response for as long as a leave may take.
+    pub(super) fn is_unanswered(&self, cx: &mut Context) -> bool {
+        self.in_flight.is_some_and(|at| cx.is_due(at + LEAVE_TIME))
+    }
+
     /// Sends the next request towards joining, staying or leaving, if one is due and none is in
     /// flight.
     pub(super) fn advance(
