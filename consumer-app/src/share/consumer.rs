@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use kafka_wire::share::FetchLimits;
 use share_actor::messages::ShareCommand;
-use share_actor::{Acquisition, Demand, Event, Fetched, IdleLeaders};
+use share_actor::{Acquisition, Demand, Event, Fetched, Leaders, PartitionReport, Scheduling};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::oneshot;
 use tracing::warn;
@@ -44,6 +44,7 @@ pub struct ShareConsumer {
     /// The number of [`Event::Fetched`] so far.
     received: u64,
     round_trip: Option<Duration>,
+    leaders: Option<Leaders>,
     reader: ShareReader,
     outbox: Outbox,
     /// Reported once the acquired records are delivered.
@@ -72,6 +73,7 @@ impl ShareConsumer {
             events,
             received: 0,
             round_trip: None,
+            leaders: None,
             outbox: Outbox {
                 implicit: is_implicit.then(Default::default),
                 ..Outbox::default()
@@ -160,7 +162,7 @@ impl ShareConsumer {
     /// [`commit`](Self::commit).
     pub async fn poll(&mut self, timeout: Duration) -> Result<ShareRecords> {
         let mode = self.base.config().share_acquire_mode();
-        self.acquire(usize::MAX, mode, IdleLeaders::Awaited, timeout)
+        self.acquire(usize::MAX, mode, Scheduling::Rounds, timeout)
             .await
     }
 
@@ -181,7 +183,7 @@ impl ShareConsumer {
         self.acquire(
             count,
             ShareAcquireMode::RecordLimit,
-            IdleLeaders::Awaited,
+            Scheduling::Rounds,
             timeout,
         )
         .await
@@ -193,7 +195,7 @@ impl ShareConsumer {
         &mut self,
         count: usize,
         mode: ShareAcquireMode,
-        idle_leaders: IdleLeaders,
+        scheduling: Scheduling,
         timeout: Duration,
     ) -> Result<ShareRecords> {
         self.unconfirmed = None;
@@ -230,7 +232,7 @@ impl ShareConsumer {
                 return Ok(records);
             }
             let demand = Demand::new(self.limits(count, mode), deadline, self.received)
-                .with_idle_leaders(idle_leaders);
+                .with_scheduling(scheduling);
             let (done, finished) = oneshot::channel();
             self.base.send_to_share(ShareCommand::Poll(
                 take(&mut self.outbox.ready),
@@ -312,6 +314,32 @@ impl ShareConsumer {
         sessions
             .any(|session| session.failure.is_none() && session.throttle.is_zero())
             .then_some(report.traffic.fetch_requests)
+    }
+
+    /// Whether every assigned partition's leader has responded without records or an error.
+    pub(crate) async fn are_all_leaders_empty(&mut self) -> bool {
+        let Ok(Some(report)) = self.base.ports.share_report().await else {
+            return false;
+        };
+        let is_empty = |partition: &PartitionReport| {
+            let session = partition.leader.and_then(|node| report.sessions.get(&node));
+            partition.failure.is_none() && session.is_some_and(|session| session.is_empty)
+        };
+        !report.partitions.is_empty() && report.partitions.iter().all(is_empty)
+    }
+
+    /// The state of the leaders at the latest response; `None` unless there are several.
+    pub(crate) const fn leaders(&self) -> Option<Leaders> {
+        self.leaders
+    }
+
+    /// Waits for the share actor's next event, such as the records of an open request. It never
+    /// completes once the actor has stopped.
+    pub(crate) async fn next_event(&mut self) {
+        match self.events.recv().await {
+            Some(event) => self.apply(event),
+            None => std::future::pending().await,
+        }
     }
 
     /// The share actor's latest estimate of the round trip to a broker that has returned records.
@@ -552,31 +580,36 @@ impl ShareConsumer {
 
     fn receive(&mut self) {
         while let Ok(event) = self.events.try_recv() {
-            match event {
-                Event::Fetched(fetched) => {
-                    self.received += 1;
-                    self.count_download(&fetched);
-                    self.round_trip = fetched.round_trip.or(self.round_trip);
-                    let state = self
-                        .base
-                        .ports
-                        .shared
-                        .unbuffered(&fetched.acquisition.partition);
-                    self.reader.push(fetched, state);
-                }
-                Event::Acknowledged(acknowledged) => {
-                    if let Some(callback) = &mut self.callback {
-                        callback(&acknowledged);
-                    }
-                    self.unconfirmed = self
-                        .unconfirmed
-                        .take()
-                        .or_else(|| Unconfirmed::of(&acknowledged));
-                    self.results.add(acknowledged);
-                }
-                Event::Failed(error) => self.failure = self.failure.take().or(Some(error)),
-                _ => {}
+            self.apply(event);
+        }
+    }
+
+    fn apply(&mut self, event: Event) {
+        match event {
+            Event::Fetched(fetched) => {
+                self.received += 1;
+                self.count_download(&fetched);
+                self.round_trip = fetched.round_trip.or(self.round_trip);
+                let state = self
+                    .base
+                    .ports
+                    .shared
+                    .unbuffered(&fetched.acquisition.partition);
+                self.reader.push(fetched, state);
             }
+            Event::Acknowledged(acknowledged) => {
+                if let Some(callback) = &mut self.callback {
+                    callback(&acknowledged);
+                }
+                self.unconfirmed = self
+                    .unconfirmed
+                    .take()
+                    .or_else(|| Unconfirmed::of(&acknowledged));
+                self.results.add(acknowledged);
+            }
+            Event::Failed(error) => self.failure = self.failure.take().or(Some(error)),
+            Event::Leaders(leaders) => self.leaders = leaders,
+            _ => {}
         }
     }
 

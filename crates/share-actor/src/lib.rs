@@ -19,5 +19,7 @@ mod report;
 pub use actor::ShareActor;
 pub use config::ShareConfig;
 pub use error::{AcknowledgeError, ShareError};
-pub use model::{Acknowledged, Acknowledgements, Acquisition, Demand, Event, Fetched, IdleLeaders};
+pub use model::{
+    Acknowledged, Acknowledgements, Acquisition, Demand, Event, Fetched, Leaders, Scheduling,
+};
 pub use report::{PartitionReport, SessionReport, ShareMetrics, ShareReport, Traffic};

@@ -30,6 +30,7 @@
 
 mod context;
 mod fairness;
+mod independent;
 mod ledger;
 mod membership;
 mod pace;
@@ -63,8 +64,8 @@ use self::retry::Retry;
 use self::routes::{Change, Routes};
 use self::session::{Application, Session};
 use crate::{
-    AcknowledgeError, Acknowledgements, Demand, Event, PartitionReport, ShareConfig, ShareError,
-    ShareMetrics, ShareReport,
+    AcknowledgeError, Acknowledgements, Demand, Event, Leaders, PartitionReport, Scheduling,
+    ShareConfig, ShareError, ShareMetrics, ShareReport,
 };
 
 /// The longest timeout of a close. A longer one could overflow `Instant`.
@@ -123,6 +124,8 @@ pub(crate) struct ShareMachine {
     member: Membership,
     routes: Routes,
     sessions: BTreeMap<NodeId, Session>,
+    /// The latest [`Event::Leaders`].
+    leaders: Option<Leaders>,
     poll: Option<Poll>,
     /// When the application last subscribed, polled or acknowledged; `None` after
     /// `max.poll.interval.ms`.
@@ -143,6 +146,7 @@ impl ShareMachine {
             member: Membership::default(),
             routes: Routes::default(),
             sessions: BTreeMap::new(),
+            leaders: None,
             poll: None,
             active_at: None,
             closes_at: None,
@@ -180,6 +184,7 @@ impl ShareMachine {
         self.cx.wake_at = None;
         self.cx.traffic.messages += 1;
         let reroutes = matches!(input, Input::Subscribe(_) | Input::Metadata(_));
+        let is_response = matches!(input, Input::Link(_, LinkEvent::Responded(_)));
         self.apply(input);
         if !self.defers_leaving() {
             let should_be_member = self.should_be_member();
@@ -195,6 +200,9 @@ impl ShareMachine {
         let is_only_leaving = self.closes_at.is_some() && self.sessions.is_empty();
         if is_only_leaving && self.member.is_unanswered(&mut self.cx) {
             self.closes_at = Some(now);
+        }
+        if is_response {
+            self.publish_leaders();
         }
         self.serve_poll();
         // The acknowledgements that no ShareFetch has taken along get a request of their own.
@@ -370,8 +378,17 @@ impl ShareMachine {
         });
     }
 
-    /// Starts a round of ShareFetch requests for the pending poll if it needs one, and ends the
-    /// poll when it has a result or its deadline has passed.
+    /// Emits the summary of the leaders, if it has changed.
+    fn publish_leaders(&mut self) {
+        let leaders = independent::summary(&self.sessions, &mut self.cx);
+        if leaders != self.leaders {
+            self.leaders = leaders;
+            self.cx.effects.push(Effect::Emit(Event::Leaders(leaders)));
+        }
+    }
+
+    /// Sends the ShareFetch requests that the pending poll needs, and ends the poll when it has a
+    /// result or its deadline has passed.
     fn serve_poll(&mut self) {
         let Some(poll) = &mut self.poll else {
             return;
@@ -384,8 +401,14 @@ impl ShareMachine {
         // An expired poll still gets its first round, or a poll with a timeout of zero would never
         // return records.
         let needs_round = !has_result && (!is_expired || !poll.has_fetched);
-        if needs_round && round::start(&mut self.sessions, &poll.demand, cx) {
-            poll.has_fetched = true;
+        match poll.demand.scheduling {
+            Scheduling::Rounds if needs_round => {
+                poll.has_fetched |= round::start(&mut self.sessions, &poll.demand, cx);
+            }
+            Scheduling::Independent if !has_result => {
+                independent::start(&mut self.sessions, &poll.demand, cx);
+            }
+            Scheduling::Rounds | Scheduling::Independent => {}
         }
         // One error stands for all that are due. Errors are taken only after the round has started,
         // so that they cannot starve the healthy partitions.
@@ -399,14 +422,22 @@ impl ShareMachine {
             poll.is_interrupted = true;
             cx.effects.push(Effect::Emit(Event::Failed(error)));
         }
-        // Acknowledgements in flight delay the first round, but must not prevent it.
-        let awaits_round = !has_result && !poll.has_fetched && poll.demand.limits.max_records > 0;
-        let awaits_response = self.sessions.values().any(|session| {
-            (awaits_round || session.is_fetching()) && round::awaits(&poll.demand, session, cx)
-        });
-        let is_in_round = awaits_response && !cx.is_due(poll.demand.deadline + round::GRACE);
+        let awaits_response = match poll.demand.scheduling {
+            Scheduling::Rounds => {
+                // Acknowledgements in flight delay the first round, but must not prevent it.
+                let awaits_round =
+                    !has_result && !poll.has_fetched && poll.demand.limits.max_records > 0;
+                let mut sessions = self.sessions.values();
+                sessions.any(|it| (awaits_round || it.is_fetching()) && it.is_awaited(cx))
+            }
+            Scheduling::Independent if has_result || poll.is_interrupted => false,
+            Scheduling::Independent => {
+                independent::expects_records(&self.sessions, &poll.demand, cx)
+            }
+        };
+        let is_waiting = awaits_response && !cx.is_due(poll.demand.deadline + round::GRACE);
         let may_end = has_result || is_expired || poll.is_interrupted;
-        if self.closes_at.is_some() || (may_end && !is_in_round) {
+        if self.closes_at.is_some() || (may_end && !is_waiting) {
             self.poll = None;
             cx.effects.push(Effect::PollDone);
         }

@@ -72,19 +72,28 @@ pub struct Demand {
     pub(crate) deadline: Instant,
     /// How many [`Event::Fetched`] the caller had taken, in total, when it began the poll.
     pub(crate) received: u64,
-    pub(crate) idle_leaders: IdleLeaders,
+    pub(crate) scheduling: Scheduling,
 }
 
-/// How a poll treats the leaders that had no records at their latest response.
+/// How a poll's demand becomes ShareFetch requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(hidden)]
-pub enum IdleLeaders {
-    /// The poll waits for the responses of idle leaders, and so returns everything that it
-    /// acquires.
-    Awaited,
-    /// The requests to idle leaders stay open when the poll returns another leader's records. The
-    /// caller must poll again.
-    Watched,
+pub enum Scheduling {
+    /// The poll waits for all leaders, and so returns everything that it acquires.
+    Rounds,
+    /// The poll returns the first leader's records, and the other requests stay open. The caller
+    /// must poll again, and may replace a poll by one with a larger demand.
+    Independent,
+}
+
+/// The state of several leaders, which a poll for one leader's records does not show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Leaders {
+    /// Whether a leader that the member can fetch from keeps filling its responses.
+    pub has_backlog: bool,
+    /// The round trip to the nearest leader, once responses have shown it.
+    pub round_trip: Option<Duration>,
 }
 
 impl Demand {
@@ -95,14 +104,14 @@ impl Demand {
             limits,
             deadline,
             received,
-            idle_leaders: IdleLeaders::Awaited,
+            scheduling: Scheduling::Rounds,
         }
     }
 
-    /// Chooses whether the poll waits for idle leaders, as it does by default.
+    /// Replaces the default of rounds.
     #[doc(hidden)]
-    pub const fn with_idle_leaders(mut self, idle_leaders: IdleLeaders) -> Self {
-        self.idle_leaders = idle_leaders;
+    pub const fn with_scheduling(mut self, scheduling: Scheduling) -> Self {
+        self.scheduling = scheduling;
         self
     }
 }
@@ -117,6 +126,9 @@ pub enum Event {
     Acknowledged(Acknowledged),
     /// A poll should return this error.
     Failed(ShareError),
+    /// The state of the leaders has changed; `None` if the member has only one.
+    #[doc(hidden)]
+    Leaders(Option<Leaders>),
 }
 
 /// The result of some acknowledgements of one partition.

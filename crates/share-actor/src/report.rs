@@ -122,6 +122,9 @@ pub struct SessionReport {
     pub partitions: usize,
     /// Whether the last ShareFetch acquired records.
     pub has_records: bool,
+    /// Whether a ShareFetch has had a response, and the last one acquired no records.
+    #[doc(hidden)]
+    pub is_empty: bool,
     /// Whether a ShareFetch is in flight.
     pub is_fetching: bool,
     /// The rest of the throttle time, or of the delay that keeps the session below its quota.

@@ -6,7 +6,8 @@
 //! drops the records that were on their *last delivery*, so such a record runs apart from the
 //! others.
 //!
-//! A *watch* is a ShareFetch request that stays open at an idle leader after its poll has returned.
+//! With several leaders, a handler of single records polls with *independent* requests: a poll
+//! returns the first leader's records, and the requests to the others stay *open*.
 //! The *suspects* are the partitions that may have last deliveries; see [`LastDeliveries`].
 //!
 //! The *feed* is this module's poll loop. A *slot* is the right to run one of the handler's
@@ -24,8 +25,8 @@ use std::time::Duration;
 
 use processor_machine::{Allowed, Arrival, LastDeliveries, RecordId, RouteId, Stop, Tracker};
 use record_batch::PackedRecord;
-use share_actor::IdleLeaders;
-use tokio::time::{Instant, timeout_at};
+use share_actor::Scheduling;
+use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::warn;
 
 use super::handover::{self, CANCEL_TIMEOUT};
@@ -43,9 +44,9 @@ const BUSY_POLL: Duration = Duration::from_millis(100);
 /// The timeout of a poll while no record is unfinished.
 const IDLE_POLL: Duration = Duration::from_millis(500);
 
-/// How long after its poll's timeout the response to a watch may take, before the feed continues
-/// without it.
-const WATCH_GRACE: Duration = Duration::from_millis(500);
+/// How long after its poll's timeout the response to an open request may take, before the feed
+/// continues without it.
+const OPEN_REQUEST_GRACE: Duration = Duration::from_millis(500);
 
 /// The shortest round trip that the feed takes into account. Shorter ones are below the timer's
 /// precision.
@@ -77,13 +78,13 @@ pub(crate) async fn run(shared: &Arc<Shared>, consumer: &mut ShareConsumer) -> R
         short_polls: 0,
         latest: Vec::new(),
         full_poll_end: None,
-        watches_end: None,
+        open_until: None,
         last_deliveries: LastDeliveries::new(single_polls),
     };
     feed.take_records().await;
     // Kafka may have assigned a partition to this member alone, and the drain can take minutes.
     feed.consumer.begin_drain();
-    feed.finish_watches().await;
+    feed.finish_open_requests().await;
     let drain_timeout = shared.settings.drain_timeout;
     let deadline = Instant::now() + drain_timeout;
     // Half of the drain remains for the handlers of the last records that are admitted here.
@@ -141,14 +142,13 @@ struct Feed<'a> {
     /// When the latest poll for records ended, if it was full, which shows that the broker has a
     /// backlog.
     full_poll_end: Option<Instant>,
-    /// Until this time, a request that an earlier poll has left open at an idle leader may bring a
-    /// record.
-    watches_end: Option<Instant>,
+    /// Until this time, a request that an earlier poll has left open may bring records.
+    open_until: Option<Instant>,
 }
 
 impl Feed<'_> {
     /// Polls for as many records as can start, and passes them to the scheduler, until the
-    /// shutdown. It never cancels a poll, which would waste delivery attempts.
+    /// shutdown. It never cancels a round, which would waste delivery attempts.
     async fn take_records(&mut self) {
         let shared = self.shared;
 
@@ -165,13 +165,13 @@ impl Feed<'_> {
             // Nothing is acquired beside a last delivery, so a sink must not wait for a batch to
             // fill.
             shared.with_quietly(|state| state.scheduler.set_flushing(allowed == Allowed::Nothing));
-            // An open watch could bring records that a restricted poll must not acquire, so the
-            // watches end first.
-            if allowed != Allowed::All && self.watches_end.is_some() {
-                self.finish_watches().await;
+            // An open request could bring records that a restricted poll must not acquire, so those
+            // requests end before a round.
+            let scheduling = self.scheduling(allowed);
+            if scheduling == Scheduling::Rounds && self.open_until.is_some() {
+                self.finish_open_requests().await;
                 continue;
             }
-            let idle_leaders = self.idle_leaders(allowed);
             let wants_none = count == 0 || self.would_miss_batch(count);
             let allowed = if wants_none {
                 Allowed::Nothing
@@ -208,23 +208,25 @@ impl Feed<'_> {
             let has_backlog = self.full_poll_end.is_some();
             let requested = if has_backlog { count } else { 0 };
             shared.with_quietly(|state| state.scheduler.set_requested(requested));
-            if idle_leaders == IdleLeaders::Watched {
-                let end = Instant::now() + timeout + WATCH_GRACE;
-                self.watches_end = self.watches_end.max(Some(end));
-            }
-            let mode = self.acquire_mode(allowed);
-            let polled = self
-                .consumer
-                .acquire(count, mode, idle_leaders, timeout)
-                .await;
+            let polled = self.poll(count, allowed, scheduling, timeout).await;
             shared.with_quietly(|state| state.scheduler.set_requested(0));
+            let Some(polled) = polled else {
+                continue;
+            };
             match polled {
                 Ok(records) => {
+                    let is_full = match self.consumer.leaders() {
+                        // The poll has returned only one leader's part of the count.
+                        Some(leaders) if scheduling == Scheduling::Independent => {
+                            leaders.has_backlog && !records.is_empty()
+                        }
+                        _ => records.len() >= count,
+                    };
                     if count > 0 {
-                        self.full_poll_end = (records.len() >= count).then(Instant::now);
+                        self.full_poll_end = is_full.then(Instant::now);
                     }
                     if allowed != Allowed::OneOfSuspects {
-                        let is_short = is_selective && records.len() < count;
+                        let is_short = is_selective && !is_full;
                         self.short_polls = if is_short { self.short_polls + 1 } else { 0 };
                     }
                     self.admit(&records);
@@ -239,30 +241,62 @@ impl Feed<'_> {
                     if !is_prolonged {
                         self.last_deliveries.polled(allowed, has_records);
                     }
+                    if count > 0
+                        && self.last_deliveries.is_starting()
+                        && self.consumer.are_all_leaders_empty().await
+                    {
+                        self.last_deliveries.end_start();
+                    }
                 }
                 Err(error) => shared.report(error),
             }
             polled_at = Instant::now();
-            self.await_latest_calls().await;
+            self.await_latest_calls(scheduling).await;
         }
     }
 
-    /// Whether the next poll leaves watches at the idle leaders. A watch needs a slot that stays
-    /// free for its record. A batch handler or a stream cannot keep one, because any record may
-    /// fill its only vacancy.
-    fn idle_leaders(&self, allowed: Allowed) -> IdleLeaders {
+    /// How the next poll requests its records. An open request needs slots that stay free for its
+    /// records. A batch handler or a stream cannot keep any, because any record may fill its only
+    /// vacancy. A single leader delays no other.
+    fn scheduling(&self, allowed: Allowed) -> Scheduling {
         let has_slots =
             self.kind.batch_size() == 1 && self.shared.settings.entry_point != EntryPoint::Stream;
-        match allowed {
-            Allowed::All if has_slots => IdleLeaders::Watched,
-            _ => IdleLeaders::Awaited,
+        if has_slots && allowed == Allowed::All && self.consumer.leaders().is_some() {
+            Scheduling::Independent
+        } else {
+            Scheduling::Rounds
         }
     }
 
-    /// Admits the records of the open watches, before the feed stops or restricts its polls. One of
-    /// them may be a last delivery.
-    async fn finish_watches(&mut self) {
-        if let Some(end) = self.watches_end.take() {
+    /// Polls for `count` records. With independent requests, it returns `None` as soon as a call
+    /// ends, so that the next poll can offer that slot to a leader.
+    async fn poll(
+        &mut self,
+        count: usize,
+        allowed: Allowed,
+        scheduling: Scheduling,
+        timeout: Duration,
+    ) -> Option<Result<ShareRecords>> {
+        let mode = self.acquire_mode(allowed);
+        let poll = self.consumer.acquire(count, mode, scheduling, timeout);
+        if scheduling == Scheduling::Rounds || count == 0 {
+            return Some(poll.await);
+        }
+        let deadline = Instant::now() + timeout;
+        let polled = tokio::select! {
+            biased;
+            polled = poll => Some(polled),
+            () = self.shared.intake_changed.notified() => None,
+        };
+        let end = deadline.max(Instant::now()) + OPEN_REQUEST_GRACE;
+        self.open_until = self.open_until.max(Some(end));
+        polled
+    }
+
+    /// Admits the records of the open requests, before the feed stops or restricts its polls. One
+    /// of them may be a last delivery.
+    async fn finish_open_requests(&mut self) {
+        if let Some(end) = self.open_until.take() {
             self.take_leftovers(end.saturating_duration_since(Instant::now()))
                 .await;
         }
@@ -278,27 +312,45 @@ impl Feed<'_> {
     }
 
     /// The round trip to the brokers; `None` if it is unknown or below [`DISTANT`].
-    fn round_trip(&self) -> Option<Duration> {
-        self.consumer.round_trip().filter(|time| *time >= DISTANT)
+    fn round_trip(&self, scheduling: Scheduling) -> Option<Duration> {
+        let round_trip = match scheduling {
+            Scheduling::Rounds => self.consumer.round_trip(),
+            // A distant leader must not make the feed wait longer than a near one would.
+            Scheduling::Independent => self.consumer.leaders()?.round_trip,
+        };
+        round_trip.filter(|time| *time >= DISTANT)
     }
 
     /// Waits for the calls of the latest poll, for at most a round trip. A slot that becomes free
     /// just after a request has left stays idle for two round trips, so short calls would use only
     /// half of the slots.
-    async fn await_latest_calls(&mut self) {
+    async fn await_latest_calls(&mut self, scheduling: Scheduling) {
         let began = Instant::now();
         // Batch handlers are not awaited, because a batch may itself be waiting for more records.
-        while let Some(round_trip) = self.round_trip()
+        while let Some(round_trip) = self.round_trip(scheduling)
             && self.kind.batch_size() == 1
         {
+            let is_independent = scheduling == Scheduling::Independent;
+            // The records of open requests have their slots, and do not wait for these calls.
+            if is_independent {
+                self.advance_last_deliveries();
+                let records = self.consumer.take_acquired(self.demand());
+                self.admit(&records);
+            }
             self.acknowledge();
             self.latest.retain(|id| self.held.contains_key(id));
             // The more slots are idle, the less the others are worth waiting for.
             let running = self.latest.len() as f64;
             let running_share = running / (running + self.demand() as f64).max(1.0);
             let limit = round_trip.min(IDLE_POLL).mul_f64(running_share);
-            if self.latest.is_empty() || !self.is_woken_by(began + limit).await {
+            if self.latest.is_empty() {
                 break;
+            }
+            tokio::select! {
+                biased;
+                () = self.shared.intake_changed.notified() => {}
+                () = self.consumer.next_event(), if is_independent => {}
+                () = sleep_until(began + limit) => break,
             }
         }
         self.latest.clear();
@@ -335,7 +387,7 @@ impl Feed<'_> {
         };
         count < max_records
             && self
-                .round_trip()
+                .round_trip(Scheduling::Rounds)
                 .is_some_and(|round_trip| time_left <= round_trip)
     }
 

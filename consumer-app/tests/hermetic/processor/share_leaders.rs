@@ -12,7 +12,7 @@ use test_broker::{ApiKey, Fault};
 
 use super::share_group::worker;
 use super::*;
-use crate::share::{attempts, in_state};
+use crate::share::{abort_records, attempts, in_state};
 use crate::support::{broker_of, run};
 
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -24,8 +24,7 @@ fn three_leaders() -> TestBroker {
 }
 
 /// Starts a processor whose calls take `call_time`, and returns it with the journal of their
-/// starts. It has already handled a record of partition 2, because a processor acquires its first
-/// record singly.
+/// starts. It has already handled a record of partition 2.
 async fn warm(
     broker: &TestBroker,
     processor: Processor,
@@ -87,7 +86,7 @@ impl Holder {
 }
 
 /// Waits until each leader has just received a long poll.
-async fn until_all_are_watched(broker: &TestBroker) {
+async fn until_all_leaders_wait(broker: &TestBroker) {
     broker.clear_requests();
     while broker.requests_of(ApiKey::ShareFetch).len() < 3 {
         sleep(MILLISECOND).await;
@@ -109,6 +108,67 @@ fn a_record_does_not_wait_for_the_long_polls_of_other_leaders() {
             assert_eq!(started.len(), count);
             sleep(MILLISECOND * fastrand::u32(..150)).await;
         }
+        service.stop().await;
+    });
+}
+
+#[test]
+fn a_processor_that_has_had_no_record_leaves_a_request_waiting_at_each_leader() {
+    run(async {
+        let broker = three_leaders();
+        let service = Service::start(worker(&broker), succeed);
+        sleep(SECOND * 5).await;
+        broker.clear_requests();
+        sleep(SECOND * 5).await;
+        let requests = broker.requests_of(ApiKey::ShareFetch).len();
+        assert!((3 * 9..=3 * 11).contains(&requests), "{requests}");
+        service.stop().await;
+    });
+}
+
+#[test]
+fn a_slow_leader_leaves_the_others_their_rate_and_acquires_only_for_free_slots() {
+    run(async {
+        // The cases are the delay of node 3, and the number of partitions with a backlog.
+        let mut handled = Vec::new();
+        for (delay, backlogs) in [(0, 3), (400, 3), (400, 2)] {
+            let broker = three_leaders();
+            let (service, started) = warm(&broker, worker(&broker), MILLISECOND * 20).await;
+            let slow = broker.leader("t", 2).unwrap().0.unwrap();
+            let link = Link::default().round_trip(MILLISECOND * (2 + delay));
+            broker.set_node_link(slow, link).unwrap();
+            for partition in 0..backlogs {
+                (0..40).for_each(|_| append(&broker, partition, 0..20, 20));
+            }
+            for _ in 0..20 {
+                sleep(MILLISECOND * 73).await;
+                assert!(attempts(&broker) <= service.journal.len() + 16);
+            }
+            handled.push(started.len());
+            assert!(backlogs == 2 || started.offsets(2).len() > 1);
+            assert_eq!(service.stop().await.len(), attempts(&broker));
+        }
+        assert!(
+            handled.iter().all(|count| count * 2 > handled[0]),
+            "{handled:?}"
+        );
+    });
+}
+
+#[test]
+fn aborted_offsets_are_passed_beside_another_leaders_backlog() {
+    run(async {
+        let broker = three_leaders();
+        let processor = worker(&broker);
+        abort_records(&broker, 0, 300);
+        append(&broker, 0, [0], 1);
+        (0..50).for_each(|_| append(&broker, 1, 0..20, 20));
+        let service = Service::start(processor, |_| async {
+            sleep(MILLISECOND * 50).await;
+            Ok(())
+        });
+        until(|| service.journal.offsets(0) == [301]).await;
+        assert!(service.journal.offsets(1).len() < 1000);
         service.stop().await;
     });
 }
@@ -178,7 +238,7 @@ fn a_stop_runs_a_last_delivery_that_arrived_during_a_pause_and_no_other_record()
             let processor = worker(&broker);
             let handle = processor.handle();
             let (service, started) = warm(&broker, processor, MILLISECOND).await;
-            until_all_are_watched(&broker).await;
+            until_all_leaders_wait(&broker).await;
             handle.pause().unwrap();
             append(&broker, 0, [0], 1);
             sleep(MILLISECOND * delay).await;
@@ -201,7 +261,7 @@ fn a_last_delivery_does_not_wait_behind_the_whole_batch_of_another_leader() {
         let builder = builder.set("share.acquire.mode", "batch_optimized");
         let processor = builder.processor(["t"]).share_group();
         let (service, started) = warm(&broker, processor, SECOND * 5).await;
-        until_all_are_watched(&broker).await;
+        until_all_leaders_wait(&broker).await;
         append(&broker, 0, 0..500, 500);
         sleep(MILLISECOND * 10).await;
         holder.release().await;
@@ -226,7 +286,7 @@ fn a_stop_starts_a_last_delivery_beside_calls_that_outlast_the_drain() {
             let processor = worker(&broker).rate_limit(100, SECOND * 3600);
             let handle = processor.handle();
             let (service, started) = warm(&broker, processor, SECOND * 600).await;
-            until_all_are_watched(&broker).await;
+            until_all_leaders_wait(&broker).await;
             append(&broker, 0, [0], 1);
             sleep(MILLISECOND * 10).await;
             hold_back(&handle).unwrap();
@@ -266,7 +326,7 @@ fn a_paused_stop_retries_a_last_delivery_but_no_other_record() {
         });
         append(&broker, 2, [0], 1);
         sleep(SECOND * 7).await;
-        until_all_are_watched(&broker).await;
+        until_all_leaders_wait(&broker).await;
         append(&broker, 0, [0], 1);
         sleep(MILLISECOND * 10).await;
         handle.pause().unwrap();

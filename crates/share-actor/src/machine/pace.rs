@@ -85,6 +85,11 @@ impl Pace {
         matches!(self.supply, Supply::Backlog | Supply::Records)
     }
 
+    /// Whether the leader has responded, and had no records.
+    pub(super) const fn is_empty(&self) -> bool {
+        matches!(self.supply, Supply::Aborted | Supply::Idle)
+    }
+
     pub(super) const fn has_backlog(&self) -> bool {
         matches!(self.supply, Supply::Backlog)
     }

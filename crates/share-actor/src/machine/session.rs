@@ -52,20 +52,8 @@ enum State {
     Disconnected,
     Connecting,
     Idle,
-    Fetching {
-        limits: FetchLimits,
-        purpose: Purpose,
-    },
+    Fetching(FetchLimits),
     Acknowledging,
-}
-
-/// Why a ShareFetch was sent; see [`round`](super::round).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
-    /// A poll waits for the response. Every request other than a watch has this purpose.
-    Round,
-    /// The request waits for one record at an idle leader, and a poll may return without it.
-    Watch,
 }
 
 /// What the application does, which decides what happens to its locks.
@@ -153,17 +141,15 @@ impl Session {
     }
 
     pub(super) const fn is_fetching(&self) -> bool {
-        matches!(self.state, State::Fetching { .. })
+        matches!(self.state, State::Fetching(_))
     }
 
-    pub(super) const fn is_watching(&self) -> bool {
-        matches!(
-            self.state,
-            State::Fetching {
-                purpose: Purpose::Watch,
-                ..
-            }
-        )
+    /// The record limit of the request in flight.
+    pub(super) const fn requested_records(&self) -> usize {
+        match self.state {
+            State::Fetching(limits) => limits.max_records,
+            _ => 0,
+        }
     }
 
     /// Whether every acknowledgement has its result.
@@ -185,7 +171,7 @@ impl Session {
     /// When a poll stops waiting for the request in flight; `None` if there is none.
     fn overdue_at(&self) -> Option<Instant> {
         match self.state {
-            State::Fetching { limits, .. } => Some(self.started + limits.max_wait + GRACE),
+            State::Fetching(limits) => Some(self.started + limits.max_wait + GRACE),
             State::Acknowledging => Some(self.started + GRACE),
             State::Disconnected | State::Connecting | State::Idle => None,
         }
@@ -242,7 +228,7 @@ impl Session {
             // The session is no longer needed, and closing it can lose no lock or acknowledgement.
             State::Idle if !self.is_needed && self.ledgers.is_empty() && self.epoch != OPEN => {
                 self.epoch = CLOSE;
-                self.send(ShareRequest::default(), Purpose::Round, cx);
+                self.send(ShareRequest::default(), cx);
             }
             State::Idle if !self.can_piggyback(cx) => self.flush(cx),
             _ => {}
@@ -253,7 +239,7 @@ impl Session {
     /// its partitions long before the request times out.
     pub(super) fn refresh_if_late(&mut self, cx: &mut Context) {
         let expected_at = match self.state {
-            State::Fetching { limits, .. } => self.started + limits.max_wait,
+            State::Fetching(limits) => self.started + limits.max_wait,
             State::Connecting | State::Acknowledging => self.started,
             State::Disconnected | State::Idle => return,
         };
@@ -285,13 +271,13 @@ impl Session {
             let mut request = ShareRequest::default();
             // Only a ShareFetch opens a session, and it must carry no acknowledgements.
             request.fetch = (self.epoch == OPEN).then(FetchLimits::default);
-            self.send(request, Purpose::Round, cx);
+            self.send(request, cx);
         }
     }
 
     /// Sends a ShareFetch within `limits`, which the link's speed, the quota and the sizes in the
     /// latest response may lower.
-    pub(super) fn fetch(&mut self, mut limits: FetchLimits, purpose: Purpose, cx: &mut Context) {
+    pub(super) fn fetch(&mut self, mut limits: FetchLimits, cx: &mut Context) {
         limits.max_bytes = limits.max_bytes.min(self.link_limit.bytes()).max(1);
         self.quota.restrict(&mut limits, cx.now);
         let most = cx.config.max_partition_bytes;
@@ -319,13 +305,13 @@ impl Session {
             }
         }
         request.fetch = Some(limits);
-        self.send(request, purpose, cx);
+        self.send(request, cx);
         self.pace.last_request = cx.traffic.fetch_requests;
     }
 
     /// Sends a request with all acknowledgements that are ready. A request that opens the session
     /// must have none.
-    fn send(&mut self, mut request: ShareRequest, purpose: Purpose, cx: &mut Context) {
+    fn send(&mut self, mut request: ShareRequest, cx: &mut Context) {
         request.epoch = self.epoch;
         if self.epoch != OPEN {
             for (key, ledger) in &mut self.ledgers {
@@ -335,7 +321,7 @@ impl Session {
             }
         }
         self.state = match request.fetch {
-            Some(limits) => State::Fetching { limits, purpose },
+            Some(limits) => State::Fetching(limits),
             None => State::Acknowledging,
         };
         self.started = cx.now;
@@ -453,7 +439,7 @@ impl Session {
                 });
             ledger.responded(code, self.lock_timeout, cx);
         }
-        let State::Fetching { limits, purpose } = state else {
+        let State::Fetching(limits) = state else {
             return;
         };
         let is_requested = |key: &_| self.selection.requested(key).is_some();
@@ -463,7 +449,7 @@ impl Session {
             // session or tests the quota. Neither says whether the partitions have records.
             self.pace.fetched(Found::Nothing, cx.now);
         } else {
-            self.note_records(limits, purpose, &partitions, cx.now);
+            self.note_records(limits, &partitions, cx.now);
         }
         let mut bytes = 0;
         for partition in partitions.into_values() {
@@ -481,7 +467,6 @@ impl Session {
     fn note_records(
         &mut self,
         limits: FetchLimits,
-        purpose: Purpose,
         partitions: &BTreeMap<PartitionKey, PartitionResponse>,
         now: Instant,
     ) {
@@ -494,7 +479,7 @@ impl Session {
         let sizes = Sizes::of(&served, limits, self.selection.requested_count());
         let is_limited = sizes.is_some_and(|sizes| sizes.reached != Reached::Neither);
         // Other responses may have waited for records, so their time is not the round trip.
-        if purpose == Purpose::Round && is_limited {
+        if is_limited && self.pace.is_promising() {
             self.selection.fairness.measured(now - self.started);
         }
         let omits_partitions = self.selection.omits_partitions();
@@ -601,6 +586,7 @@ impl Session {
             epoch: self.epoch.max(OPEN),
             partitions: self.selection.requested_count(),
             has_records: self.pace.has_records(),
+            is_empty: self.pace.is_empty(),
             is_fetching: self.is_fetching(),
             throttle: self.unthrottled_at().saturating_duration_since(now),
             rate_limit: self.quota.rate(now),

@@ -62,6 +62,8 @@ pub struct LastDeliveries {
     /// How many more records to acquire singly, so that the broker rotates through the partitions
     /// and shows the suspects.
     single_polls: usize,
+    /// Whether no last delivery has arrived yet.
+    is_starting: bool,
     /// What the latest poll that could acquire was allowed.
     previous: Allowed,
     previous_had_records: bool,
@@ -76,9 +78,23 @@ impl LastDeliveries {
             unfinished: Vec::new(),
             suspects: BTreeMap::new(),
             single_polls,
+            is_starting: true,
             previous: Allowed::All,
             previous_had_records: false,
             turn_ends: None,
+        }
+    }
+
+    /// Whether the first single polls are still due, and no last delivery has prolonged them.
+    pub const fn is_starting(&self) -> bool {
+        self.is_starting && self.single_polls > 0
+    }
+
+    /// Ends the first single polls, because every leader has responded without records. A last
+    /// delivery that was waiting would have been among them.
+    pub const fn end_start(&mut self) {
+        if self.is_starting {
+            self.single_polls = 0;
         }
     }
 
@@ -99,6 +115,7 @@ impl LastDeliveries {
             self.suspects.remove(&id.1);
             return;
         }
+        self.is_starting = false;
         self.unfinished.push((id.clone(), now + TIMEOUT));
         if self.suspects.insert(id.1.clone(), now + TIMEOUT).is_none() {
             // Each partition gets a single poll. The end of the current poll subtracts the
