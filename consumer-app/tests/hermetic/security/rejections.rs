@@ -233,6 +233,24 @@ fn a_stopped_bootstrap_server_does_not_hide_a_wrong_password() {
 }
 
 #[test]
+fn a_silent_bootstrap_server_delays_the_report_until_its_attempt_has_timed_out() {
+    for silent in [1, 3] {
+        for client in Client::ALL {
+            run(async {
+                let cluster = Cluster::new(Secret::Password);
+                cluster.reject().await;
+                cluster.broker.inject(Fault::silence().node(silent));
+                let began = Instant::now();
+                let error = client.start(&cluster).await.unwrap_err().to_string();
+                assert!(error.contains("the user exists"), "{client:?}: {error}");
+                let elapsed = began.elapsed();
+                assert!(elapsed < 30 * SECOND, "{client:?}: {elapsed:?}");
+            });
+        }
+    }
+}
+
+#[test]
 fn one_unusable_bootstrap_server_fails_no_client() {
     let faults = [
         Fault::error(ResponseError::SaslAuthenticationFailed).on(ApiKey::SaslAuthenticate),
