@@ -3,6 +3,8 @@
 
 #[path = "security/publishing.rs"]
 mod publishing;
+#[path = "security/rotation.rs"]
+mod rotation;
 
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
