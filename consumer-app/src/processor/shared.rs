@@ -20,7 +20,7 @@ pub(crate) mod transaction_state;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Instant;
 
 use actor_kit::Jitter;
@@ -83,6 +83,9 @@ pub(crate) struct Shared {
     state: Mutex<State>,
 }
 
+/// See [`State::letter_requests`].
+pub(crate) type LetterRequests = watch::Sender<Option<Receipt>>;
+
 pub(crate) struct State {
     pub(crate) scheduler: Scheduler<Input>,
     /// The tasks that wait for the acknowledgements of dead letters.
@@ -90,6 +93,9 @@ pub(crate) struct State {
     /// The calls of `ProcessorHandle::dead_letter` that wait for their letter's transaction to
     /// commit, which sends `true`. The key identifies the record, whose calls share one channel.
     pub(crate) staged_letters: BTreeMap<Receipt, watch::Sender<bool>>,
+    /// The channel that the calls of `ProcessorHandle::dead_letter` for one offset share. It names
+    /// the record whose letter one of them has written, and closes when the last has ended.
+    pub(crate) letter_requests: BTreeMap<(TopicPartition, i64), Weak<LetterRequests>>,
     pub(crate) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
     /// How often partitions have been assigned. A task compares two readings to learn whether an
     /// assignment has come between them.
@@ -169,6 +175,7 @@ impl Shared {
             scheduler,
             awaited_letters: BTreeMap::new(),
             staged_letters: BTreeMap::new(),
+            letter_requests: BTreeMap::new(),
             assignments: BTreeMap::new(),
             takeovers: 0,
             is_assignment_settled: false,

@@ -21,7 +21,7 @@ use crate::processor::model::{
     CONCURRENCY_RULE, Destination, Failure, LastResort, RATE_RULE, Task, is_concurrency, is_rate,
     lock, rate,
 };
-use crate::processor::shared::{Shared, State};
+use crate::processor::shared::{LetterRequests, Shared, State};
 use crate::producer_keys::transaction_timeout;
 
 /// How long a dismissal waits for an interrupted call to end.
@@ -265,7 +265,9 @@ impl ProcessorHandle {
     }
 
     /// Like [`skip`](Self::skip), but the record is finished by writing it as a dead letter.
-    /// Returns after the write.
+    /// Returns after the write. A second call for the record replaces a letter that is still being
+    /// written, and both calls return its result. The first letter may be stored too, except in a
+    /// transaction.
     ///
     /// With [`exactly_once`](crate::processor::Processor::exactly_once) and a dead-letter topic, it
     /// returns when the letter's transaction has committed. With
@@ -289,6 +291,9 @@ impl ProcessorHandle {
         };
         // A revocation's last transaction waits for this guard, so that it includes the letter.
         let dismissal = shared.transactions.begin_dismissal(partition);
+        // The withdrawal cancels the letter of an earlier request, which then waits for this one.
+        let requests = join_requests(&shared, partition, offset);
+        let mut written = requests.subscribe();
         let (attempt, receipt, last_error) = withdraw(&shared, partition, offset).await?;
         warn!(%partition, offset, "writing a dead letter at the application's request");
         let cause = match last_error {
@@ -308,9 +313,17 @@ impl ProcessorHandle {
         // The write runs in a task, so that dropping this future does not abandon it.
         let write = shared.runtime.spawn(async move {
             let _dismissal = dismissal;
-            letter.write().await
+            let is_written = letter.write().await;
+            if is_written {
+                requests.send_replace(Some(receipt));
+            }
+            is_written
         });
         let mut is_written = write.await.unwrap_or(false);
+        if !is_written {
+            let replacement = written.wait_for(|written| *written == Some(receipt));
+            is_written = replacement.await.is_ok();
+        }
         if is_written && let Some(commit) = commit {
             // The letter is only staged so far, and its transaction should begin at once.
             shared.transactions.wanted.notify_one();
@@ -348,6 +361,18 @@ impl ProcessorHandle {
 fn not_unfinished(partition: &TopicPartition, offset: i64) -> ControlError {
     let partition = partition.clone();
     ControlError::NotUnfinished { partition, offset }
+}
+
+/// Returns the channel of the unfinished requests for a dead letter at this offset.
+fn join_requests(shared: &Shared, partition: &TopicPartition, offset: i64) -> Arc<LetterRequests> {
+    shared.with(|state| {
+        let channels = &mut state.letter_requests;
+        channels.retain(|_, requests| requests.strong_count() > 0);
+        let channel = channels.entry((partition.clone(), offset)).or_default();
+        let requests = channel.upgrade().unwrap_or_default();
+        *channel = Arc::downgrade(&requests);
+        requests
+    })
 }
 
 /// Returns a value that becomes `true` when a transaction commits the record's dead letter.

@@ -1,6 +1,6 @@
 //! An operator skips one stuck record, or writes it as a dead letter.
 
-use consumer_app::processor::{ControlError, Outage};
+use consumer_app::processor::{ControlError, DeadLetter, DeadLetterSink, Outage};
 use futures_util::StreamExt;
 use test_broker::ShareRecordState::{Accepted, Rejected};
 
@@ -95,6 +95,55 @@ fn one_record_of_a_stuck_batch_is_skipped_and_the_others_keep_their_order() {
             handle.skip(&tp(0), 0).await.unwrap();
             until(|| committed(&broker, 0) == 10).await;
             assert_eq!(journal.offsets(0), Vec::from_iter(1..10_i64));
+        });
+    }
+}
+
+#[test]
+fn a_request_for_a_dead_letter_returns_the_result_of_the_one_that_replaces_it() {
+    struct SlowTable(Journal);
+    impl DeadLetterSink for SlowTable {
+        async fn write(&self, letter: DeadLetter) -> Handled {
+            sleep(SECOND * 5).await;
+            self.0.add(&letter.record);
+            Ok(())
+        }
+    }
+    for (has_topic, is_skipped) in [(true, false), (true, true), (false, false), (false, true)] {
+        run(async {
+            let broker = with_dead_letters(keyed(1, 1, 1));
+            broker.remove_leader("dead", 0).unwrap();
+            let table = Journal::default();
+            let processor = match has_topic {
+                true => processor(&broker).dead_letter_topic("dead"),
+                false => processor(&broker).dead_letter_sink(SlowTable(table.clone())),
+            };
+            let service = Service::start(processor, |_| hang_if(true));
+            let handle = &service.handle;
+            until(|| handle.metrics().in_flight == 1).await;
+            let partition = tp(0);
+            let first = handle.dead_letter(&partition, 0);
+            let second = async {
+                sleep(SECOND).await;
+                handle.dead_letter(&partition, 0).await
+            };
+            let end = async {
+                sleep(SECOND * 2).await;
+                if is_skipped {
+                    handle.skip(&partition, 0).await.unwrap();
+                    sleep(SECOND).await;
+                }
+                broker.move_leader("dead", 0, broker.node_ids()[0]).unwrap();
+            };
+            let (first, second, ()) = tokio::join!(first, second, end);
+            until(|| committed(&broker, 0) == 1).await;
+            let stored = letters(&broker) + table.len() as i64;
+            let expected = match is_skipped {
+                true => (Err(ControlError::NotWritten), 0),
+                false => (Ok(()), 1),
+            };
+            assert_eq!(first, second);
+            assert_eq!((first, stored), expected);
         });
     }
 }
