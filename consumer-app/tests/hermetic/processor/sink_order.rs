@@ -208,6 +208,29 @@ fn a_skip_finishes_a_dead_letter_that_waits_behind_others_of_its_key() {
     }
 }
 
+#[test]
+fn a_skip_finishes_a_dead_letter_that_waits_behind_an_operators_letter() {
+    run(async {
+        let (broker, rows) = (with_dead_letters(keyed(1, 2, 1)), Journal::default());
+        broker.remove_leader("dead", 0).unwrap();
+        let sink = processor(&broker).dead_letter_topic("dead");
+        let service = bulk(&rows, sink, |row| (row < 2).then(MALFORMED));
+        sleep(SECOND * 5).await;
+        let partition = consumer_app::TopicPartition::new("t", 0);
+        let letter = service.handle.dead_letter(&partition, 0);
+        tokio::time::timeout(SECOND, letter).await.unwrap_err();
+        service.handle.skip(&partition, 1).await.unwrap();
+        append(&broker, 0, [0, 0], 1);
+        sleep(SECOND * 5).await;
+        assert_eq!(service.handle.metrics().skipped, 1);
+        // The key's later records still wait for the letter.
+        assert_eq!(rows.len(), 0);
+        broker.move_leader("dead", 0, broker.node_ids()[0]).unwrap();
+        until(|| committed(&broker, 0) == 4).await;
+        assert_eq!((rows.offsets(0), letters(&broker)), (vec![2, 3], 1));
+    });
+}
+
 /// Runs batches over six records of two alternating keys, and names offset 2 in its first two
 /// calls. Returns each call's offsets and its time since the first call.
 async fn batches_with_a_bad_record(

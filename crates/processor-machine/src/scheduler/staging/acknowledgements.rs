@@ -255,20 +255,26 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Passes the key of a sink's record that an operator gives up to the last other record of its
-    /// chain, so that it can finish at once. This takes linear time.
+    /// Passes the key of a record that an operator gives up to the last other record of its chain,
+    /// so that it can finish at once. This takes linear time.
     #[cold]
     fn pass_key_back(&mut self, work: &mut Work<T>) {
-        let is_sink = self.routes[work.call.route.0].is_sink();
-        if !is_sink || !work.first.holds_key || work.first.key.is_none() {
+        let is_single = self.routes[work.call.route.0].dispatch == Dispatch::Single;
+        if is_single || !work.first.holds_key || work.first.key.is_none() {
             return;
         }
         let partition = &mut self.partitions[work.owner.partition];
-        let chain = partition.stored().filter(|record| match record.state() {
-            State::Writing(write) => record.order_key() == work.first.key && !write.is_dismissed,
-            _ => false,
-        });
-        let last = chain.map(|record| record.receipt().number).max();
+        // An operator's dead letter does not wait for the earlier records, and could release the
+        // key before them. It therefore gets the key only if the chain has no other kind of write.
+        let ranks = partition
+            .stored()
+            .filter_map(|record| match record.state() {
+                State::Writing(write) if record.order_key() == work.first.key => {
+                    Some((!write.is_dismissed, record.receipt().number))
+                }
+                _ => None,
+            });
+        let last = ranks.max().map(|(_, number)| number);
         if let Some(number) = last
             && let Some(tracker) = &mut partition.assigned.tracker
             && let Some((State::Writing(write), _)) = tracker.state_mut(number)
