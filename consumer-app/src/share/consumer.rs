@@ -43,6 +43,10 @@ pub struct ShareConsumer {
     events: UnboundedReceiver<Event>,
     /// The number of [`Event::Fetched`] so far.
     received: u64,
+    /// The number of [`Event::NewPartitions`] so far.
+    gains: u64,
+    /// That number at the latest [`Self::take_new_partitions`]; `None` before the first.
+    considered_gains: Option<u64>,
     round_trip: Option<Duration>,
     leaders: Option<Leaders>,
     reader: ShareReader,
@@ -72,6 +76,8 @@ impl ShareConsumer {
             base,
             events,
             received: 0,
+            gains: 0,
+            considered_gains: None,
             round_trip: None,
             leaders: None,
             outbox: Outbox {
@@ -218,7 +224,8 @@ impl ShareConsumer {
             } else {
                 None
             };
-            if !records.is_empty() || failure.is_some() || (has_requested && now >= deadline) {
+            let is_expired = has_requested && now >= deadline;
+            if !records.is_empty() || failure.is_some() || is_expired || self.has_new_partitions() {
                 // The gaps between new records wait for the acknowledgements of those records.
                 if !has_requested || (records.is_empty() && !self.outbox.ready.is_empty()) {
                     self.flush();
@@ -232,7 +239,8 @@ impl ShareConsumer {
                 return Ok(records);
             }
             let demand = Demand::new(self.limits(count, mode), deadline, self.received)
-                .with_scheduling(scheduling);
+                .with_scheduling(scheduling)
+                .with_considered_gains(self.considered_gains);
             let (done, finished) = oneshot::channel();
             self.base.send_to_share(ShareCommand::Poll(
                 take(&mut self.outbox.ready),
@@ -265,6 +273,20 @@ impl ShareConsumer {
     /// Replaces the set of partitions from which polls acquire nothing.
     pub(crate) fn exclude(&self, partitions: BTreeSet<TopicPartition>) {
         self.base.send_to_share(ShareCommand::Exclude(partitions));
+    }
+
+    /// Returns whether the assignment has gained partitions since the previous call. From the first
+    /// call on, such a change ends a poll, and no poll acquires records until the next call.
+    pub(crate) fn take_new_partitions(&mut self) -> bool {
+        self.receive();
+        let has_new_partitions = self.has_new_partitions();
+        self.considered_gains = Some(self.gains);
+        has_new_partitions
+    }
+
+    fn has_new_partitions(&self) -> bool {
+        self.considered_gains
+            .is_some_and(|gains| gains < self.gains)
     }
 
     /// Gives the partitions to the other members. Acquired records can still be taken, renewed and
@@ -609,6 +631,7 @@ impl ShareConsumer {
             }
             Event::Failed(error) => self.failure = self.failure.take().or(Some(error)),
             Event::Leaders(leaders) => self.leaders = leaders,
+            Event::NewPartitions => self.gains += 1,
             _ => {}
         }
     }

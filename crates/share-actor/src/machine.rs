@@ -111,7 +111,8 @@ struct Poll {
     /// Whether the poll has had a round of ShareFetch requests. Even one with a timeout of zero
     /// gets a round.
     has_fetched: bool,
-    /// Whether the poll ends after its current round, because of an `Interrupt` or an error.
+    /// Whether the poll ends after its current round, because of an `Interrupt`, an error or new
+    /// partitions.
     is_interrupted: bool,
 }
 
@@ -394,6 +395,11 @@ impl ShareMachine {
             return;
         };
         let cx = &mut self.cx;
+        // The caller may want to request fewer records of partitions that it does not know yet.
+        let considered_gains = poll.demand.considered_gains;
+        if considered_gains.is_some_and(|gains| gains < cx.gains) {
+            poll.is_interrupted = true;
+        }
         // If more `Fetched` events were emitted than the caller had taken when it began this poll,
         // it has records to return, and nothing more is acquired.
         let has_result = cx.emitted > poll.demand.received || poll.is_interrupted;

@@ -73,6 +73,8 @@ pub struct Demand {
     /// How many [`Event::Fetched`] the caller had taken, in total, when it began the poll.
     pub(crate) received: u64,
     pub(crate) scheduling: Scheduling,
+    /// How many [`Event::NewPartitions`] the caller had considered; `None` if it ignores them.
+    pub(crate) considered_gains: Option<u64>,
 }
 
 /// How a poll's demand becomes ShareFetch requests.
@@ -105,6 +107,7 @@ impl Demand {
             deadline,
             received,
             scheduling: Scheduling::Rounds,
+            considered_gains: None,
         }
     }
 
@@ -112,6 +115,14 @@ impl Demand {
     #[doc(hidden)]
     pub const fn with_scheduling(mut self, scheduling: Scheduling) -> Self {
         self.scheduling = scheduling;
+        self
+    }
+
+    /// Ends the poll once the actor has emitted more than this many [`Event::NewPartitions`],
+    /// before it acquires any record of those partitions.
+    #[doc(hidden)]
+    pub const fn with_considered_gains(mut self, gains: Option<u64>) -> Self {
+        self.considered_gains = gains;
         self
     }
 }
@@ -129,6 +140,9 @@ pub enum Event {
     /// The state of the leaders has changed; `None` if the member has only one.
     #[doc(hidden)]
     Leaders(Option<Leaders>),
+    /// The assignment has gained partitions.
+    #[doc(hidden)]
+    NewPartitions,
 }
 
 /// The result of some acknowledgements of one partition.

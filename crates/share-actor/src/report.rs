@@ -122,7 +122,7 @@ pub struct SessionReport {
     pub partitions: usize,
     /// Whether the last ShareFetch acquired records.
     pub has_records: bool,
-    /// Whether a ShareFetch has had a response, and the last one acquired no records.
+    /// Whether the latest ShareFetch has returned without records, and no partition is newer.
     #[doc(hidden)]
     pub is_empty: bool,
     /// Whether a ShareFetch is in flight.

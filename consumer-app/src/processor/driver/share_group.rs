@@ -154,6 +154,11 @@ impl Feed<'_> {
 
         let mut polled_at = Instant::now();
         while !shared.stopping.initialized() {
+            // A member that has crashed keeps its partitions until its session times out, so their
+            // last deliveries can arrive long after the start.
+            if self.kind.batch_size() == 1 && self.consumer.take_new_partitions() {
+                self.last_deliveries.start_again();
+            }
             self.advance_last_deliveries();
             let count = self.demand();
             self.acknowledge();

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use consumer_app::ShareConsumer;
-use consumer_app::share::AcknowledgeType::Release;
+use consumer_app::share::AcknowledgeType::{Accept, Release};
 use consumer_app::share::Receipt;
 use consumer_app::testing::{self, Link};
 use test_broker::ShareRecordState::Accepted;
@@ -226,6 +226,44 @@ fn a_last_delivery_from_an_idle_leader_starts_beside_an_earlier_one() {
         sleep(SECOND).await;
         assert_eq!((started.len(), attempts(&broker)), (3, 1 + 2 * 5));
         service.stop().await;
+    });
+}
+
+/// A member that has crashed stays in the group for a while, so its replacement begins with only
+/// some of the partitions.
+#[test]
+fn last_deliveries_in_the_partitions_of_a_departed_member_run_one_at_a_time() {
+    run(async {
+        for (nodes, earlier_records) in [(1, 0), (3, 0), (3, 1)] {
+            let broker = broker_of(nodes, 6);
+            let mut holder = Holder::of_fourth_deliveries(&broker, 0..6).await;
+            holder.consumer.subscribe(["t"]).await.unwrap();
+            sleep(SECOND).await;
+            let started = Journal::default();
+            let journal = started.clone();
+            let service = Service::start(worker(&broker), move |record| {
+                journal.add(&record);
+                hang_if(record.offset() == 0)
+            });
+            sleep(SECOND * 6).await;
+            let own = service.handle.consumer().await.unwrap().assignment();
+            assert_eq!(own.len(), 3);
+            for name in &own {
+                let receipt = &holder.receipts[name.partition() as usize];
+                let consumer = &mut holder.consumer;
+                consumer.acknowledge_receipt(receipt, Accept).unwrap();
+            }
+            for key in 0..earlier_records {
+                append(&broker, own[0].partition(), [key], 1);
+            }
+            sleep(SECOND).await;
+            let before = attempts(&broker);
+            holder.consumer.close(SECOND).await.unwrap();
+            sleep(SECOND * 7).await;
+            assert_eq!(started.len(), earlier_records as usize + 1);
+            assert_eq!(attempts(&broker), before + 1);
+            service.task.abort();
+        }
     });
 }
 

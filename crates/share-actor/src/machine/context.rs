@@ -72,6 +72,8 @@ pub(super) struct Context {
     pub(super) traffic: Traffic,
     /// The number of [`Event::Fetched`] so far.
     pub(super) emitted: u64,
+    /// The number of [`Event::NewPartitions`] so far.
+    pub(super) gains: u64,
     /// The earliest time at which another throttle is logged.
     next_throttle_log: Instant,
 }
@@ -87,6 +89,7 @@ impl Context {
             metrics: ShareMetrics::default(),
             traffic: Traffic::default(),
             emitted: 0,
+            gains: 0,
             next_throttle_log: now,
         }
     }

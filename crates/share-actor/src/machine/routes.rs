@@ -14,7 +14,7 @@ use kafka_wire::share::{PartitionKey, PartitionResponse};
 use super::context::{Context, Effect};
 use super::membership::Membership;
 use super::retry::Retry;
-use crate::ShareError;
+use crate::{Event, ShareError};
 
 /// The backoff after a batch that cannot be decoded. Without it, this member would use up the
 /// delivery attempts of the partition's records at network speed.
@@ -231,6 +231,11 @@ impl Routes {
             self.keys = keys.collect();
             cx.effects
                 .push(Effect::Assigned(self.keys.keys().cloned().collect()));
+        }
+        let kept_count = previous_count - previous.len();
+        if self.all.len() > kept_count {
+            cx.gains += 1;
+            cx.effects.push(Effect::Emit(Event::NewPartitions));
         }
         for (key, mut route) in previous {
             // The default entry has no leader, which removes the partition from its session.

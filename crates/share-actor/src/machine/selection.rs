@@ -73,6 +73,11 @@ impl Selection {
         self.offered.len() + self.added.len() > self.removed.len()
     }
 
+    /// Whether a partition has become wanted since the latest ShareFetch.
+    pub(super) fn has_additions(&self) -> bool {
+        !self.added.is_empty()
+    }
+
     /// Whether the next ShareFetch reads the partition, unless it omits partitions.
     pub(super) fn wants(&self, key: &PartitionKey) -> bool {
         self.added.contains_key(key)

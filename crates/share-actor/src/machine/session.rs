@@ -586,7 +586,7 @@ impl Session {
             epoch: self.epoch.max(OPEN),
             partitions: self.selection.requested_count(),
             has_records: self.pace.has_records(),
-            is_empty: self.pace.is_empty(),
+            is_empty: self.is_empty(),
             is_fetching: self.is_fetching(),
             throttle: self.unthrottled_at().saturating_duration_since(now),
             rate_limit: self.quota.rate(now),
@@ -596,6 +596,12 @@ impl Session {
                 self.overdue_at().is_some_and(|at| at <= now),
             ),
         }
+    }
+
+    /// Whether the latest ShareFetch has found no records. That says nothing about the partitions
+    /// that were added later, which a request in flight may have.
+    fn is_empty(&self) -> bool {
+        self.pace.is_empty() && !self.selection.has_additions() && !self.is_fetching()
     }
 
     /// The failure to report if a response has been arriving for too long, with that time.

@@ -62,7 +62,7 @@ pub struct LastDeliveries {
     /// How many more records to acquire singly, so that the broker rotates through the partitions
     /// and shows the suspects.
     single_polls: usize,
-    /// Whether no last delivery has arrived yet.
+    /// Whether no last delivery has arrived since the latest start.
     is_starting: bool,
     /// What the latest poll that could acquire was allowed.
     previous: Allowed,
@@ -95,6 +95,14 @@ impl LastDeliveries {
     pub const fn end_start(&mut self) {
         if self.is_starting {
             self.single_polls = 0;
+        }
+    }
+
+    /// Begins with a single poll again, because new partitions may have last deliveries.
+    pub const fn start_again(&mut self) {
+        if self.single_polls == 0 {
+            self.single_polls = 1;
+            self.is_starting = true;
         }
     }
 
