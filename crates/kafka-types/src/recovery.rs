@@ -67,11 +67,22 @@ impl Recurrence {
     /// Records an occurrence, and returns whether the error has lasted for `limit`. After a gap of
     /// that length it counts as a new error, because nothing shows that it has lasted meanwhile.
     pub fn has_lasted(&mut self, now: Instant, limit: Duration) -> bool {
+        self.has_lasted_with_backoff(now, limit, Duration::ZERO)
+    }
+
+    /// Like [`has_lasted`](Self::has_lasted), for a caller that may have waited for `backoff` since
+    /// the previous occurrence. That time does not count as a gap.
+    #[doc(hidden)]
+    pub fn has_lasted_with_backoff(
+        &mut self,
+        now: Instant,
+        limit: Duration,
+        backoff: Duration,
+    ) -> bool {
         /// Backoffs can be longer than a short limit.
         const SHORTEST_GAP: Duration = Duration::from_secs(30);
-        let earlier = self
-            .span
-            .filter(|(_, latest)| now - *latest < limit.max(SHORTEST_GAP));
+        let gap = limit.max(SHORTEST_GAP).saturating_add(backoff);
+        let earlier = self.span.filter(|(_, latest)| now - *latest < gap);
         let first = earlier.map_or(now, |(first, _)| first);
         self.span = Some((first, now));
         now - first >= limit

@@ -346,6 +346,24 @@ fn a_rejection_that_lasts_is_named_by_the_health_and_then_stops_a_processor() {
 }
 
 #[test]
+fn a_rejection_stops_a_processor_whose_backoff_is_longer_than_its_patience() {
+    run(async {
+        let cluster = Cluster::new(Secret::Password);
+        let builder = cluster.builder().group_id("g");
+        let builder = builder.set("reconnect.backoff.ms", "120000");
+        let builder = builder.set("reconnect.backoff.max.ms", "120000");
+        let processor = builder.processor(["t"]).local();
+        let processor = processor.shutdown_on(std::future::pending::<()>());
+        let task = spawn_local(processor.run(async |_: Delivery| Ok::<_, BoxError>(())));
+        sleep(10 * SECOND).await;
+        cluster.reject().await;
+        let result = timeout(600 * SECOND, task).await.unwrap().unwrap();
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains(Secret::Password.symptom()), "{error}");
+    });
+}
+
+#[test]
 fn poll_reports_a_rejection_that_has_lasted_and_resumes_after_it() {
     for secret in Secret::ALL {
         run(async {

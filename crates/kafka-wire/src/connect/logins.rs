@@ -52,12 +52,16 @@ pub struct LoginPolicy {
 }
 
 impl LoginPolicy {
-    /// The end of a backoff that begins now. Like the actors' backoffs, it doubles with each
-    /// failure in a row, and has a jitter of ±20 %.
-    fn backoff_end(&self, failures: u32) -> Instant {
+    /// Like the actors' backoffs, this one doubles with each failure in a row.
+    fn backoff_after(&self, failures: u32) -> Duration {
         let factor = 2_u32.saturating_pow(failures.saturating_sub(1));
         let longest = self.max_backoff.max(self.backoff);
-        let delay = self.backoff.saturating_mul(factor).min(longest);
+        self.backoff.saturating_mul(factor).min(longest)
+    }
+
+    /// The end of a backoff that begins now, with a jitter of ±20 %.
+    fn backoff_end(&self, failures: u32) -> Instant {
+        let delay = self.backoff_after(failures);
         let jittered = (delay / 100).saturating_mul(fastrand::u32(80..=120));
         crate::control::deadline(jittered)
     }
@@ -166,14 +170,21 @@ impl State {
             }
             return;
         }
+        let addresses = u32::try_from(self.failing.len()).unwrap_or(u32::MAX);
         let failing = self.failing.entry(address.clone()).or_default();
         failing.failures = failing.failures.saturating_add(1);
         failing.backoff = Some((error.clone(), self.policy.backoff_end(failing.failures)));
         if error.is_final_rejection()
             && let Patience::For(limit) = self.policy.patience
         {
+            // Since the previous rejection, the caller may have waited for this address's backoff
+            // and for its own, and may have tried each failing address in turn. If that counted as
+            // a gap, a client with long backoffs or many brokers would retry indefinitely.
+            let backoff = self.policy.backoff_after(failing.failures);
+            let waited = backoff.saturating_mul(addresses.saturating_add(2));
             let now = Instant::now().into_std();
-            failing.has_lasted = failing.rejections.has_lasted(now, limit);
+            let rejections = &mut failing.rejections;
+            failing.has_lasted = rejections.has_lasted_with_backoff(now, limit, waited);
         }
     }
 

@@ -102,6 +102,27 @@ async fn a_later_rejection_is_final_only_when_the_patience_has_ended() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_rejection_lasts_while_the_client_tries_many_brokers_in_turn() {
+    let logins = client(Patience::For(LIMIT));
+    logins.record(&address(1), Ok(())).unwrap();
+    for port in 1..=100 {
+        assert!(!is_final(&logins, port, &wrong_password()));
+        advance(SECOND).await;
+    }
+    assert!(is_final(&logins, 1, &wrong_password()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejection_is_forgotten_at_an_address_that_the_client_has_not_needed() {
+    let logins = client(Patience::For(LIMIT));
+    logins.record(&address(1), Ok(())).unwrap();
+    for _ in 0..10 {
+        assert!(!is_final(&logins, 1, &wrong_password()));
+        advance(2 * LIMIT).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn one_attempt_is_admitted_per_backoff_until_a_login_succeeds() {
     let no_token = sasl(AuthenticationError::NoToken("503".to_owned()));
     for error in [wrong_password(), no_token] {
