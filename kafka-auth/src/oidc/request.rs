@@ -1,5 +1,7 @@
 //! The content of a token request (RFC 6749, RFC 7523).
 
+use std::cmp::Reverse;
+
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
@@ -150,13 +152,23 @@ impl Content {
         self.secrets.push(value);
     }
 
-    /// Treats the query and its values as secrets, since any of them may be a key.
+    /// Treats the query, its parameters and their values as secrets, since each may be a key.
     pub(super) fn hide_query_of(&mut self, url: &Url) {
-        self.secrets.extend(url.query().map(str::to_owned));
-        // A short value, as in `version=2`, is no key, and would match parts of any message.
-        let values = url.query_pairs().map(|(_, value)| value.into_owned());
-        let keys = values.filter(|value| value.len() >= SHORTEST_KEY);
-        self.secrets.extend(keys);
+        let Some(query) = url.query() else { return };
+        self.secrets.push(query.to_owned());
+        let parameters = query.split('&');
+        let pairs = parameters.clone().filter_map(|it| it.split_once('='));
+        let values = pairs.map(|(_, value)| value);
+        let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+        for sent in parameters.chain(values) {
+            let decoded = decode(sent);
+            // A short value, as in `version=2`, is no key, and would match parts of any message.
+            if decoded.len() >= SHORTEST_KEY {
+                // An endpoint may quote the text as it was sent, or decode it as a URL or a form.
+                let as_form = decode(&sent.replace('+', " "));
+                self.secrets.extend([sent.to_owned(), decoded, as_form]);
+            }
+        }
     }
 
     pub(super) fn body(&self) -> String {
@@ -170,9 +182,11 @@ impl Content {
     /// Removes this request's secrets from a response that quotes them.
     pub(super) fn redact(&self, text: String) -> String {
         let secrets = self.secrets.iter().filter(|secret| !secret.is_empty());
-        secrets.fold(text, |text, secret| {
-            text.replace(secret, "***")
-                .replace(&url_encode(secret), "***")
-        })
+        let mut forms = Vec::from_iter(secrets.flat_map(|it| [it.clone(), url_encode(it)]));
+        // The longest goes first, because one secret may contain another.
+        forms.sort_by_key(|form| Reverse(form.len()));
+        forms
+            .iter()
+            .fold(text, |text, form| text.replace(form, "***"))
     }
 }

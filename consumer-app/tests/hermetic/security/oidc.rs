@@ -92,7 +92,7 @@ impl Setup {
                     }
                     "/echo" => {
                         let query = uri.query().unwrap_or_default();
-                        let key = query.rsplit('=').next().unwrap_or_default();
+                        let key = query.rsplit(['=', '&']).next().unwrap_or_default();
                         let reason = format!("no key {key} in version 2 for {uri}");
                         let body = serde_json::json!({"error": reason}).to_string();
                         (StatusCode::UNAUTHORIZED, body).into_response()
@@ -326,6 +326,27 @@ fn a_secret_or_a_key_in_the_url_reaches_no_output() {
     for text in [log, outputs] {
         assert!(!text.contains("hunter2"), "{text}");
     }
+}
+
+#[tokio::test]
+async fn a_quoted_key_is_hidden_however_the_url_has_it() {
+    Setup::run(None, async |setup| {
+        for parameter in [
+            "key=hunter2+a/b",
+            "key=hunter2%2fa",
+            "hunter2",
+            "key=hunter2-client-secret",
+        ] {
+            let url = format!("{}/echo?version=2&{parameter}", setup.url);
+            let builder = setup.builder("").sasl_oidc(&url, "app", "client-secret");
+            let mut consumer = builder.spawn_local().unwrap();
+            consumer.assign([tp(0)]).await.unwrap();
+            let error = poll_error(&mut consumer).await.to_string();
+            let reason = "no key *** in version 2 for /echo?***;";
+            assert!(error.contains(reason), "{error}");
+        }
+    })
+    .await;
 }
 
 #[tokio::test]
