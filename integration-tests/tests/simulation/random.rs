@@ -1,14 +1,15 @@
 //! Random runs meet what a deployment meets: any sizes, the default settings, and faults that
 //! repeat at any request.
 //!
-//! A seed selects a workload, and draws everything else. Some seeds also run a steady load. A few
-//! rules judge each run from outside, without a twin.
+//! A seed selects a workload, and draws everything else. Some seeds also run a steady load or a
+//! share group. A few rules judge each run from outside, without a twin.
 //!
 //! | file | job |
 //! |---|---|
 //! | [`producer`], [`transactions`], [`copies`], [`loops`], [`processor`] | the workloads, each with its rules at the top |
 //! | [`steady_producer`], [`steady_processor`] | the workloads with a steady load, whose rate must return after an outage |
 //! | [`outage`], [`executor`], [`recovery`] | their outages, their busy executors, and the rule for their rates |
+//! | [`shares`] | the two workloads of share groups, one with faults and one with a steady load |
 //! | [`world`] | the broker and the clock of a run, and the rules that all workloads share |
 //! | [`draw`], [`settings`], [`outputs`], [`inputs`] | the sizes, the settings and the records |
 //! | [`sends`] | what a producer has reported, and its comparison with the log |
@@ -34,6 +35,7 @@ mod recovery;
 mod retention;
 mod sends;
 mod settings;
+mod shares;
 mod states;
 mod steady_processor;
 mod steady_producer;
@@ -63,6 +65,8 @@ enum Workload {
     Processor,
     SteadyProducer,
     SteadyProcessor,
+    Shares,
+    SteadyShares,
 }
 
 impl Workload {
@@ -83,24 +87,24 @@ impl Workload {
     ];
 
     /// Successive seeds run these as well, so that a turn here changes no other workload's seeds.
-    const STEADY_TURNS: [Option<Self>; 12] = [
+    const SECOND_TURNS: [Option<Self>; 12] = [
         Some(Self::SteadyProducer),
         None,
+        Some(Self::Shares),
         None,
-        None,
-        None,
+        Some(Self::SteadyShares),
         None,
         Some(Self::SteadyProcessor),
         None,
         None,
-        None,
+        Some(Self::Shares),
         None,
         None,
     ];
 
     fn all() -> impl Iterator<Item = Self> {
-        let steady = Self::STEADY_TURNS.into_iter().flatten();
-        Self::TURNS.into_iter().chain(steady)
+        let second = Self::SECOND_TURNS.into_iter().flatten();
+        Self::TURNS.into_iter().chain(second)
     }
 
     /// Those that `WORKLOADS` names, as in `Producer,Transactions`, or else all.
@@ -117,12 +121,23 @@ impl Workload {
 
     fn of(seed: u64) -> impl Iterator<Item = Self> {
         let first = Self::TURNS[(seed % Self::TURNS.len() as u64) as usize];
-        let steady = Self::STEADY_TURNS[(seed % Self::STEADY_TURNS.len() as u64) as usize];
-        std::iter::once(first).chain(steady)
+        let second = Self::SECOND_TURNS[(seed % Self::SECOND_TURNS.len() as u64) as usize];
+        std::iter::once(first).chain(second)
     }
 
     const fn is_steady(self) -> bool {
-        matches!(self, Self::SteadyProducer | Self::SteadyProcessor)
+        matches!(
+            self,
+            Self::SteadyProducer | Self::SteadyProcessor | Self::SteadyShares
+        )
+    }
+
+    /// The two runs of a seed must not draw the same cluster and settings.
+    fn own_seed(self, seed: u64) -> u64 {
+        match Self::TURNS.contains(&self) {
+            true => seed,
+            false => !seed,
+        }
     }
 }
 

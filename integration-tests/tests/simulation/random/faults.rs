@@ -76,7 +76,11 @@ impl Kind {
     fn draw(workload: Workload) -> Self {
         use self::{ClusterFault::*, Event::*, RequestFault::*};
         let events: &[Event] = match workload {
-            Workload::Producer | Workload::SteadyProducer | Workload::SteadyProcessor => &[],
+            Workload::Producer
+            | Workload::SteadyProducer
+            | Workload::SteadyProcessor
+            | Workload::SteadyShares => &[],
+            Workload::Shares => &[Churn, Churn, Replacement, Crash, Expulsion],
             Workload::Transactions => &[Churn, Crash],
             Workload::Copies => &[Churn, Churn, Crash, Expulsion],
             Workload::Loops => &[Churn, Churn, Crash, Expulsion, UncleanElection],
@@ -107,7 +111,9 @@ impl Kind {
             | Workload::Transactions
             | Workload::Copies
             | Workload::SteadyProducer
-            | Workload::SteadyProcessor => None,
+            | Workload::SteadyProcessor
+            | Workload::Shares
+            | Workload::SteadyShares => None,
         }
     }
 
@@ -268,9 +274,12 @@ impl Faults {
             }),
             plan,
             expensive_cost: match workload {
-                Workload::Producer | Workload::SteadyProducer | Workload::SteadyProcessor => 2,
+                Workload::Producer
+                | Workload::SteadyProducer
+                | Workload::SteadyProcessor
+                | Workload::SteadyShares => 2,
                 Workload::Transactions => 5,
-                Workload::Copies | Workload::Loops | Workload::Processor => 15,
+                Workload::Copies | Workload::Loops | Workload::Processor | Workload::Shares => 15,
             },
             changes: Mutex::new(Some(receiver)),
         }
@@ -395,6 +404,8 @@ const fn is_work(api: ApiKey) -> bool {
             | ApiKey::OffsetCommit
             | ApiKey::TxnOffsetCommit
             | ApiKey::EndTxn
+            | ApiKey::ShareFetch
+            | ApiKey::ShareAcknowledge
     )
 }
 
@@ -432,7 +443,11 @@ fn request_fault(
 }
 
 fn error(world: &World, api: ApiKey, errors: &[ResponseError]) -> Option<Fault> {
-    let fault = Fault::error(*fastrand::choice(errors)?);
+    let error = *fastrand::choice(errors)?;
+    if matches!(api, ApiKey::ShareFetch | ApiKey::ShareAcknowledge) {
+        return Some(share_error(world, error));
+    }
+    let fault = Fault::error(error);
     // The errors of a Fetch belong to a partition. Those of a Produce request can hit all of its
     // partitions.
     if api == ApiKey::Fetch || api == ApiKey::Produce && one_in(3) {
@@ -440,6 +455,16 @@ fn error(world: &World, api: ApiKey, errors: &[ResponseError]) -> Option<Fault> 
         return Some(fault.partition(&topic, partition));
     }
     Some(fault)
+}
+
+/// An error of a share request belongs to its session, to a partition or to its acknowledgements.
+fn share_error(world: &World, error: ResponseError) -> Fault {
+    use ResponseError::*;
+    match error {
+        ShareSessionNotFound | InvalidShareSessionEpoch => Fault::error(error),
+        NotLeaderOrFollower => Fault::error(error).partition(TOPIC, world.any_partition_of(TOPIC)),
+        _ => Fault::acknowledge_error(error),
+    }
 }
 
 const fn rejections(api: ApiKey) -> &'static [ResponseError] {
@@ -454,6 +479,12 @@ const fn rejections(api: ApiKey) -> &'static [ResponseError] {
         ApiKey::Fetch | ApiKey::ListOffsets | ApiKey::OffsetForLeaderEpoch => {
             &[NotLeaderOrFollower, UnknownLeaderEpoch, KafkaStorageError]
         }
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => &[
+            NotLeaderOrFollower,
+            ShareSessionNotFound,
+            InvalidShareSessionEpoch,
+            CoordinatorNotAvailable,
+        ],
         ApiKey::FindCoordinator => &[CoordinatorNotAvailable],
         ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn | ApiKey::EndTxn => &[
             NotCoordinator,
@@ -463,6 +494,7 @@ const fn rejections(api: ApiKey) -> &'static [ResponseError] {
         ApiKey::InitProducerId
         | ApiKey::JoinGroup
         | ApiKey::ConsumerGroupHeartbeat
+        | ApiKey::ShareGroupHeartbeat
         | ApiKey::OffsetFetch
         | ApiKey::OffsetCommit
         | ApiKey::TxnOffsetCommit => &[
@@ -492,6 +524,7 @@ const fn errors_after_applying(api: ApiKey) -> &'static [ResponseError] {
         | ApiKey::EndTxn
         | ApiKey::OffsetCommit
         | ApiKey::TxnOffsetCommit => &[NotCoordinator, CoordinatorNotAvailable],
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge => &[RequestTimedOut],
         _ => &[],
     }
 }

@@ -246,6 +246,19 @@ impl Settings {
                 builder = set_millis(builder, "heartbeat.interval.ms", timeouts.heartbeat);
             }
         }
+        self.fetch_limits(builder)
+    }
+
+    /// The group's own settings have its timeouts and its isolation level.
+    pub(super) fn share_member(&self, builder: ConsumerBuilder) -> ConsumerBuilder {
+        let builder = self.client(builder).group_id(GROUP);
+        match &self.timeouts {
+            Some(timeouts) => set_millis(builder, "fetch.max.wait.ms", timeouts.fetch_wait),
+            None => builder,
+        }
+    }
+
+    pub(super) fn fetch_limits(&self, builder: ConsumerBuilder) -> ConsumerBuilder {
         let Some(limits) = &self.limits else {
             return builder;
         };

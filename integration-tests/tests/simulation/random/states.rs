@@ -55,12 +55,25 @@ pub(super) enum RareState {
     DeletedCommitWithoutLeader,
     /// The same, with a leader that does not respond.
     DeletedCommitWithSilentLeader,
+    /// A share group reads a batch of about 1 MB.
+    MegabyteBatch,
+    /// A member acquires a record for the last time that the broker permits.
+    LastDelivery,
+    /// The broker drops a record at its delivery limit.
+    DroppedRecord,
+    /// A stopping processor makes the first call for a last delivery.
+    LastDeliveryDuringStop,
+    SlowLeader,
+    SilentLeader,
 }
 
 impl RareState {
     /// Whether only a rule about times notes the state. Those rules do not apply on real threads.
     pub(super) const fn needs_paused_clock(self) -> bool {
-        matches!(self, Self::KeylessBesideSilentBroker)
+        matches!(
+            self,
+            Self::KeylessBesideSilentBroker | Self::LastDeliveryDuringStop
+        )
     }
 
     pub(super) const fn expected_of(workload: Workload) -> &'static [Self] {
@@ -84,6 +97,16 @@ impl RareState {
                 Self::PanickedCall,
                 Self::OutageWithinGrace,
             ],
+            Workload::Shares => &[
+                Self::Crash,
+                Self::RepeatedRecord,
+                Self::DeadLetter,
+                Self::MegabyteBatch,
+                Self::LastDelivery,
+                Self::LastDeliveryDuringStop,
+                Self::DroppedRecord,
+            ],
+            Workload::SteadyShares => &[Self::SlowLeader, Self::SilentLeader],
             Workload::Transactions => &[
                 Self::FiveBatchesInFlight,
                 Self::SuccessBehindFailure,

@@ -14,11 +14,13 @@ use test_broker::ApiKey;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 
 use super::pipeline::{Pipeline, Sequences};
+use super::shares::Exchange;
 use super::world::World;
 
 #[derive(Clone)]
 pub(super) struct Wire {
     world: Arc<World>,
+    process: usize,
     /// The default has a counter of the whole test program, which would make a run depend on the
     /// earlier ones.
     client_id: String,
@@ -32,6 +34,7 @@ impl Wire {
         Self {
             client_id: format!("process-{process}"),
             world: Arc::clone(world),
+            process,
             sequences: Sequences::default(),
             is_cut: Arc::default(),
             has_abandoned_init: Arc::default(),
@@ -80,6 +83,7 @@ impl Connect for Wire {
                 responses: Frames::default(),
                 pending_init: None,
                 pipeline: Pipeline::new(self.sequences.clone()),
+                exchange: Exchange::new(&self.world, self.process),
             }) as Stream)
         })
     }
@@ -114,6 +118,7 @@ struct Connection {
     /// The correlation id of an InitProducerId without a response.
     pending_init: Option<i32>,
     pipeline: Pipeline,
+    exchange: Exchange,
 }
 
 impl Drop for Connection {
@@ -138,6 +143,7 @@ impl AsyncRead for Connection {
         while let Some(frame) = this.responses.pop() {
             this.pending_init
                 .take_if(|id| *id == (&frame[..]).get_i32());
+            this.exchange.on_response(frame.clone());
             this.pipeline.on_response(&this.wire.world, frame);
         }
         Poll::Ready(Ok(()))
@@ -160,6 +166,9 @@ impl AsyncWrite for Connection {
             match api {
                 ApiKey::Produce => this.pipeline.on_produce(&this.wire.world, frame),
                 ApiKey::InitProducerId => this.pending_init = Some((&frame[4..]).get_i32()),
+                ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {
+                    this.exchange.on_request(api, frame)
+                }
                 _ => {}
             }
         }

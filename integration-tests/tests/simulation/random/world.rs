@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use consumer_app::testing;
-use test_broker::{ApiKey, Link, TestBroker};
+use test_broker::{ApiKey, Link, ShareAssignor, TestBroker};
 use tokio::sync::SetOnce;
 use tokio::task::{JoinHandle, LocalSet};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::draw::{self, one_in, one_of};
 use super::faults::Faults;
 use super::settings::Settings;
+use super::shares::{self, LastDeliveries, Queue, Slots};
 use super::states::RareState;
 use super::{
     Workload, copies, loops, processor, producer, steady_processor, steady_producer, transactions,
@@ -102,13 +103,19 @@ impl Cluster {
             true => 64..=96,
             false => 16..=64,
         };
+        let bandwidths = match workload {
+            // A member downloads a batch again for every few of its records.
+            Workload::Shares => 20 * scale.bytes..=100 * scale.bytes,
+            _ => scale.bytes..=100 * scale.bytes,
+        };
+        let may_be_narrow = workload != Workload::SteadyShares;
         Self {
             nodes: one_of([1, 2, 3, 3]),
             round_trip: match one_in(clock.choose(10, 2)) {
                 true => Duration::ZERO,
                 false => draw::millis(1..=clock.choose(300, 10)),
             },
-            bytes_per_second: one_in(5).then(|| draw::size(scale.bytes..=100 * scale.bytes)),
+            bytes_per_second: (may_be_narrow && one_in(5)).then(|| draw::size(bandwidths)),
             transaction_version: one_of([1, 2]),
             metadata_bytes: one_of([4_096, draw::size(short_metadata)]),
         }
@@ -121,6 +128,7 @@ impl Cluster {
             .auto_create_topics(false)
             .transaction_version(self.transaction_version)
             .offset_metadata_max_bytes(self.metadata_bytes)
+            .share_assignor(ShareAssignor::Simple)
             .seed(fastrand::u64(..))
             .clock(test_broker::Clock::starting_at(0))
             .request_log(0);
@@ -148,6 +156,9 @@ pub(super) struct World {
     pub(super) settings: Settings,
     pub(super) broker: TestBroker,
     pub(super) faults: Faults,
+    pub(super) queue: Queue,
+    pub(super) slots: Slots,
+    pub(super) last_deliveries: LastDeliveries,
     start: Instant,
     partitions: Mutex<Vec<(String, i32)>>,
     latest_progress: Mutex<Instant>,
@@ -168,6 +179,9 @@ impl World {
             scale,
             broker: cluster.start(&settings),
             faults: Faults::draw(workload, clock),
+            queue: Queue::default(),
+            slots: Slots::default(),
+            last_deliveries: LastDeliveries::default(),
             cluster,
             settings,
             start: Instant::now(),
@@ -343,6 +357,8 @@ impl World {
                 Workload::Processor => processor::run(self).await,
                 Workload::SteadyProducer => steady_producer::run(self).await,
                 Workload::SteadyProcessor => steady_processor::run(self).await,
+                Workload::Shares => shares::run(self).await,
+                Workload::SteadyShares => shares::steady::run(self).await,
             }
         };
         tokio::select! {
@@ -371,11 +387,7 @@ pub(super) struct Report {
 
 pub(super) fn run(seed: u64, workload: Workload, clock: Clock) -> Report {
     let run = async {
-        // The two runs of a seed must not draw the same cluster and settings.
-        fastrand::seed(match workload.is_steady() {
-            true => !seed,
-            false => seed,
-        });
+        fastrand::seed(workload.own_seed(seed));
         let world = World::new(clock, workload);
         world.check(world.direct(workload).await);
         world.broker.shutdown().await;
