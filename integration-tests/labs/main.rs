@@ -16,6 +16,8 @@ mod pass;
 mod peers;
 #[cfg(feature = "real-kafka")]
 mod processor;
+#[cfg(feature = "real-kafka")]
+mod queue;
 #[cfg(feature = "scale-lab")]
 mod scale;
 #[cfg(feature = "real-kafka")]
@@ -41,6 +43,8 @@ enum Lab {
     Memory(memory::Arguments),
     #[cfg(feature = "real-kafka")]
     Processor(processor::Arguments),
+    #[cfg(feature = "real-kafka")]
+    Queue(queue::Arguments),
     #[cfg(feature = "real-kafka")]
     Session(session::Arguments),
     #[cfg(feature = "real-kafka")]
@@ -107,6 +111,8 @@ fn main() -> Result<ExitCode> {
         Lab::Memory(arguments) => memory::run(arguments)?,
         #[cfg(feature = "real-kafka")]
         Lab::Processor(arguments) => processor::run(arguments)?,
+        #[cfg(feature = "real-kafka")]
+        Lab::Queue(arguments) => queue::run(&arguments)?,
         #[cfg(feature = "real-kafka")]
         Lab::Session(arguments) => session::run(arguments)?,
         #[cfg(feature = "real-kafka")]
