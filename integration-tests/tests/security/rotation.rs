@@ -189,6 +189,19 @@ impl Deployment {
         })?)
     }
 
+    /// Leaves no connection open that has logged in with the former credentials. The broker applies
+    /// a change some time after it has confirmed it, so the first reset may come too early.
+    async fn reset_until_rejected(&self, earlier_failures: f64) -> Result<()> {
+        let began = Instant::now();
+        while self.failed_logins()? <= earlier_failures {
+            ensure!(began.elapsed() < CATCH_UP, "no login has failed");
+            self.line.reset();
+            sleep(CALL_INTERVAL).await;
+        }
+        self.line.reset();
+        Ok(())
+    }
+
     /// The numbers of the topic's committed records, as the Java consumer reads them.
     fn numbers(&self, topic: &str) -> Result<Vec<u64>> {
         let spec = ConsumeSpec {
@@ -337,12 +350,10 @@ async fn a_rotation_with_a_gap_loses_no_record_fails_no_call_and_stops_no_client
             let renewal = Renewal::new(secret, &format!("{secret:?}-{first:?}"))?;
             let earlier_failures = deployment.failed_logins()?;
             deployment.change(first, &renewal)?;
+            deployment.reset_until_rejected(earlier_failures).await?;
             let began = Instant::now();
-            // The broker applies a change shortly after it has confirmed it.
-            sleep(GAP / 10).await;
-            deployment.line.reset();
             let sent = progress.sent.load(Relaxed);
-            sleep(GAP - GAP / 10).await;
+            sleep(GAP).await;
             // A record of the gap can only have passed if the credentials still matched.
             let copied = progress.copied.load(Relaxed);
             ensure!(copied <= sent, "{}: {progress:?}", renewal.name);
@@ -354,7 +365,6 @@ async fn a_rotation_with_a_gap_loses_no_record_fails_no_call_and_stops_no_client
                 "{secret:?}, {first:?} first: a gap of {gap:.1?} with {failures} failed logins, \
                  caught up after {recovery:.1?}"
             );
-            ensure!(failures > 0.0);
         }
     }
 
