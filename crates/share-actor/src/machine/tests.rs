@@ -75,6 +75,7 @@ fn only_held_offsets_are_sent_and_every_acknowledgement_gets_one_result() {
                             offsets,
                             kind,
                             expires_at: None,
+                            is_automatic: false,
                         },
                         &mut not_held,
                     );
@@ -129,6 +130,7 @@ fn an_invalid_range_is_isolated_in_few_requests() {
                 offsets,
                 kind: Some(Accept),
                 expires_at: None,
+                is_automatic: false,
             },
             &mut Vec::new(),
         );
