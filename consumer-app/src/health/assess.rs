@@ -28,7 +28,9 @@ pub(super) fn assess(
         problems.extend(group(reports));
         problems.extend(super::share::problems(reports));
         problems.extend(super::processor::problems(reports));
-        problems.extend(stalls(reports, partitions));
+        let revoked = super::share::stuck_revoked_partitions(reports);
+        let watched = Vec::from_iter(partitions.iter().chain(&revoked));
+        problems.extend(stalls(reports, &watched));
         problems.extend(super::bounds::problems(&reports.handlers));
         problems.extend(reports.catching_up.clone());
         problems.extend(job(reports));
@@ -151,7 +153,7 @@ fn rebalance(reports: &Reports, group: &GroupReport) -> Option<Problem> {
 /// One problem per status, however many partitions have it.
 fn stalls<'a>(
     reports: &Reports,
-    partitions: &'a [PartitionSnapshot],
+    partitions: &'a [&'a PartitionSnapshot],
 ) -> impl Iterator<Item = Problem> + use<'a> {
     let works = |status: PartitionStatus| !status.is_stalled() && status != PartitionStatus::Paused;
     // A stuck record stops the commits of its partition, but not necessarily the other keys.

@@ -1,9 +1,10 @@
 //! The diagnosis of a share consumer. Its responses carry no log offsets, so positions and lag are
 //! unknown.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kafka_types::NodeId;
+use kafka_types::{NodeId, TopicPartition};
 use share_actor::{PartitionReport, SessionReport, ShareError, ShareReport};
 
 use super::HealthStatus::{Degraded, NotReady};
@@ -115,36 +116,58 @@ pub(super) fn with_session(broker: BrokerSnapshot, reports: &Reports) -> BrokerS
 }
 
 pub(super) fn partitions(reports: &Reports) -> impl Iterator<Item = PartitionSnapshot> {
-    reports
-        .share
-        .iter()
-        .flat_map(|share| &share.partitions)
-        .map(|partition| {
-            let (status, detail) = diagnose(reports, partition);
-            PartitionSnapshot {
-                topic: partition.name.topic().to_owned(),
-                partition: partition.name.partition(),
-                status,
-                detail,
-                broker: partition.leader.map(|node| node.0),
-                oldest_unfinished: reports
-                    .handlers
-                    .unfinished
-                    .get(&partition.name)
-                    .map(|record| record.offset),
-                committed: None,
-                position: None,
-                fetch_position: None,
-                log_start_offset: None,
-                last_stable_offset: None,
-                high_watermark: None,
-                lag: None,
-                committed_lag: None,
-                lag_seconds: None,
-                buffered_records: 0,
-                buffered_bytes: 0,
-            }
-        })
+    let assigned = reports.share.iter().flat_map(|share| &share.partitions);
+    assigned.map(|partition| {
+        let diagnosis = diagnose(reports, partition);
+        snapshot(reports, &partition.name, partition.leader, diagnosis)
+    })
+}
+
+/// The partitions that the group has revoked, but in which a record of this member is stuck. A lock
+/// outlasts the assignment, so such a record still holds its slot and delays its partition.
+pub(super) fn stuck_revoked_partitions(reports: &Reports) -> Vec<PartitionSnapshot> {
+    let Some(share) = &reports.share else {
+        return Vec::new();
+    };
+    let assigned = BTreeSet::from_iter(share.partitions.iter().map(|partition| &partition.name));
+    let mut partitions = Vec::new();
+    for (name, record) in &reports.handlers.unfinished {
+        if record.is_stuck
+            && !assigned.contains(name)
+            && let Some(diagnosis) = record.halt()
+        {
+            partitions.push(snapshot(reports, name, None, diagnosis));
+        }
+    }
+    partitions
+}
+
+fn snapshot(
+    reports: &Reports,
+    name: &TopicPartition,
+    leader: Option<NodeId>,
+    (status, detail): Diagnosis,
+) -> PartitionSnapshot {
+    let unfinished = reports.handlers.unfinished.get(name);
+    PartitionSnapshot {
+        topic: name.topic().to_owned(),
+        partition: name.partition(),
+        status,
+        detail,
+        broker: leader.map(|node| node.0),
+        oldest_unfinished: unfinished.map(|record| record.offset),
+        committed: None,
+        position: None,
+        fetch_position: None,
+        log_start_offset: None,
+        last_stable_offset: None,
+        high_watermark: None,
+        lag: None,
+        committed_lag: None,
+        lag_seconds: None,
+        buffered_records: 0,
+        buffered_bytes: 0,
+    }
 }
 
 fn diagnose(reports: &Reports, partition: &PartitionReport) -> Diagnosis {

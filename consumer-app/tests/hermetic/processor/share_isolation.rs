@@ -76,6 +76,22 @@ fn the_health_names_the_window_that_a_failing_record_holds_back() {
 }
 
 #[test]
+fn the_health_names_a_hanging_record_of_a_revoked_partition() {
+    run(async {
+        let broker = broker(2);
+        (0..2).for_each(|partition| append(&broker, partition, 0..1, 1));
+        let hanging = Service::start(worker(&broker), |_| std::future::pending());
+        sleep(SECOND * 2).await;
+        let _other = Service::start(worker(&broker), |_| fail_if(false));
+        sleep(SECOND * 45).await;
+        let consumer = hanging.handle.consumer().await.unwrap();
+        assert_eq!(consumer.assignment().len(), 1);
+        let text = consumer.health().await.to_string();
+        assert!(text.contains("and 1 more are stalled"), "{text}");
+    });
+}
+
+#[test]
 fn an_outage_of_everything_acquires_one_set_of_calls_and_one_record_per_partition() {
     run(async {
         let broker = keyed(4, 100, 1);
