@@ -29,7 +29,7 @@ macro_rules! limits {
 limits! {
     ResetToLatest = "reset-to-latest" [1, 4],
     RecreatedInput = "recreated-input" [1, 4],
-    ShareDeliveries = "share-delivery-limit" [1],
+    ShareDeliveries = "share-delivery-limit" [1, 5],
     ShareLastDeliveries = "share-last-deliveries" [5, 7],
     ShareLostLocks = "share-lost-locks" [2],
     ShareTurns = "share-turns" [5],

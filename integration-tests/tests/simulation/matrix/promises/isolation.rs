@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use consumer_app::health::{PartitionStatus, ProblemKind};
 
+use super::no_loss::has_spent_its_deliveries;
 use super::{Breach, Findings, STALL};
 use crate::matrix::axes::{
     Api, Broker, Cluster, Group, Handler, Identity, Keys, Load, Member, Metadata, Order, Scenario,
     Topic,
 };
-use crate::matrix::history::{Call, Finish, History, Input, Record, Sample, Trouble};
+use crate::matrix::history::{Call, Finish, History, Input, Process, Record, Sample, Trouble};
 use crate::matrix::limits::Limit;
 use crate::matrix::traffic::INTERVAL;
 use crate::matrix::twin::jitter;
@@ -41,11 +42,24 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             record.calls > 0 && !keys.contains(&record.key)
         });
     }
-    let given_up = history
-        .records
-        .iter()
-        .filter(|record| !record.is_bad && matches!(record.finish, Some((_, Finish::GivenUp))));
-    let count = given_up.clone().count();
+    gives_up_no_good_record(history, findings);
+}
+
+fn gives_up_no_good_record(history: &History, findings: &mut Findings) {
+    let mut given_up = Vec::new();
+    for record in history.records.iter().filter(|record| !record.is_bad) {
+        let Some((at, Finish::GivenUp)) = record.finish else {
+            continue;
+        };
+        if is_last_delivery_at_stop(history, record, at) {
+            let detail = format_args!("a stop has given up {record} at {at:?}");
+            let limit = Some(Limit::ShareDeliveries);
+            findings.add(Breach::GoodRecordGivenUp, limit, detail);
+        } else {
+            given_up.push(record);
+        }
+    }
+    let count = given_up.len();
     let breakers = history.processes.len()
         * if history.scenario.subscription.has_routes() {
             3
@@ -54,7 +68,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
         };
     let limit =
         (lacks_evidence(history) && count <= 2 * breakers).then_some(Limit::BreakerNeedsEvidence);
-    if let Some(first) = given_up.clone().next() {
+    if let Some(first) = given_up.first() {
         findings.add(
             Breach::GoodRecordGivenUp,
             limit,
@@ -64,6 +78,18 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             ),
         );
     }
+}
+
+/// Whether the broker would have dropped the record, had a stopping member released it.
+fn is_last_delivery_at_stop(history: &History, record: &Record, at: Duration) -> bool {
+    // The observer notices a letter up to a second after its write.
+    let is_stopping = |process: &Process| {
+        let end = process.end.as_ref().map(|(end, _)| *end + SECOND);
+        process.signalled.is_some_and(|signal| signal <= at) && end.is_none_or(|end| at <= end)
+    };
+    history.scenario.api.is_share()
+        && history.processes.iter().any(is_stopping)
+        && has_spent_its_deliveries(history, record, at)
 }
 
 /// A route or a member with few partitions and light traffic may have no third record that would

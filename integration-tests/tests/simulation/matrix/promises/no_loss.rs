@@ -57,7 +57,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
 
 /// The application has had the record five times, or acquisitions were lost with their processes or
 /// their responses.
-fn has_spent_its_deliveries(history: &History, record: &Record, at: Duration) -> bool {
+pub(super) fn has_spent_its_deliveries(history: &History, record: &Record, at: Duration) -> bool {
     let during = record.written..at;
     let ends = history.processes.iter().flat_map(|process| {
         [
