@@ -277,10 +277,13 @@ fn names_a_cause(history: &History, sample: &Sample, view: &View, input: Input) 
     let (text, status) = (health.to_string(), view.of(input).map(|found| found.status));
     let has = |kind| health.problems.iter().any(|problem| problem.kind == kind);
     let is_recent = |trouble| causes::is_recent(trouble, sample.at);
+    // A share member can be stuck in a revoked partition, which its snapshot does not list.
+    let names_stuck_record = (scenario.api.is_share() && text.contains("is unfinished after"))
+        || named(view).any(|cause| cause == Cause::Partition(PartitionStatus::HandlerStuck));
     // Another partition's stuck record explains only a wait for its slot or its dependency.
     let is_stuck = status == Some(PartitionStatus::HandlerStuck)
         || (status == Some(PartitionStatus::HandlersBusy) || scenario.shares_handler())
-            && named(view).any(|cause| cause == Cause::Partition(PartitionStatus::HandlerStuck));
+            && names_stuck_record;
     let of_handler = scenario.handler != Handler::None
         && (is_stuck
             || has(ProblemKind::BreakerOpen)
