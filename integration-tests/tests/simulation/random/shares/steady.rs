@@ -29,6 +29,10 @@ const HEADROOM: u32 = 4;
 const IDLE_WAIT: Duration = Duration::from_millis(100);
 /// The shortest time between two requests that pass aborted records.
 const ABORTED_STEP: Duration = Duration::from_millis(3);
+/// A request's byte limit, until larger responses have raised it.
+const FIRST_BYTE_LIMIT: usize = 1 << 20;
+/// A turn takes a request for all partitions, one for some of them, and its acknowledgements.
+const ROUND_TRIPS_PER_TURN: u32 = 3;
 /// `share.partition.max.record.locks`.
 const WINDOW: usize = 2_000;
 
@@ -94,6 +98,13 @@ impl Load {
             },
             trouble,
         }
+    }
+
+    /// For how many turns of other partitions a record may wait, if one broker leads them all. A
+    /// request has room for two batches of each of its partitions.
+    fn turns(&self) -> u32 {
+        let room = 2 * self.batch_records * self.value_bytes;
+        (self.partitions as usize * room / FIRST_BYTE_LIMIT) as u32
     }
 
     async fn offer(&self, world: &World, end: Duration) {
@@ -233,7 +244,7 @@ async fn judge_rates(world: &World, plan: &Plan, load: &Load, node: i32) -> Resu
     let reaction = 2 * SECOND + 10 * round_trip;
     let recovery = Recovery {
         due: start + (time + reaction) * HEADROOM / (HEADROOM - 1),
-        latency: load.interval + SECOND / 2,
+        latency: load.interval + SECOND / 2 + load.turns() * ROUND_TRIPS_PER_TURN * round_trip,
     };
     let end = world
         .clock
