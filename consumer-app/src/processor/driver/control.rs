@@ -5,10 +5,12 @@
 //! its outputs wait for a transaction, and the loop of transactions holds the *round lock* while it
 //! runs one. A *receipt* identifies a record, even if a rewind delivers its offset again.
 
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use processor_machine::{Control, Finish, Receipt, Withdrawal};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{info, warn};
@@ -231,7 +233,8 @@ impl ProcessorHandle {
     /// Finishes an unfinished record without handling it, and cancels its call if one is running.
     /// **The record is not delivered again** once the next commit has succeeded. It works during a
     /// pause or an outage too. If a topic was recreated while a record of it was being retried, the
-    /// offset can name that record and a new one. Each call finishes one of them.
+    /// offset can name that record and a new one. Each call finishes one of them. Dropping the
+    /// future does not cancel a request that has begun.
     ///
     /// With [`exactly_once`](crate::processor::Processor::exactly_once), a record is unfinished
     /// until its transaction has committed. This drops its outputs or its dead letter. If they are
@@ -254,14 +257,19 @@ impl ProcessorHandle {
     pub async fn skip(&self, partition: &TopicPartition, offset: i64) -> Result<(), ControlError> {
         let shared = self.running(partition, offset)?;
         // A revocation's last transaction waits for this guard, so that it includes the skip.
-        let _dismissal = shared.transactions.begin_dismissal(partition);
-        let (attempt, receipt, _) = withdraw(&shared, partition, offset).await?;
-        // The skip replaces any staged dead letter of the record, whose caller must not be notified
-        // of a commit.
-        shared.with(|state| state.staged_letters.remove(&receipt));
-        warn!(%partition, offset, "skipping a record at the application's request");
-        attempt.finish(Finish::Skipped);
-        Ok(())
+        let dismissal = shared.transactions.begin_dismissal(partition);
+        let partition = partition.clone();
+        let request = async move {
+            let _dismissal = dismissal;
+            let (attempt, receipt, _) = withdraw(&shared, &partition, offset).await?;
+            // The skip replaces any staged dead letter of the record, whose caller must not be
+            // notified of a commit.
+            shared.with(|state| state.staged_letters.remove(&receipt));
+            warn!(%partition, offset, "skipping a record at the application's request");
+            attempt.finish(Finish::Skipped);
+            Ok(())
+        };
+        Uncancellable::run(request).await
     }
 
     /// Like [`skip`](Self::skip), but the record is finished by writing it as a dead letter.
@@ -294,31 +302,40 @@ impl ProcessorHandle {
         // The withdrawal cancels the letter of an earlier request, which then waits for this one.
         let requests = join_requests(&shared, partition, offset);
         let mut written = requests.subscribe();
-        let (attempt, receipt, last_error) = withdraw(&shared, partition, offset).await?;
-        warn!(%partition, offset, "writing a dead letter at the application's request");
-        let cause = match last_error {
-            Some(error) => format!("; last error: {error}"),
-            None => String::new(),
-        };
-        let failure =
-            Failure::Error(format!("given up through the processor's handle{cause}").into());
-        let is_staged =
-            shared.settings.is_transactional() && matches!(destination, Destination::Topic(_));
-        let commit = is_staged.then(|| watch_commit(&shared, receipt));
-        let letter = Letter {
-            attempt,
-            destination,
-            failure,
-        };
-        // The write runs in a task, so that dropping this future does not abandon it.
-        let write = shared.runtime.spawn(async move {
-            let _dismissal = dismissal;
-            let is_written = letter.write().await;
-            if is_written {
-                requests.send_replace(Some(receipt));
+        let request = {
+            let shared = Arc::clone(&shared);
+            let partition = partition.clone();
+            async move {
+                let (attempt, receipt, last_error) = withdraw(&shared, &partition, offset).await?;
+                warn!(%partition, offset, "writing a dead letter at the application's request");
+                let cause = match last_error {
+                    Some(error) => format!("; last error: {error}"),
+                    None => String::new(),
+                };
+                let failure = Failure::Error(
+                    format!("given up through the processor's handle{cause}").into(),
+                );
+                let is_staged = shared.settings.is_transactional()
+                    && matches!(destination, Destination::Topic(_));
+                let commit = is_staged.then(|| watch_commit(&shared, receipt));
+                let letter = Letter {
+                    attempt,
+                    destination,
+                    failure,
+                };
+                // The write runs in a task, so that dropping this future does not abandon it.
+                let write = shared.runtime.spawn(async move {
+                    let _dismissal = dismissal;
+                    let is_written = letter.write().await;
+                    if is_written {
+                        requests.send_replace(Some(receipt));
+                    }
+                    is_written
+                });
+                Ok((write, receipt, commit))
             }
-            is_written
-        });
+        };
+        let (write, receipt, commit) = Uncancellable::run(request).await?;
         let mut is_written = write.await.unwrap_or(false);
         if !is_written {
             let replacement = written.wait_for(|written| *written == Some(receipt));
@@ -354,6 +371,39 @@ impl ProcessorHandle {
             // The sender still exists, so the processor has yet to start.
             None if self.started.has_changed().is_ok() => Err(not_unfinished(partition, offset)),
             _ => Err(ControlError::Stopped),
+        }
+    }
+}
+
+/// A request that continues in a task if its caller drops it.
+///
+/// The request may have interrupted its record's dead letter by then. That record cannot be
+/// delivered again, because later ones of its key may have run, so only the request can finish it.
+struct Uncancellable<F: Future<Output: Send> + Send + 'static> {
+    /// `None` once the request has completed.
+    request: Option<Pin<Box<F>>>,
+    /// The caller's runtime, which has the request's timers.
+    runtime: Option<Handle>,
+}
+
+impl<F: Future<Output: Send> + Send + 'static> Uncancellable<F> {
+    async fn run(request: F) -> F::Output {
+        let mut guard = Self {
+            request: None,
+            runtime: Handle::try_current().ok(),
+        };
+        let result = guard.request.insert(Box::pin(request)).await;
+        guard.request = None;
+        result
+    }
+}
+
+impl<F: Future<Output: Send> + Send + 'static> Drop for Uncancellable<F> {
+    fn drop(&mut self) {
+        if let Some(request) = self.request.take()
+            && let Some(runtime) = &self.runtime
+        {
+            runtime.spawn(request);
         }
     }
 }

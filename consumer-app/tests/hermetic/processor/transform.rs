@@ -225,6 +225,43 @@ fn a_rejected_output_is_not_overtaken_after_an_earlier_one_is_rejected_too() {
 }
 
 #[test]
+fn a_dropped_request_still_finishes_the_record_whose_letter_it_has_interrupted() {
+    struct Slow;
+
+    impl DeadLetterSink for Slow {
+        async fn write(&self, _: DeadLetter) -> Handled {
+            sleep(SECOND * 10).await;
+            Ok(())
+        }
+    }
+
+    for is_skip in [true, false] {
+        run(async {
+            let broker = cluster(TestBroker::builder(), 1, 50);
+            let processor = processor(&broker).dead_letter_sink(Slow);
+            let service = start_with(processor, async |record| match record.offset() {
+                10 => Ok(unwritable()[..1].to_vec()),
+                _ => Ok(outputs(&record)),
+            });
+            until(|| committed(&broker, 0) == 10).await;
+            let partition = crate::support::tp(0);
+            let mut request = Box::pin(async {
+                match is_skip {
+                    true => service.handle.skip(&partition, 10).await,
+                    false => service.handle.dead_letter(&partition, 10).await,
+                }
+            });
+            assert_eq!(futures_util::FutureExt::now_or_never(&mut request), None);
+            // The letter ends before the request is dropped.
+            sleep(Duration::from_millis(1)).await;
+            drop(request);
+            until(|| committed(&broker, 0) == 50).await;
+            assert_eq!(service.handle.metrics().skipped, u64::from(is_skip));
+        });
+    }
+}
+
+#[test]
 fn a_rejected_output_that_stops_the_processor_is_not_overtaken_by_its_key() {
     for mode in MODES {
         run(async {
