@@ -48,6 +48,25 @@ fn only_a_last_delivery_becomes_a_dead_letter_at_a_stop() {
     assert!(!log.contains(DROPPED), "{log}");
 }
 
+#[test]
+fn a_stop_does_not_repeat_a_dead_letter_that_is_being_written() {
+    run(async {
+        let broker = after_deliveries(4).await;
+        broker.inject(Fault::delay(SECOND * 2).on(ApiKey::Produce));
+        let processor = worker(&broker).max_attempts(1).dead_letter_topic("dead");
+        // The call fails half a second before the end of the drain.
+        let service = Service::start(processor, |_| async {
+            sleep(SECOND * 39 / 2).await;
+            down_if(true).await
+        });
+        sleep(SECOND * 5).await;
+        service.stop().await;
+        sleep(SECOND * 5).await;
+        assert_eq!(letters(&broker), 1);
+        assert_eq!(in_state(&broker, Accepted), [0]);
+    });
+}
+
 /// Stores the failure of each letter, which takes a second.
 struct SlowSink(mpsc::Sender<String>);
 

@@ -89,6 +89,21 @@ impl<T> Scheduler<T> {
         Withdrawal::Taken(Box::new(self.dismissal(id, Batch::single(record), now)))
     }
 
+    /// Whether the producer is writing the dead letter of the record at `offset`. This takes time
+    /// in proportion to the number of unfinished records.
+    #[doc(hidden)]
+    pub fn awaits_dead_letter(&self, name: &TopicPartition, offset: i64) -> bool {
+        let id = self.by_name.get(name);
+        let Some(tracker) = id.and_then(|&id| self.partitions[id].tracker()) else {
+            return false;
+        };
+        let is_wanted = |stored: &Stored<'_>| stored.receipt().offset == offset;
+        let Some(stored) = tracker.unfinished.from(0).find(is_wanted) else {
+            return false;
+        };
+        matches!(stored.state(), State::Writing(write) if write.how == Finish::DeadLettered)
+    }
+
     /// Counts a record as running without a slot or a handler call, so that the caller can give it
     /// up.
     pub(super) fn dismissal(&mut self, id: usize, batch: Batch<T>, now: Instant) -> Work<T> {

@@ -98,6 +98,10 @@ impl Feed<'_> {
         let taken = self.shared.with(|state| {
             state.assignments.get(partition)?.allow_dismissals();
             let scheduler = &mut state.scheduler;
+            // A letter that the producer has sent cannot be taken back, so another would repeat it.
+            if scheduler.awaits_dead_letter(partition, *offset) {
+                return None;
+            }
             let last_error = scheduler.last_error(partition, *offset).map(str::to_owned);
             let withdrawal = scheduler.withdraw(partition, *offset, actor_kit::now());
             let Withdrawal::Taken(work) = withdrawal else {
