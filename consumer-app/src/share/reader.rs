@@ -17,7 +17,7 @@ use record_batch::{
 };
 use share_actor::{Acknowledgements, Acquisition, Fetched};
 
-use super::unreadable::UnreadableBatches;
+use super::unreadable::{UnreadableBatches, has_wrong_crc};
 use super::{AcknowledgeType, ShareError, ShareRecords};
 use crate::RecordsIter;
 use crate::records::{Chunk, Span};
@@ -202,8 +202,20 @@ impl Part {
             }
         };
         if entry.header().is_before(start) {
+            // Unless the next batch begins by `start`, that offset would become a gap because of an
+            // unverified header. Only then is the batch worth decoding.
+            let next = entries(&self.bytes).flatten().nth(1);
+            let failure = if next.is_some_and(|next| next.header().base_offset() <= start) {
+                None
+            } else {
+                let buffers = &mut BatchBuffers::new(memory, &self.state);
+                decoder.decode(&self.bytes, &entry, buffers).err()
+            };
             self.consume(entry.range().len());
-            return Ok(None);
+            return match failure {
+                Some(cause) if has_wrong_crc(&cause) => Err(cause),
+                _ => Ok(None),
+            };
         }
         if self.bytes_in_range == 0 {
             let inside = entries(&self.bytes)

@@ -241,6 +241,25 @@ fn no_damaged_byte_turns_a_record_into_a_gap(sweep: &Sweep) {
 }
 
 #[test]
+fn a_damaged_last_offset_turns_no_record_of_a_partly_acquired_batch_into_a_gap() {
+    run(async {
+        // Bytes 23 to 26 are the last offset delta, which these masks make negative and zero.
+        for (at, mask) in [(23, 0x80), (26, 4)] {
+            let broker = broker(1);
+            broker.append_raw("t", 0, &batch(0, 5).build()).unwrap();
+            let mut consumer = member(&broker, &[]).await;
+            let first = consumer.poll_at_most(2, SECOND * 10).await.unwrap();
+            assert_eq!(deliveries(&first), [(0, 1), (1, 1)]);
+            let damage = Fault::flip_records(at, mask).on(ApiKey::ShareFetch);
+            broker.inject(damage.times(1));
+            assert_corrupt(consumer.poll(SECOND).await);
+            let rest = poll(&mut consumer).await;
+            assert_eq!(deliveries(&rest), [(2, 2), (3, 2), (4, 2)]);
+        }
+    });
+}
+
+#[test]
 fn offsets_without_a_record_before_a_partial_batch_are_gaps() {
     run(async {
         let broker = broker(1);
