@@ -10,11 +10,15 @@ use serde::{Deserialize, Serialize};
 
 use super::ConsumerConfig;
 use super::error::excerpt;
+use super::secret::redacted_token_url;
 
-/// Writes the keys that are set, each value as a string under its dotted key. Secrets are left out.
+/// Writes the keys that are set, each value as a string under its dotted key. Secrets are left out,
+/// and so is a token URL with a query or an `@`, which may hold one.
 impl Serialize for ConsumerConfig {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let shown = self.given_values().filter(|(key, _)| !key.is_secret());
+        let shown = self.given_values().filter(|(key, value)| {
+            !key.is_secret() && redacted_token_url(key.name, value).is_none()
+        });
         serializer.collect_map(shown.map(|(key, value)| (key.name, value)))
     }
 }

@@ -215,11 +215,9 @@ impl ConsumerConfig {
 /// Shows the keys that were set and their values, with secrets hidden.
 impl fmt::Debug for ConsumerConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let entries = self.given_values().map(|(key, value)| match key.name {
-            "sasl.oauthbearer.token.endpoint.url" | "bearer.auth.issuer.endpoint.url" => {
-                (key.name, secret::url_without_secrets(&value))
-            }
-            _ => (key.name, value),
+        let entries = self.given_values().map(|(key, value)| {
+            let redacted = secret::redacted_token_url(key.name, &value);
+            (key.name, redacted.unwrap_or(value))
         });
         f.debug_map().entries(entries).finish()
     }

@@ -28,13 +28,21 @@ impl fmt::Debug for Secret {
 /// The text that is displayed in place of a secret.
 pub(super) const HIDDEN: &str = "[hidden]";
 
-/// Hides the query of a URL, which may hold a key, and a whole URL that may hold a password.
-pub(super) fn url_without_secrets(url: &str) -> String {
-    if url.contains('@') {
-        return HIDDEN.to_owned();
+/// The keys whose values are secret only in part.
+const TOKEN_URLS: [&str; 2] = [
+    "sasl.oauthbearer.token.endpoint.url",
+    "bearer.auth.issuer.endpoint.url",
+];
+
+/// Hides the query of a token URL, which may hold a key, and a whole URL that may hold a password.
+/// Returns `None` if the value is no token URL, or has nothing to hide.
+pub(super) fn redacted_token_url(key: &str, value: &str) -> Option<String> {
+    if !TOKEN_URLS.contains(&key) {
+        return None;
     }
-    match url.split_once('?') {
-        Some((address, _)) => format!("{address}?{HIDDEN}"),
-        None => url.to_owned(),
+    if value.contains('@') {
+        return Some(HIDDEN.to_owned());
     }
+    let (address, _) = value.split_once('?')?;
+    Some(format!("{address}?{HIDDEN}"))
 }

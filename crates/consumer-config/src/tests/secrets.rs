@@ -189,3 +189,19 @@ fn debug_output_hides_the_query_and_the_password_of_a_token_url() {
         }
     }
 }
+
+#[test]
+fn a_token_url_that_may_hold_a_secret_is_not_serialized() {
+    for key in [
+        "sasl.oauthbearer.token.endpoint.url",
+        "bearer.auth.issuer.endpoint.url",
+    ] {
+        let serialized = |url| {
+            let config = ConsumerConfig::from_pairs([(key, url)]).unwrap();
+            serde_json::to_string(&config).unwrap()
+        };
+        assert_eq!(serialized("https://idp/token?key=hunter2"), "{}");
+        assert_eq!(serialized("https://app:hunter2@idp/token"), "{}");
+        assert!(serialized("https://idp/token").contains("https://idp/token"));
+    }
+}
