@@ -107,6 +107,16 @@ async fn an_error_has_the_subject_and_the_registrys_reason_without_secrets() {
             "***",
         ),
         (
+            format!("{url}\nrequest.header.Cookie=session=secret; lang=en"),
+            "session=secret; lang=en",
+            "***",
+        ),
+        (
+            format!("{url}/?v=2&key=a%2Fsecret"),
+            "v=2&key=a%2Fsecret a%2Fsecret a/secret 2",
+            "*** *** *** 2",
+        ),
+        (
             format!("{url}\nbearer.auth.token=secret"),
             &long,
             &format!("***{}", "x".repeat(289)),

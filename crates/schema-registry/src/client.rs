@@ -11,7 +11,7 @@ use reqwest::{Proxy, Url};
 
 use crate::cache::Cache;
 use crate::credentials::Credentials;
-use crate::http::{Api, Document, password_of};
+use crate::http::{Api, Document, password_of, query_secrets};
 use crate::payload::{Payload, Schema};
 use crate::subject::{CacheKey, SchemaKey};
 use crate::transport::{Route, Settings, Tls, Transport};
@@ -322,7 +322,9 @@ impl ClientBuilder {
             .iter()
             .filter_map(|(_, value)| value.rsplit(' ').next());
         let mut secrets = Vec::from_iter(header_values.map(str::to_owned));
+        secrets.extend(self.headers.iter().map(|(_, value)| value.clone()));
         secrets.extend(urls.iter().chain(&proxy).filter_map(password_of));
+        secrets.extend(urls.iter().flat_map(query_secrets));
         let tls = match self.tls {
             Some(tls) => tls,
             None if urls.iter().chain(&proxy).all(|url| url.scheme() == "http") => Tls::Unused,

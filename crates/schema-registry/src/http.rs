@@ -65,7 +65,8 @@ pub(crate) struct Api {
     pub(crate) transport: Transport,
     pub(crate) urls: Vec<Url>,
     pub(crate) credentials: Option<Credentials>,
-    /// The values of the custom headers and the passwords in the URLs, which no error may quote.
+    /// The values of the custom headers, and the URLs' passwords and queries. No error may quote
+    /// them.
     pub(crate) secrets: Vec<String>,
     pub(crate) timeout: Duration,
     /// The index of the URL to try first.
@@ -320,6 +321,29 @@ fn encoded_credentials(request: &Request) -> Option<String> {
 pub(crate) fn password_of(url: &Url) -> Option<String> {
     let decoded = percent_decode_str(url.password()?).decode_utf8_lossy();
     Some(decoded.into_owned())
+}
+
+/// The query of a URL, and its parameters and their values, since each may be a key.
+pub(crate) fn query_secrets(url: &Url) -> Vec<String> {
+    /// A shorter value, as in `version=2`, is no key, and would match parts of any message.
+    const SHORTEST_KEY: usize = 6;
+    let Some(query) = url.query() else {
+        return Vec::new();
+    };
+    let mut secrets = vec![query.to_owned()];
+    let parameters = query.split('&');
+    let pairs = parameters.clone().filter_map(|it| it.split_once('='));
+    let values = pairs.map(|(_, value)| value);
+    let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    for sent in parameters.chain(values) {
+        let decoded = decode(sent);
+        if decoded.len() >= SHORTEST_KEY {
+            // A registry may quote the text as it was sent, or decode it as a URL or a form.
+            let as_form = decode(&sent.replace('+', " "));
+            secrets.extend([sent.to_owned(), decoded, as_form]);
+        }
+    }
+    secrets
 }
 
 async fn receive<T: DeserializeOwned>(
