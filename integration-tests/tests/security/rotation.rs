@@ -93,6 +93,9 @@ impl Deployment {
         let certificate = Renewal::new(Secret::ClientCertificate, "first-client-ca")?;
         let ca = Renewal::new(Secret::BrokerCa, "first-broker-ca")?;
         let mut builder = Cluster::builder()
+            // A session ticket outlasts the broker's key store, so a client could resume its TLS
+            // session without meeting the new certificate.
+            .jvm_option("-Djdk.tls.server.enableSessionTicketExtension=false")
             .listener(LISTENER, "SASL_SSL")
             .advertised(1, LISTENER, &line.address().to_string());
         for (key, value) in [
