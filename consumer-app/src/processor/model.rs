@@ -13,7 +13,7 @@ pub(crate) mod unwritable_topic;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub(crate) use self::assignment::{Assignment, Task};
+pub(crate) use self::assignment::{Assignment, Interrupt, Task};
 pub(crate) use self::dead_letter::{
     AnySink, DeadLetter, DeadLetterSink, Destination, Origin, summary,
 };

@@ -5,12 +5,10 @@
 //! its outputs wait for a transaction, and the loop of transactions holds the *round lock* while it
 //! runs one. A *receipt* identifies a record, even if a rewind delivers its offset again.
 
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use processor_machine::{Control, Finish, Receipt, Withdrawal};
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::{info, warn};
@@ -20,8 +18,8 @@ use crate::TopicPartition;
 use crate::processor::attempt::Attempt;
 use crate::processor::attempt::letters::Letter;
 use crate::processor::model::{
-    CONCURRENCY_RULE, Destination, Failure, LastResort, RATE_RULE, Task, is_concurrency, is_rate,
-    lock, rate,
+    Assignment, CONCURRENCY_RULE, Destination, Failure, Interrupt, LastResort, RATE_RULE, Task,
+    is_concurrency, is_rate, lock, rate,
 };
 use crate::processor::shared::{LetterRequests, Shared, State};
 use crate::producer_keys::transaction_timeout;
@@ -258,18 +256,16 @@ impl ProcessorHandle {
         let shared = self.running(partition, offset)?;
         // A revocation's last transaction waits for this guard, so that it includes the skip.
         let dismissal = shared.transactions.begin_dismissal(partition);
-        let partition = partition.clone();
-        let request = async move {
+        let name = partition.clone();
+        let finish = move |shared: &Shared, withdrawn: Withdrawn| {
             let _dismissal = dismissal;
-            let (attempt, receipt, _) = withdraw(&shared, &partition, offset).await?;
             // The skip replaces any staged dead letter of the record, whose caller must not be
             // notified of a commit.
-            shared.with(|state| state.staged_letters.remove(&receipt));
-            warn!(%partition, offset, "skipping a record at the application's request");
-            attempt.finish(Finish::Skipped);
-            Ok(())
+            shared.with(|state| state.staged_letters.remove(&withdrawn.receipt));
+            warn!(partition = %name, offset, "skipping a record at the application's request");
+            withdrawn.attempt.finish(Finish::Skipped);
         };
-        Uncancellable::run(request).await
+        dismiss(&shared, partition, offset, finish).await
     }
 
     /// Like [`skip`](Self::skip), but the record is finished by writing it as a dead letter.
@@ -302,40 +298,36 @@ impl ProcessorHandle {
         // The withdrawal cancels the letter of an earlier request, which then waits for this one.
         let requests = join_requests(&shared, partition, offset);
         let mut written = requests.subscribe();
-        let request = {
-            let shared = Arc::clone(&shared);
-            let partition = partition.clone();
-            async move {
-                let (attempt, receipt, last_error) = withdraw(&shared, &partition, offset).await?;
-                warn!(%partition, offset, "writing a dead letter at the application's request");
-                let cause = match last_error {
-                    Some(error) => format!("; last error: {error}"),
-                    None => String::new(),
-                };
-                let failure = Failure::Error(
-                    format!("given up through the processor's handle{cause}").into(),
-                );
-                let is_staged = shared.settings.is_transactional()
-                    && matches!(destination, Destination::Topic(_));
-                let commit = is_staged.then(|| watch_commit(&shared, receipt));
-                let letter = Letter {
-                    attempt,
-                    destination,
-                    failure,
-                };
-                // The write runs in a task, so that dropping this future does not abandon it.
-                let write = shared.runtime.spawn(async move {
-                    let _dismissal = dismissal;
-                    let is_written = letter.write().await;
-                    if is_written {
-                        requests.send_replace(Some(receipt));
-                    }
-                    is_written
-                });
-                Ok((write, receipt, commit))
-            }
+        let name = partition.clone();
+        let start_write = move |shared: &Shared, withdrawn: Withdrawn| {
+            warn!(partition = %name, offset, "writing a dead letter at the application's request");
+            let receipt = withdrawn.receipt;
+            let cause = match withdrawn.last_error {
+                Some(error) => format!("; last error: {error}"),
+                None => String::new(),
+            };
+            let failure =
+                Failure::Error(format!("given up through the processor's handle{cause}").into());
+            let is_staged =
+                shared.settings.is_transactional() && matches!(destination, Destination::Topic(_));
+            let commit = is_staged.then(|| watch_commit(shared, receipt));
+            let letter = Letter {
+                attempt: withdrawn.attempt,
+                destination,
+                failure,
+            };
+            // The write runs in a task, so that dropping this future does not abandon it.
+            let write = shared.runtime.spawn(async move {
+                let _dismissal = dismissal;
+                let is_written = letter.write().await;
+                if is_written {
+                    requests.send_replace(Some(receipt));
+                }
+                is_written
+            });
+            (write, receipt, commit)
         };
-        let (write, receipt, commit) = Uncancellable::run(request).await?;
+        let (write, receipt, commit) = dismiss(&shared, partition, offset, start_write).await?;
         let mut is_written = write.await.unwrap_or(false);
         if !is_written {
             let replacement = written.wait_for(|written| *written == Some(receipt));
@@ -375,36 +367,82 @@ impl ProcessorHandle {
     }
 }
 
-/// A request that continues in a task if its caller drops it.
+/// A record that was taken out of the scheduler.
+struct Withdrawn {
+    attempt: Attempt,
+    receipt: Receipt,
+    /// The record's last error, if that is known.
+    last_error: Option<String>,
+}
+
+/// Withdraws a record, and passes it to `finish`. If this future is dropped, a task of the
+/// processor does that instead.
 ///
 /// The request may have interrupted its record's dead letter by then. That record cannot be
 /// delivered again, because later ones of its key may have run, so only the request can finish it.
-struct Uncancellable<F: Future<Output: Send> + Send + 'static> {
-    /// `None` once the request has completed.
-    request: Option<Pin<Box<F>>>,
-    /// The caller's runtime, which has the request's timers.
-    runtime: Option<Handle>,
+async fn dismiss<T>(
+    shared: &Arc<Shared>,
+    partition: &TopicPartition,
+    offset: i64,
+    finish: impl FnOnce(&Shared, Withdrawn) -> T + Send + 'static,
+) -> Result<T, ControlError> {
+    let assignment = shared.assignment(partition);
+    let assignment = assignment.ok_or_else(|| not_unfinished(partition, offset))?;
+    let mut guard = ContinueOnDrop(Some(Request {
+        shared: Arc::clone(shared),
+        partition: partition.clone(),
+        offset,
+        interrupt: assignment.interrupt(offset),
+        assignment: Arc::clone(&assignment),
+        finish,
+    }));
+    // The caller waits itself, so that it gets `StillRunning` even if a handler blocks the
+    // processor's runtime.
+    let withdrawn = withdraw(shared, &assignment, partition, offset).await;
+    let request = guard.0.take().ok_or(ControlError::Stopped)?;
+    Ok(request.complete(withdrawn?))
 }
 
-impl<F: Future<Output: Send> + Send + 'static> Uncancellable<F> {
-    async fn run(request: F) -> F::Output {
-        let mut guard = Self {
-            request: None,
-            runtime: Handle::try_current().ok(),
-        };
-        let result = guard.request.insert(Box::pin(request)).await;
-        guard.request = None;
-        result
+/// A `skip` or `dead_letter` that has yet to withdraw its record.
+struct Request<F> {
+    shared: Arc<Shared>,
+    assignment: Arc<Assignment>,
+    partition: TopicPartition,
+    offset: i64,
+    /// While this guard exists, every call that has the record is interrupted.
+    interrupt: Interrupt,
+    finish: F,
+}
+
+impl<T, F: FnOnce(&Shared, Withdrawn) -> T> Request<F> {
+    fn complete(self, withdrawn: Withdrawn) -> T {
+        // The request's own dead letter must not be interrupted.
+        drop(self.interrupt);
+        (self.finish)(&self.shared, withdrawn)
     }
 }
 
-impl<F: Future<Output: Send> + Send + 'static> Drop for Uncancellable<F> {
+/// Continues a request on the processor's runtime. The caller's may end, or run only during a
+/// `block_on`. A task that is left there could hold the round lock indefinitely.
+struct ContinueOnDrop<T, F: FnOnce(&Shared, Withdrawn) -> T + Send + 'static>(Option<Request<F>>);
+
+impl<T, F: FnOnce(&Shared, Withdrawn) -> T + Send + 'static> Drop for ContinueOnDrop<T, F> {
     fn drop(&mut self) {
-        if let Some(request) = self.request.take()
-            && let Some(runtime) = &self.runtime
-        {
-            runtime.spawn(request);
-        }
+        let Some(request) = self.0.take() else {
+            return;
+        };
+        let runtime = request.shared.runtime.clone();
+        runtime.spawn(async move {
+            let withdrawal = withdraw(
+                &request.shared,
+                &request.assignment,
+                &request.partition,
+                request.offset,
+            );
+            if let Ok(withdrawn) = withdrawal.await {
+                request.complete(withdrawn);
+            }
+        });
     }
 }
 
@@ -435,17 +473,14 @@ fn watch_commit(shared: &Shared, receipt: Receipt) -> watch::Receiver<bool> {
     })
 }
 
-/// Takes an unfinished record out of the scheduler, after interrupting its call or waiting for its
-/// transaction. Returns its receipt too, and its last error if that is known.
+/// Takes an unfinished record out of the scheduler, after waiting for its interrupted call or its
+/// transaction. Cancel-safe.
 async fn withdraw(
     shared: &Arc<Shared>,
+    assignment: &Assignment,
     partition: &TopicPartition,
     offset: i64,
-) -> Result<(Attempt, Receipt, Option<String>), ControlError> {
-    let assignment = shared.assignment(partition);
-    let assignment = assignment.ok_or_else(|| not_unfinished(partition, offset))?;
-    // While this guard exists, every call that has the record is interrupted.
-    let _interrupt = assignment.interrupt(offset);
+) -> Result<Withdrawn, ControlError> {
     let deadline = Instant::now() + WITHDRAWAL_TIMEOUT;
     let mut round_guard = None;
     loop {
@@ -461,7 +496,11 @@ async fn withdraw(
                 Withdrawal::Taken(work) => {
                     let receipt = work.first.receipt;
                     let attempt = Attempt::without_call(shared, state, *work);
-                    Ok((attempt, receipt, last_error))
+                    Ok(Withdrawn {
+                        attempt,
+                        receipt,
+                        last_error,
+                    })
                 }
                 other => Err(other),
             }

@@ -118,11 +118,11 @@ impl Assignment {
     }
 
     /// Interrupts every call for this offset until the result is dropped.
-    pub(crate) fn interrupt(&self, offset: i64) -> Interrupt<'_> {
+    pub(crate) fn interrupt(self: &Arc<Self>, offset: i64) -> Interrupt {
         lock(&self.interrupted).push(offset);
         self.changed.notify_waiters();
         Interrupt {
-            assignment: self,
+            assignment: Arc::clone(self),
             offset,
         }
     }
@@ -139,12 +139,12 @@ impl Assignment {
 }
 
 /// The guard of [`Assignment::interrupt`].
-pub(crate) struct Interrupt<'a> {
-    assignment: &'a Assignment,
+pub(crate) struct Interrupt {
+    assignment: Arc<Assignment>,
     offset: i64,
 }
 
-impl Drop for Interrupt<'_> {
+impl Drop for Interrupt {
     fn drop(&mut self) {
         let mut offsets = lock(&self.assignment.interrupted);
         if let Some(index) = offsets.iter().position(|offset| *offset == self.offset) {

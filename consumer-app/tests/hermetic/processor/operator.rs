@@ -1,7 +1,7 @@
 //! An operator skips one stuck record, or writes it as a dead letter.
 
 use consumer_app::processor::{ControlError, DeadLetter, DeadLetterSink, Outage};
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use test_broker::ShareRecordState::{Accepted, Rejected};
 
 use super::share_group::worker;
@@ -146,6 +146,23 @@ fn a_request_for_a_dead_letter_returns_the_result_of_the_one_that_replaces_it() 
             assert_eq!((first, stored), expected);
         });
     }
+}
+
+#[test]
+fn a_dropped_request_continues_although_its_callers_runtime_is_idle() {
+    run(async {
+        let broker = keyed(1, 3, 1);
+        let service = Service::start(processor(&broker), |record| hang_if(record.offset() == 0));
+        until(|| service.handle.metrics().in_flight == 1).await;
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let idle = builder.enable_time().build().unwrap();
+        let context = idle.enter();
+        assert_eq!(service.handle.skip(&tp(0), 0).now_or_never(), None);
+        drop(context);
+        until(|| committed(&broker, 0) == 3).await;
+        assert_eq!(service.journal.offsets(0), [1, 2]);
+        idle.shutdown_background();
+    });
 }
 
 #[test]
