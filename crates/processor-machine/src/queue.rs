@@ -150,13 +150,12 @@ impl<T> Batch<T> {
         })
     }
 
-    /// Separates the record at `offset` from the others. The next record of its key takes the key
-    /// over.
-    pub(crate) fn without(self, offset: i64) -> Option<(PendingRecord<T>, Option<Self>)> {
+    /// Separates this record from the others. The next record of its key takes the key over.
+    pub(crate) fn without(self, receipt: Receipt) -> Option<(PendingRecord<T>, Option<Self>)> {
         let mut records: Vec<_> = self.into_records().collect();
         let index = records
             .iter()
-            .position(|record| record.receipt.offset == offset)?;
+            .position(|record| record.receipt == receipt)?;
         let mut record = records.remove(index);
         let mut later = records[index..].iter_mut();
         if let Some(next) = later.find(|next| record.key.is_some() && next.key == record.key) {
@@ -443,11 +442,11 @@ impl<T> Queue<T> {
             .flat_map(Batch::records)
     }
 
-    /// Takes the waiting call that has the record at `offset`. This takes linear time.
-    pub(crate) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
+    /// Takes the waiting call that has this record. This takes linear time.
+    pub(crate) fn take_containing(&mut self, receipt: Receipt) -> Option<Batch<T>> {
         // Afterwards each record is fresh, blocked or in a retry.
         self.examine(usize::MAX);
-        let is_wanted = |record: &PendingRecord<T>| record.receipt.offset == offset;
+        let is_wanted = |record: &PendingRecord<T>| record.receipt == receipt;
         let retry = self
             .retries
             .calls()

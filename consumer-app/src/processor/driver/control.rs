@@ -73,7 +73,9 @@ pub enum ControlError {
     NoDeadLetters,
     /// The write failed, which stops the processor, or a revocation or a shutdown came first. The
     /// record is delivered again, unless its transaction was already committing or a later
-    /// [`skip`](ProcessorHandle::skip) has replaced the letter.
+    /// [`skip`](ProcessorHandle::skip) has replaced the letter. Under exactly-once, a record from
+    /// before its topic's recreation is finished with this error too, because no transaction
+    /// includes it.
     #[error("the dead letter was not written; see the processor's result and its log")]
     NotWritten,
     /// The record is in a transaction that has been neither committed nor aborted, even after
@@ -230,9 +232,9 @@ impl ProcessorHandle {
 
     /// Finishes an unfinished record without handling it, and cancels its call if one is running.
     /// **The record is not delivered again** once the next commit has succeeded. It works during a
-    /// pause or an outage too. If a topic was recreated while a record of it was being retried, the
-    /// offset can name that record and a new one. Each call finishes one of them. Dropping the
-    /// future does not cancel a request that has begun.
+    /// pause or an outage too. If a topic was recreated while a record of it was unfinished, the
+    /// offset can name that record and a new one. Each call finishes one of them, the older first.
+    /// Dropping the future does not cancel a request that has begun.
     ///
     /// With [`exactly_once`](crate::processor::Processor::exactly_once), a record is unfinished
     /// until its transaction has committed. This drops its outputs or its dead letter. If they are

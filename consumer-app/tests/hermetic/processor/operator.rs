@@ -166,6 +166,28 @@ fn a_dropped_request_continues_although_its_callers_runtime_is_idle() {
 }
 
 #[test]
+fn a_skip_finishes_the_record_of_a_deleted_topic_that_holds_a_key() {
+    for (hangs, new_records) in [(false, 2), (false, 10), (true, 2), (true, 10)] {
+        run(async {
+            let broker = keyed(1, 6, 1);
+            let service = Service::start(processor(&broker), move |record| async move {
+                let is_stuck = record.offset() == 5 && record.value().unwrap().len() == 1;
+                hang_if(is_stuck && hangs).await?;
+                down_if(is_stuck).await
+            });
+            until(|| committed(&broker, 0) == 5).await;
+            broker.recreate_topic("t").unwrap();
+            append(&broker, 0, (0..new_records).map(|_| 0), 2);
+            sleep(SECOND * 20).await;
+            assert_eq!(service.handle.metrics().oldest_unfinished[0].offset, 0);
+            service.handle.skip(&tp(0), 5).await.unwrap();
+            until(|| service.journal.len() == 5 + new_records).await;
+            until(|| committed(&broker, 0) == new_records as i64).await;
+        });
+    }
+}
+
+#[test]
 fn a_share_group_rejects_a_skipped_record() {
     run(async {
         let broker = keyed(1, 3, 1);

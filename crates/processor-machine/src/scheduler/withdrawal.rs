@@ -33,6 +33,9 @@ impl<T> Scheduler<T> {
     /// Takes the record at `offset` out of the schedule, so that an operator can give it up. A
     /// staged record loses its outputs. This takes time in proportion to the number of unfinished
     /// records.
+    ///
+    /// After a rewind, one offset can name several records. This takes the one that was received
+    /// first. No commit depends on it, but it may hold the key of later records.
     pub fn withdraw(&mut self, name: &TopicPartition, offset: i64, now: Instant) -> Withdrawal<T> {
         let Some(&id) = self.by_name.get(name) else {
             return Withdrawal::NotUnfinished;
@@ -40,40 +43,36 @@ impl<T> Scheduler<T> {
         let Some(tracker) = self.partitions[id].tracker() else {
             return Withdrawal::NotUnfinished;
         };
-        let is_wanted = |stored: &Stored<'_>| stored.receipt().offset == offset;
-        let Some(stored) = tracker.unfinished.from(0).find(is_wanted) else {
+        let is_wanted = |stored: &Stored<'_>| match stored.state() {
+            // A skipped record has no outputs, and only waits for the next commit.
+            State::Staged(outputs) if outputs.how == Finish::Skipped && !outputs.is_selected => {
+                false
+            }
+            _ => stored.receipt().offset == offset,
+        };
+        let found = tracker
+            .all()
+            .filter_map(|records| records.from(0).find(is_wanted));
+        let Some(stored) = found.min_by_key(|stored| stored.receipt()) else {
             return Withdrawal::NotUnfinished;
         };
-        match stored.state() {
-            // The open transaction has selected the outputs, and may still commit them.
-            State::Staged(outputs) if outputs.is_selected => return Withdrawal::InTransaction,
-            // A skipped record has no outputs, and only waits for the next commit.
-            State::Staged(outputs) if outputs.how == Finish::Skipped => {
-                return Withdrawal::NotUnfinished;
-            }
-            _ => {}
+        // The open transaction has selected the outputs, and may still commit them.
+        if matches!(stored.state(), State::Staged(outputs) if outputs.is_selected) {
+            return Withdrawal::InTransaction;
         }
+        let receipt = stored.receipt();
         // `recall` takes the record if it is staged. Any other record that can be taken is in a
         // backoff or in the partition's queue.
-        if let Some((work, _)) = self.recall(id, stored.receipt().number, now) {
+        if let Some((work, _)) = self.recall(id, receipt.number, now) {
             return Withdrawal::Taken(Box::new(work));
         }
-        let has_record = |batch: &Batch<T>| {
-            batch
-                .records()
-                .any(|record| record.receipt.offset == offset)
-        };
+        let has_record = |batch: &Batch<T>| batch.records().any(|record| record.receipt == receipt);
         let mut in_backoff =
             self.extract_backoffs(|other, _, batch| other == id && has_record(batch));
         let partition = &mut self.partitions[id];
-        // After a rewind, one offset can name several records. Only one is taken, and the other
-        // calls, whose backoffs have just been ended, become retries.
         let found = in_backoff.pop().map(|(_, batch)| batch);
-        for (_, batch) in in_backoff {
-            partition.queue.push_retry(batch);
-        }
-        let found = found.or_else(|| partition.queue.take_containing(offset));
-        let Some((record, rest)) = found.and_then(|batch| batch.without(offset)) else {
+        let found = found.or_else(|| partition.queue.take_containing(receipt));
+        let Some((record, rest)) = found.and_then(|batch| batch.without(receipt)) else {
             // The record is in a call, or deferred. Ending a deferred record's backoff lets the
             // partition read it again now, so that the caller's next attempt can find it.
             if let Some(deferred) = &mut partition.assigned.deferred {
