@@ -2,10 +2,13 @@
 
 use std::fs;
 use std::path::Path;
+use std::pin::pin;
 
 use consumer_app::schema::Client;
+use futures_util::FutureExt;
 use serde_json::json;
 use test_broker::tls::{Authority, Validity};
+use tokio::runtime::Builder;
 
 use crate::connection::serve_https;
 use crate::support::{ID_ONLY, Registry, configured, framed, to_json};
@@ -53,6 +56,34 @@ async fn each_lookup_sends_the_current_credentials_or_else_the_last_ones() {
         assert_eq!(sent_for(2).await, headers[1]);
         fs::remove_file(&file).unwrap();
         assert_eq!(sent_for(3).await, headers[1]);
+    }
+}
+
+/// An application may stop polling a lookup, as a buffered stream does, and the lookup's runtime
+/// may then stay idle.
+#[test]
+fn a_suspended_lookup_does_not_keep_others_from_reading_the_credentials() {
+    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+    let (active, idle) = (runtime(), runtime());
+    for owner in [&active, &idle] {
+        let registry = Registry::start();
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("file");
+        fs::write(&file, "old").unwrap();
+        let url = &registry.url;
+        let settings = format!("schema.registry.url={url}\nbearer.auth.token=@file");
+        let client = client_with_files(directory.path(), &settings);
+        let sent_for = async |id| {
+            registry.add(id, "AVRO", ID_ONLY, &[]);
+            to_json(&client, &framed(id, b"\x0e")).await.unwrap();
+            registry.state().requests.pop().unwrap()["authorization"].clone()
+        };
+        let mut suspended = pin!(sent_for(1));
+        let first_poll = owner.block_on(async { suspended.as_mut().now_or_never() });
+        assert_eq!(first_poll, None);
+        assert_eq!(active.block_on(sent_for(2)), "Bearer old");
+        fs::write(&file, "new").unwrap();
+        assert_eq!(active.block_on(sent_for(3)), "Bearer new");
     }
 }
 

@@ -2,14 +2,17 @@
 //! that fails or takes long.
 //!
 //! A read runs in a task of its own, so the result of a slow one still serves later uses. Only one
-//! read runs at a time, so a stalled disk occupies one thread.
+//! read runs at a time, so a stalled disk occupies one thread. A use that waits holds nothing that
+//! the next read needs, because its caller may stop polling it.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
-use tracing::{Instrument, Span, info};
+use tracing::{Dispatch, Instrument, Span, dispatcher, info};
 
 use crate::{ConfigError, ConsumerConfig};
 
@@ -19,12 +22,19 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// Logs why the last value stays.
 pub(super) type Warn = fn(&str);
 
-type StartRead<T> = Box<dyn Fn() -> JoinHandle<Read<T>> + Send + Sync>;
+type StartRead<T> = Box<dyn Fn(Reader<T>) + Send + Sync>;
 
 /// The result of a read. It has both parts if only some of a secret's files were readable.
 pub(super) struct Read<T> {
     value: Option<T>,
     error: Option<String>,
+}
+
+impl<T> Read<T> {
+    /// The panic's message is left out, because it could quote the secret.
+    fn panicked() -> Self {
+        Err("the read panicked".to_owned()).into()
+    }
 }
 
 impl<T> From<Result<T, String>> for Read<T> {
@@ -43,8 +53,6 @@ pub(super) struct Latest<T>(Arc<Shared<T>>);
 struct Shared<T> {
     start_read: StartRead<T>,
     warn: Warn,
-    /// Locked while a read runs.
-    reading: Arc<tokio::sync::Mutex<()>>,
     state: Mutex<State<T>>,
 }
 
@@ -52,8 +60,39 @@ struct State<T> {
     value: Option<T>,
     /// Why the last read failed. A lasting failure is logged once.
     error: Option<String>,
-    /// When uses stop waiting for the read that is running.
+    last_read: Option<Arc<Progress>>,
+}
+
+/// What the uses that wait for one read share.
+struct Progress {
+    /// Has no permits, and is closed when the read ends.
+    end: Semaphore,
+    /// When uses that have a value stop waiting.
     deadline: Instant,
+}
+
+impl Progress {
+    async fn ended(&self) {
+        let _closed = self.end.acquire().await;
+    }
+}
+
+/// Belongs to the task that reads. The read ends when this is dropped.
+struct Reader<T> {
+    shared: Arc<Shared<T>>,
+    progress: Arc<Progress>,
+}
+
+impl<T> Reader<T> {
+    fn finish(self, read: Read<T>) {
+        self.shared.record(read);
+    }
+}
+
+impl<T> Drop for Reader<T> {
+    fn drop(&mut self) {
+        self.progress.end.close();
+    }
 }
 
 impl<T: Clone + Send + 'static> Latest<T> {
@@ -63,14 +102,25 @@ impl<T: Clone + Send + 'static> Latest<T> {
         start_read: impl Fn() -> JoinHandle<Read<T>> + Send + Sync + 'static,
         warn: Warn,
     ) -> Self {
+        let start_read = move |reader: Reader<T>| {
+            let task = start_read();
+            let recording = async move {
+                let read = task.await.unwrap_or_else(|_| Read::panicked());
+                reader.finish(read);
+            };
+            tokio::spawn(recording.in_current_span());
+        };
+        Self::with_reads(initial, Box::new(start_read), warn)
+    }
+
+    fn with_reads(initial: Option<T>, start_read: StartRead<T>, warn: Warn) -> Self {
         Self(Arc::new(Shared {
-            start_read: Box::new(start_read),
+            start_read,
             warn,
-            reading: Arc::default(),
             state: Mutex::new(State {
                 value: initial,
                 error: None,
-                deadline: Instant::now(),
+                last_read: None,
             }),
         }))
     }
@@ -86,15 +136,21 @@ impl<T: Clone + Send + 'static> Latest<T> {
             error: update(&mut value).err().map(|error| error.to_string()),
             value: Some(value.clone()),
         }));
-        let start_read = move || {
+        let start_read = move |reader: Reader<T>| {
             let read = Arc::clone(&read);
             let span = Span::current();
-            spawn_blocking(move || {
+            let subscriber = Dispatch::default();
+            // The blocking thread records the result itself. Several runtimes may share a registry
+            // client, and the one that starts a read may then stay idle.
+            let read_and_record = move || {
+                let _entered = span.enter();
                 let mut read = read.lock().unwrap_or_else(PoisonError::into_inner);
-                span.in_scope(&mut *read)
-            })
+                let result = catch_unwind(AssertUnwindSafe(&mut *read));
+                reader.finish(result.unwrap_or_else(|_| Read::panicked()));
+            };
+            spawn_blocking(move || dispatcher::with_default(&subscriber, read_and_record));
         };
-        Self::new(Some(initial), start_read, warn)
+        Self::with_reads(Some(initial), Box::new(start_read), warn)
     }
 
     /// Reads the files behind `fields` again, and calls `build` when their content has changed.
@@ -124,30 +180,37 @@ impl<T: Clone + Send + 'static> Latest<T> {
     /// succeeded.
     pub(super) async fn get(&self) -> Result<T, String> {
         let shared = &self.0;
-        if let Ok(reading) = Arc::clone(&shared.reading).try_lock_owned() {
-            shared.state().deadline = Instant::now() + READ_TIMEOUT;
-            let read = (shared.start_read)();
-            let shared = Arc::clone(shared);
-            let recording = async move {
-                // A panic's message could quote the secret.
-                let panicked = |_| Err("the read panicked".to_owned()).into();
-                shared.record(read.await.unwrap_or_else(panicked));
-                drop(reading);
-            };
-            tokio::spawn(recording.in_current_span());
-        }
-        let read_ended = async { drop(shared.reading.lock().await) };
-        let deadline = shared.state().deadline;
+        let read = self.join_or_start_read();
         let has_value = shared.state().value.is_some();
         if !has_value {
-            read_ended.await;
-        } else if timeout_at(deadline, read_ended).await.is_err() {
+            read.ended().await;
+        } else if timeout_at(read.deadline, read.ended()).await.is_err() {
             let reason = format!("the read did not complete within {READ_TIMEOUT:?}");
             shared.record(Err(reason).into());
         }
         let state = shared.state();
         let error = || state.error.clone().unwrap_or_default();
         state.value.clone().ok_or_else(error)
+    }
+
+    fn join_or_start_read(&self) -> Arc<Progress> {
+        let mut state = self.0.state();
+        if let Some(progress) = &state.last_read
+            && !progress.end.is_closed()
+        {
+            return Arc::clone(progress);
+        }
+        let progress = Arc::new(Progress {
+            end: Semaphore::new(0),
+            deadline: Instant::now() + READ_TIMEOUT,
+        });
+        state.last_read = Some(Arc::clone(&progress));
+        drop(state);
+        (self.0.start_read)(Reader {
+            shared: Arc::clone(&self.0),
+            progress: Arc::clone(&progress),
+        });
+        progress
     }
 }
 
@@ -197,8 +260,9 @@ mod tests {
         assert_eq!(latest.get().await, Ok("old"));
         assert_eq!(Instant::now(), stalled_at);
 
+        let stalled = latest.join_or_start_read();
         disk.send("new").unwrap();
-        drop(latest.0.reading.lock().await);
+        stalled.ended().await;
         drop(disk);
         assert_eq!(latest.get().await, Ok("new"));
     }
