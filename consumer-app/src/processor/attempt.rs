@@ -453,10 +453,9 @@ impl Attempt {
 
     /// Like `interruption`, for one of the call's partitions.
     async fn interruption_of(&self, assignment: &Assignment) {
-        let is_in_call = |offset| {
-            self.records().any(|record| {
-                record.offset() == offset && std::ptr::eq(&*record.assignment, assignment)
-            })
+        let is_in_call = |receipt| {
+            let mut records = self.work.iter().flat_map(Work::jobs);
+            records.any(|record| record.receipt == receipt)
         };
         assignment.interruption(self.task, is_in_call).await;
         // Cancelling a sink's write for a deleted topic would repeat the records of the other

@@ -390,17 +390,21 @@ async fn dismiss<T>(
 ) -> Result<T, ControlError> {
     let assignment = shared.assignment(partition);
     let assignment = assignment.ok_or_else(|| not_unfinished(partition, offset))?;
+    // After a rewind, the offset can name several records. The request must interrupt only the one
+    // that it will finish.
+    let receipt = shared.with(|state| state.scheduler.find_withdrawable(partition, offset));
+    let receipt = receipt.ok_or_else(|| not_unfinished(partition, offset))?;
     let mut guard = ContinueOnDrop(Some(Request {
         shared: Arc::clone(shared),
         partition: partition.clone(),
-        offset,
-        interrupt: assignment.interrupt(offset),
+        receipt,
+        interrupt: assignment.interrupt(receipt),
         assignment: Arc::clone(&assignment),
         finish,
     }));
     // The caller waits itself, so that it gets `StillRunning` even if a handler blocks the
     // processor's runtime.
-    let withdrawn = withdraw(shared, &assignment, partition, offset).await;
+    let withdrawn = withdraw(shared, &assignment, partition, receipt).await;
     let request = guard.0.take().ok_or(ControlError::Stopped)?;
     Ok(request.complete(withdrawn?))
 }
@@ -410,7 +414,7 @@ struct Request<F> {
     shared: Arc<Shared>,
     assignment: Arc<Assignment>,
     partition: TopicPartition,
-    offset: i64,
+    receipt: Receipt,
     /// While this guard exists, every call that has the record is interrupted.
     interrupt: Interrupt,
     finish: F,
@@ -439,7 +443,7 @@ impl<T, F: FnOnce(&Shared, Withdrawn) -> T + Send + 'static> Drop for ContinueOn
                 &request.shared,
                 &request.assignment,
                 &request.partition,
-                request.offset,
+                request.receipt,
             );
             if let Ok(withdrawn) = withdrawal.await {
                 request.complete(withdrawn);
@@ -481,8 +485,9 @@ async fn withdraw(
     shared: &Arc<Shared>,
     assignment: &Assignment,
     partition: &TopicPartition,
-    offset: i64,
+    receipt: Receipt,
 ) -> Result<Withdrawn, ControlError> {
+    let offset = receipt.offset;
     let deadline = Instant::now() + WITHDRAWAL_TIMEOUT;
     let mut round_guard = None;
     loop {
@@ -494,9 +499,8 @@ async fn withdraw(
             if assignment.is_too_late_for(Task::Dismissal) {
                 return Err(Withdrawal::NotUnfinished);
             }
-            match scheduler.withdraw(partition, offset, actor_kit::now()) {
+            match scheduler.withdraw_record(partition, receipt, actor_kit::now()) {
                 Withdrawal::Taken(work) => {
-                    let receipt = work.first.receipt;
                     let attempt = Attempt::without_call(shared, state, *work);
                     Ok(Withdrawn {
                         attempt,

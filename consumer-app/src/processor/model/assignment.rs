@@ -5,7 +5,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
-use processor_machine::RouteId;
+use processor_machine::{Receipt, RouteId};
 use tokio::sync::Notify;
 
 use super::lock;
@@ -25,8 +25,8 @@ pub(crate) struct Assignment {
     allows_dismissals: AtomicBool,
     /// The handler has called `exclude_from_breaker` for one of the partition's records.
     has_exclusions: AtomicBool,
-    /// The offsets whose calls an operator wants to end.
-    interrupted: Mutex<Vec<i64>>,
+    /// The records whose calls an operator wants to end.
+    interrupted: Mutex<Vec<Receipt>>,
     /// Wakes the tasks that wait for a cancellation or an interruption.
     changed: Notify,
 }
@@ -106,24 +106,24 @@ impl Assignment {
     }
 
     /// Completes when a task must end: no commit would include its result, or an operator has
-    /// interrupted an offset for which `is_in_call` holds.
-    pub(crate) async fn interruption(&self, task: Task, is_in_call: impl Fn(i64) -> bool) {
+    /// interrupted a record for which `is_in_call` holds.
+    pub(crate) async fn interruption(&self, task: Task, is_in_call: impl Fn(Receipt) -> bool) {
         let is_interrupted = || {
             lock(&self.interrupted)
                 .iter()
-                .any(|offset| is_in_call(*offset))
+                .any(|receipt| is_in_call(*receipt))
         };
         self.until(|| self.is_too_late_for(task) || is_interrupted())
             .await;
     }
 
-    /// Interrupts every call for this offset until the result is dropped.
-    pub(crate) fn interrupt(self: &Arc<Self>, offset: i64) -> Interrupt {
-        lock(&self.interrupted).push(offset);
+    /// Interrupts every call for this record until the result is dropped.
+    pub(crate) fn interrupt(self: &Arc<Self>, receipt: Receipt) -> Interrupt {
+        lock(&self.interrupted).push(receipt);
         self.changed.notify_waiters();
         Interrupt {
             assignment: Arc::clone(self),
-            offset,
+            receipt,
         }
     }
 
@@ -141,14 +141,14 @@ impl Assignment {
 /// The guard of [`Assignment::interrupt`].
 pub(crate) struct Interrupt {
     assignment: Arc<Assignment>,
-    offset: i64,
+    receipt: Receipt,
 }
 
 impl Drop for Interrupt {
     fn drop(&mut self) {
-        let mut offsets = lock(&self.assignment.interrupted);
-        if let Some(index) = offsets.iter().position(|offset| *offset == self.offset) {
-            offsets.swap_remove(index);
+        let mut receipts = lock(&self.assignment.interrupted);
+        if let Some(index) = receipts.iter().position(|other| *other == self.receipt) {
+            receipts.swap_remove(index);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! An operator skips one stuck record, or writes it as a dead letter.
 
-use consumer_app::processor::{ControlError, DeadLetter, DeadLetterSink, Outage};
+use consumer_app::processor::{ControlError, DeadLetter, DeadLetterSink, Outage, Output};
 use futures_util::{FutureExt, StreamExt};
 use test_broker::ShareRecordState::{Accepted, Rejected};
 
@@ -185,6 +185,38 @@ fn a_skip_finishes_the_record_of_a_deleted_topic_that_holds_a_key() {
             until(|| committed(&broker, 0) == new_records as i64).await;
         });
     }
+}
+
+#[test]
+fn a_skip_of_a_deleted_topics_record_does_not_interrupt_the_new_one_at_its_offset() {
+    struct SlowTable(Journal);
+    impl DeadLetterSink for SlowTable {
+        async fn write(&self, letter: DeadLetter) -> Handled {
+            sleep(SECOND * 30).await;
+            self.0.add(&letter.record);
+            Ok(())
+        }
+    }
+    run(async {
+        let broker = with_dead_letters(keyed(1, 1, 1));
+        let table = Journal::default();
+        let processor = processor(&broker).dead_letter_sink(SlowTable(table.clone()));
+        let handle = processor.handle();
+        let _task = spawn_local(processor.run_transform(async |record: Delivery| {
+            let is_old = record.value().unwrap().len() == 1;
+            hang_if(is_old).await?;
+            let too_large = Output::to("dead").value(vec![0_u8; 2 << 20]);
+            Ok::<_, BoxError>(vec![too_large])
+        }));
+        until(|| handle.metrics().in_flight == 1).await;
+        broker.recreate_topic("t").unwrap();
+        append(&broker, 0, (0..1).map(|_| 1), 2);
+        sleep(SECOND * 20).await;
+        assert_eq!(table.len(), 0);
+        handle.skip(&tp(0), 0).await.unwrap();
+        until(|| committed(&broker, 0) == 1).await;
+        assert_eq!(table.offsets(0), [0]);
+    });
 }
 
 #[test]

@@ -12,7 +12,7 @@ use kafka_types::TopicPartition;
 use super::work::{Call, CallStage, Purpose};
 use super::{Scheduler, Work};
 use crate::queue::Batch;
-use crate::segments::Stored;
+use crate::segments::{Receipt, Stored};
 use crate::state::{Finish, State};
 
 /// The result of [`Scheduler::withdraw`].
@@ -29,38 +29,67 @@ pub enum Withdrawal<T> {
     NotUnfinished,
 }
 
+/// Whether the record was skipped, and only waits for the next transaction. It has no outputs.
+fn is_skipped(stored: &Stored<'_>) -> bool {
+    match stored.state() {
+        State::Staged(outputs) => outputs.how == Finish::Skipped && !outputs.is_selected,
+        _ => false,
+    }
+}
+
 impl<T> Scheduler<T> {
-    /// Takes the record at `offset` out of the schedule, so that an operator can give it up. A
+    /// The record at `offset` that an operator can give up. This takes time in proportion to the
+    /// number of unfinished records.
+    ///
+    /// After a rewind, one offset can name several records. This returns the one that was received
+    /// first. No commit depends on it, but it may hold the key of later records.
+    #[doc(hidden)]
+    pub fn find_withdrawable(&self, name: &TopicPartition, offset: i64) -> Option<Receipt> {
+        let id = *self.by_name.get(name)?;
+        let tracker = self.partitions[id].tracker()?;
+        let is_wanted =
+            |stored: &Stored<'_>| stored.receipt().offset == offset && !is_skipped(stored);
+        let found = tracker
+            .all()
+            .filter_map(|records| records.from(0).find(is_wanted));
+        found.map(Stored::receipt).min()
+    }
+
+    /// Takes the record at `offset` out of the schedule, so that an operator can give it up. If the
+    /// offset names several records after a rewind, this takes the one that was received first. A
     /// staged record loses its outputs. This takes time in proportion to the number of unfinished
     /// records.
-    ///
-    /// After a rewind, one offset can name several records. This takes the one that was received
-    /// first. No commit depends on it, but it may hold the key of later records.
     pub fn withdraw(&mut self, name: &TopicPartition, offset: i64, now: Instant) -> Withdrawal<T> {
+        match self.find_withdrawable(name, offset) {
+            Some(receipt) => self.withdraw_record(name, receipt, now),
+            None => Withdrawal::NotUnfinished,
+        }
+    }
+
+    /// Like [`withdraw`](Self::withdraw), for the record with this receipt.
+    #[doc(hidden)]
+    pub fn withdraw_record(
+        &mut self,
+        name: &TopicPartition,
+        receipt: Receipt,
+        now: Instant,
+    ) -> Withdrawal<T> {
         let Some(&id) = self.by_name.get(name) else {
             return Withdrawal::NotUnfinished;
         };
         let Some(tracker) = self.partitions[id].tracker() else {
             return Withdrawal::NotUnfinished;
         };
-        let is_wanted = |stored: &Stored<'_>| match stored.state() {
-            // A skipped record has no outputs, and only waits for the next commit.
-            State::Staged(outputs) if outputs.how == Finish::Skipped && !outputs.is_selected => {
-                false
-            }
-            _ => stored.receipt().offset == offset,
-        };
-        let found = tracker
-            .all()
-            .filter_map(|records| records.from(0).find(is_wanted));
-        let Some(stored) = found.min_by_key(|stored| stored.receipt()) else {
+        let Some(stored) = tracker.get(receipt.number) else {
             return Withdrawal::NotUnfinished;
         };
+        if is_skipped(&stored) {
+            return Withdrawal::NotUnfinished;
+        }
         // The open transaction has selected the outputs, and may still commit them.
         if matches!(stored.state(), State::Staged(outputs) if outputs.is_selected) {
             return Withdrawal::InTransaction;
         }
-        let receipt = stored.receipt();
         // `recall` takes the record if it is staged. Any other record that can be taken is in a
         // backoff or in the partition's queue.
         if let Some((work, _)) = self.recall(id, receipt.number, now) {
