@@ -495,7 +495,9 @@ async fn withdraw(
         let found = shared.with(|state| {
             let scheduler = &mut state.scheduler;
             revision = scheduler.revision();
-            let last_error = scheduler.last_error(partition, offset).map(str::to_owned);
+            let last_error = scheduler
+                .last_error_of(partition, receipt)
+                .map(str::to_owned);
             if assignment.is_too_late_for(Task::Dismissal) {
                 return Err(Withdrawal::NotUnfinished);
             }

@@ -220,6 +220,38 @@ fn a_skip_of_a_deleted_topics_record_does_not_interrupt_the_new_one_at_its_offse
 }
 
 #[test]
+fn an_error_is_not_reported_for_another_topics_record_at_its_offset() {
+    struct Reasons(tokio::sync::mpsc::UnboundedSender<String>);
+    impl DeadLetterSink for Reasons {
+        async fn write(&self, letter: DeadLetter) -> Handled {
+            self.0.send(letter.failure.to_string()).unwrap();
+            Ok(())
+        }
+    }
+    for old_one_fails in [true, false] {
+        run(async {
+            let broker = keyed(1, 1, 1);
+            let (sender, mut reasons) = tokio::sync::mpsc::unbounded_channel();
+            let processor = processor(&broker).dead_letter_sink(Reasons(sender));
+            let service = Service::start(processor, move |record| async move {
+                let is_old = record.value().unwrap().len() == 1;
+                hang_if(is_old != old_one_fails).await?;
+                down_if(true).await
+            });
+            sleep(SECOND * 5).await;
+            broker.recreate_topic("t").unwrap();
+            append(&broker, 0, (0..1).map(|_| 1), 2);
+            sleep(SECOND * 60).await;
+            let new_one = &service.handle.metrics().oldest_unfinished[0];
+            assert_eq!(new_one.last_error.is_none(), old_one_fails);
+            service.handle.dead_letter(&tp(0), 0).await.unwrap();
+            let reason = reasons.recv().await.unwrap();
+            assert_eq!(reason.contains("down"), old_one_fails, "{reason}");
+        });
+    }
+}
+
+#[test]
 fn a_share_group_rejects_a_skipped_record() {
     run(async {
         let broker = keyed(1, 3, 1);

@@ -111,8 +111,8 @@ pub(super) struct Assigned {
     /// Where the partition stops under `until_end`.
     pub(super) end: End,
     pub(super) delay: Delay,
-    /// The offset and the error of the partition's lowest failing record.
-    pub(super) last_error: Option<(i64, String)>,
+    /// The receipt and the error of the partition's lowest failing record.
+    pub(super) last_error: Option<(Receipt, String)>,
     /// Whether the consumer has fetched records of the partition that it has yet to deliver.
     pub(super) backlog: Backlog,
     /// The scheduler's sequence number when the partition last took records.
@@ -357,13 +357,16 @@ impl<T> Partition<T> {
         if let Some(tracker) = &mut self.assigned.tracker {
             tracker.finish(receipt);
         }
-        self.advance(receipt.offset, now);
+        self.advance(receipt, now);
     }
 
     /// Notes that the record needs no further call.
-    pub(super) fn advance(&mut self, offset: i64, now: Instant) {
+    pub(super) fn advance(&mut self, receipt: Receipt, now: Instant) {
+        let offset = receipt.offset;
         let assigned = &mut self.assigned;
-        assigned.last_error.take_if(|(failed, _)| *failed == offset);
+        assigned
+            .last_error
+            .take_if(|(failed, _)| *failed == receipt);
         let highest = assigned.last_finish.map_or(offset, |(highest, _)| highest);
         assigned.last_finish = Some((highest.max(offset), now));
         self.advanced_at = Some(now);

@@ -14,6 +14,7 @@ use kafka_types::TopicPartition;
 use super::wait::Wait;
 use super::{Floor, RouteId, Scheduler, Work};
 use crate::handler_time::HandlerTime;
+use crate::segments::Receipt;
 use crate::tracker::Tracker;
 
 /// The scheduler's gauges.
@@ -106,17 +107,27 @@ impl<T> Scheduler<T> {
                 .assigned
                 .last_error
                 .as_ref()
-                .is_none_or(|(other, _)| offset <= *other);
+                .is_none_or(|(other, _)| offset <= other.offset);
             if is_lowest && partition.revocations == owner.revocations {
-                partition.assigned.last_error = Some((offset, error.to_owned()));
+                partition.assigned.last_error = Some((record.receipt, error.to_owned()));
             }
         }
     }
 
     /// The latest error of this record, if it is its partition's lowest failing one.
     pub fn last_error(&self, name: &TopicPartition, offset: i64) -> Option<&str> {
+        let partition = self.get(name)?;
+        let (failed, error) = partition.assigned.last_error.as_ref()?;
+        // A record from before a rewind may have failed at the same offset.
+        let is_same_record = failed.offset == offset && partition.is_unfinished(*failed);
+        is_same_record.then_some(error)
+    }
+
+    /// Like [`last_error`](Self::last_error), for a record that may be from before a rewind.
+    #[doc(hidden)]
+    pub fn last_error_of(&self, name: &TopicPartition, receipt: Receipt) -> Option<&str> {
         let (failed, error) = self.get(name)?.assigned.last_error.as_ref()?;
-        (*failed == offset).then_some(error)
+        (*failed == receipt).then_some(error)
     }
 
     /// Whether records after the partition's oldest unfinished one have finished, and others still

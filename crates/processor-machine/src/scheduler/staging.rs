@@ -261,7 +261,7 @@ impl<T> Scheduler<T> {
         if partition.revocations != work.owner.revocations || !partition.is_unfinished(receipt) {
             return self.settle(work, how.outcome(), now);
         }
-        partition.advance(receipt.offset, now);
+        partition.advance(receipt, now);
         // The record needs no further attempt, so the time of its first failure is forgotten.
         if let Some(tracker) = &mut partition.assigned.tracker {
             tracker.end_deadline(receipt);
