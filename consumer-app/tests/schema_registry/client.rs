@@ -83,6 +83,30 @@ async fn a_403_means_an_unknown_schema_only_if_the_credentials_are_accepted() {
     }
 }
 
+/// A grant or a rotated password reaches the replicas of a registry one after another.
+#[tokio::test]
+async fn a_schema_that_one_url_forbids_is_requested_from_the_others() {
+    const FORBIDDEN: (u16, &str) = (403, r#"{"error_code":403,"message":"missing ACLs"}"#);
+    const HIDDEN: &[(u16, &str)] = &[FORBIDDEN, (200, "[]"), FORBIDDEN];
+    const DOWN: &[(u16, &str)] = &[(503, "")];
+    let first = Registry::start();
+    let second = Registry::start();
+    let urls = format!("{},{}", first.url, second.url);
+    for (of_first, of_second, expected) in [
+        (HIDDEN, &[][..], None),
+        (HIDDEN, HIDDEN, Some(ErrorKind::UnknownSchema)),
+        // A corrupt record must not wait for a replica that is down.
+        (HIDDEN, DOWN, Some(ErrorKind::UnknownSchema)),
+        (DOWN, HIDDEN, Some(ErrorKind::UnknownSchema)),
+    ] {
+        first.state().failures = of_first.to_vec();
+        second.state().failures = of_second.to_vec();
+        let client = Client::builder(&urls).build().unwrap();
+        let error = to_json(&client, SEVEN).await.err();
+        assert_eq!(error.map(|error| error.kind()), expected, "{of_second:?}");
+    }
+}
+
 #[tokio::test]
 async fn an_error_has_the_subject_and_the_registrys_reason_without_secrets() {
     let registry = Registry::start();

@@ -230,16 +230,14 @@ impl Api {
     {
         let first = self.preferred.load(Ordering::Relaxed);
         let mut failures = Vec::new();
+        let mut first_to_forbid = None;
         for index in (first..self.urls.len()).chain(0..first) {
             // If the caller gives up on a silent registry, the next lookup starts elsewhere.
             self.preferred
                 .store((index + 1) % self.urls.len(), Ordering::Relaxed);
             let url = &self.urls[index];
             let response = lookup(url).await;
-            if matches!(
-                response,
-                Ok(_) | Err(Failure::NotFound | Failure::Hidden(_) | Failure::TooLarge)
-            ) {
+            if matches!(response, Ok(_) | Err(Failure::NotFound | Failure::TooLarge)) {
                 self.preferred.store(index, Ordering::Relaxed);
             }
             let failure = match response {
@@ -248,12 +246,21 @@ impl Api {
             };
             let message = format!("registry {}: {failure}", url.origin().ascii_serialization());
             match failure {
-                Failure::NotFound | Failure::Hidden(_) => return Err(not_found.error(message)),
+                Failure::NotFound => return Err(not_found.error(message)),
                 Failure::TooLarge => return Err(Error::unusable(message)),
-                _ => failures.push(message),
+                // Another replica may already have a grant that this one lacks.
+                Failure::Hidden(_) => first_to_forbid = first_to_forbid.or(Some(index)),
+                _ => {}
             }
+            failures.push(message);
         }
-        Err(ErrorKind::Unavailable.error(failures.join("; ")))
+        let message = failures.join("; ");
+        if let Some(index) = first_to_forbid {
+            // That registry responds, whereas the others may be silent.
+            self.preferred.store(index, Ordering::Relaxed);
+            return Err(not_found.error(message));
+        }
+        Err(ErrorKind::Unavailable.error(message))
     }
 
     async fn get<T: DeserializeOwned>(
