@@ -95,9 +95,9 @@ async fn a_schema_that_one_url_forbids_is_requested_from_the_others() {
     for (of_first, of_second, expected) in [
         (HIDDEN, &[][..], None),
         (HIDDEN, HIDDEN, Some(ErrorKind::UnknownSchema)),
-        // A corrupt record must not wait for a replica that is down.
-        (HIDDEN, DOWN, Some(ErrorKind::UnknownSchema)),
-        (DOWN, HIDDEN, Some(ErrorKind::UnknownSchema)),
+        // The replica that is down may be the only one with the grant.
+        (HIDDEN, DOWN, Some(ErrorKind::Unavailable)),
+        (DOWN, HIDDEN, Some(ErrorKind::Unavailable)),
     ] {
         first.state().failures = of_first.to_vec();
         second.state().failures = of_second.to_vec();

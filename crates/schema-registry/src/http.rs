@@ -230,7 +230,7 @@ impl Api {
     {
         let first = self.preferred.load(Ordering::Relaxed);
         let mut failures = Vec::new();
-        let mut first_to_forbid = None;
+        let mut is_outage = false;
         for index in (first..self.urls.len()).chain(0..first) {
             // If the caller gives up on a silent registry, the next lookup starts elsewhere.
             self.preferred
@@ -249,18 +249,18 @@ impl Api {
                 Failure::NotFound => return Err(not_found.error(message)),
                 Failure::TooLarge => return Err(Error::unusable(message)),
                 // Another replica may already have a grant that this one lacks.
-                Failure::Hidden(_) => first_to_forbid = first_to_forbid.or(Some(index)),
-                _ => {}
+                Failure::Hidden(_) => {}
+                _ => is_outage = true,
             }
             failures.push(message);
         }
-        let message = failures.join("; ");
-        if let Some(index) = first_to_forbid {
-            // That registry responds, whereas the others may be silent.
-            self.preferred.store(index, Ordering::Relaxed);
-            return Err(not_found.error(message));
-        }
-        Err(ErrorKind::Unavailable.error(message))
+        // The schema is unknown only if every replica forbids it. One that is down may have it.
+        let kind = if is_outage {
+            ErrorKind::Unavailable
+        } else {
+            not_found
+        };
+        Err(kind.error(failures.join("; ")))
     }
 
     async fn get<T: DeserializeOwned>(
