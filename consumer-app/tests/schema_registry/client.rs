@@ -140,6 +140,12 @@ async fn an_error_has_the_subject_and_the_registrys_reason_without_secrets() {
             "v=2&key=a%2Fsecret a%2Fsecret a/secret 2",
             "*** *** *** 2",
         ),
+        // The proxy's credentials may come from the environment, so the client cannot list them.
+        (
+            url.clone(),
+            "proxy-authorization: Basic dTpz+/ZWNyZXQ=, [Basic dTpz]",
+            "proxy-authorization: Basic ***, [Basic ***]",
+        ),
         (
             format!("{url}\nbearer.auth.token=secret"),
             &long,

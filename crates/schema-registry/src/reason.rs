@@ -29,8 +29,27 @@ fn printable(mut message: String, secrets: &[String]) -> String {
     for secret in secrets {
         message = message.replace(secret, "***");
     }
+    let message = without_basic_credentials(&message);
     let shortened = String::from_iter(message.trim().chars().take(MAX_MESSAGE_CHARS));
     shortened.replace(char::is_control, " ")
+}
+
+/// Hides the value of a quoted `Proxy-Authorization` header. The HTTP client adds that header
+/// itself, also for a proxy from the environment, so it is not among the request's secrets.
+fn without_basic_credentials(message: &str) -> String {
+    const SCHEME: &str = "Basic ";
+    let is_base64 = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '/' | '=');
+    let mut parts = message.split(SCHEME);
+    let mut hidden = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let rest = part.trim_start_matches(is_base64);
+        hidden.push_str(SCHEME);
+        if rest.len() < part.len() {
+            hidden.push_str("***");
+        }
+        hidden.push_str(rest);
+    }
+    hidden
 }
 
 /// A suffix for the HTTP status. It is empty for a body that is not a registry's.
