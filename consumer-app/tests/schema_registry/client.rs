@@ -142,7 +142,7 @@ async fn an_error_has_the_subject_and_the_registrys_reason_without_secrets() {
         ),
         // The proxy's credentials may come from the environment, so the client cannot list them.
         (
-            url.clone(),
+            format!("{url}\nrequest.header.X-Version=Z"),
             "proxy-authorization: Basic dTpz+/ZWNyZXQ=, [Basic dTpz]",
             "proxy-authorization: Basic ***, [Basic ***]",
         ),

@@ -38,11 +38,12 @@ fn printable(mut message: String, secrets: &[String]) -> String {
 /// itself, also for a proxy from the environment, so it is not among the request's secrets.
 fn without_basic_credentials(message: &str) -> String {
     const SCHEME: &str = "Basic ";
-    let is_base64 = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '/' | '=');
+    // A short secret may have matched inside the base64 text, and left its asterisks there.
+    let is_in_value = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '/' | '=' | '*');
     let mut parts = message.split(SCHEME);
     let mut hidden = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let rest = part.trim_start_matches(is_base64);
+        let rest = part.trim_start_matches(is_in_value);
         hidden.push_str(SCHEME);
         if rest.len() < part.len() {
             hidden.push_str("***");
