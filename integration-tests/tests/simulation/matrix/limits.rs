@@ -60,7 +60,7 @@ limits! {
     MetadataWait = "metadata-wait" [5, 7],
     LetterInOrder = "letter-in-order" [2],
     SilentLookup = "silent-lookup" [8],
-    SizeLimit = "size-limit" [6],
+    RequestSize = "size-limit" [6],
 }
 
 impl Limit {

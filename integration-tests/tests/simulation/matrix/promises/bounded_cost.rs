@@ -36,7 +36,7 @@ pub(super) fn check(history: &History, findings: &mut Findings) {
             && time.end - time.start <= with_closes;
         findings.add(
             Breach::TwinTooSlow,
-            is_size_limit.then_some(Limit::SizeLimit),
+            is_size_limit.then_some(Limit::RequestSize),
             detail,
         );
     }
