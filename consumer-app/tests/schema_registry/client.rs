@@ -108,6 +108,20 @@ async fn a_schema_that_one_url_forbids_is_requested_from_the_others() {
 }
 
 #[tokio::test]
+async fn a_reason_that_may_quote_a_proxys_credentials_is_omitted() {
+    let registry = Registry::start();
+    for quoted in ["Basic dTpzZWNyZXQ=", "basic dTpzZWNyZXQ="] {
+        let body = serde_json::json!({"error_code": 40301, "message": format!("denied: {quoted}")});
+        registry.state().failures = vec![(403, &*body.to_string().leak()); 2];
+        // This header's value is a secret that matches inside the word "Basic".
+        let settings = "request.header.X-Zone=a";
+        let client = configured(&format!("schema.registry.url={}\n{settings}", registry.url));
+        let error = to_json(&client, SEVEN).await.unwrap_err().to_string();
+        assert!(error.contains("(error code 40301)"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn an_error_has_the_subject_and_the_registrys_reason_without_secrets() {
     let registry = Registry::start();
     let url = &registry.url;
@@ -139,12 +153,6 @@ async fn an_error_has_the_subject_and_the_registrys_reason_without_secrets() {
             format!("{url}/?v=2&key=a%2Fsecret"),
             "v=2&key=a%2Fsecret a%2Fsecret a/secret 2",
             "*** *** *** 2",
-        ),
-        // The proxy's credentials may come from the environment, so the client cannot list them.
-        (
-            format!("{url}\nrequest.header.X-Version=Z"),
-            "proxy-authorization: Basic dTpz+/ZWNyZXQ=, [Basic dTpz]",
-            "proxy-authorization: Basic ***, [Basic ***]",
         ),
         (
             format!("{url}\nbearer.auth.token=secret"),

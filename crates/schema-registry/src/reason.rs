@@ -17,6 +17,9 @@ impl Reason {
     /// Removes the request's `secrets` from a response that quotes them.
     pub(crate) fn parse(body: &[u8], secrets: &[String]) -> Self {
         let mut reason: Self = serde_json::from_slice(body).unwrap_or_default();
+        reason
+            .message
+            .take_if(|message| may_quote_proxy_credentials(message));
         reason.message = reason.message.map(|message| printable(message, secrets));
         reason
     }
@@ -29,28 +32,14 @@ fn printable(mut message: String, secrets: &[String]) -> String {
     for secret in secrets {
         message = message.replace(secret, "***");
     }
-    let message = without_basic_credentials(&message);
     let shortened = String::from_iter(message.trim().chars().take(MAX_MESSAGE_CHARS));
     shortened.replace(char::is_control, " ")
 }
 
-/// Hides the value of a quoted `Proxy-Authorization` header. The HTTP client adds that header
+/// Whether the message may quote a `Proxy-Authorization` header. The HTTP client adds that header
 /// itself, also for a proxy from the environment, so it is not among the request's secrets.
-fn without_basic_credentials(message: &str) -> String {
-    const SCHEME: &str = "Basic ";
-    // A short secret may have matched inside the base64 text, and left its asterisks there.
-    let is_in_value = |c: char| c.is_ascii_alphanumeric() || matches!(c, '+' | '/' | '=' | '*');
-    let mut parts = message.split(SCHEME);
-    let mut hidden = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let rest = part.trim_start_matches(is_in_value);
-        hidden.push_str(SCHEME);
-        if rest.len() < part.len() {
-            hidden.push_str("***");
-        }
-        hidden.push_str(rest);
-    }
-    hidden
+fn may_quote_proxy_credentials(message: &str) -> bool {
+    message.to_ascii_lowercase().contains("basic ")
 }
 
 /// A suffix for the HTTP status. It is empty for a body that is not a registry's.
