@@ -108,6 +108,15 @@ async fn a_schema_that_one_url_forbids_is_requested_from_the_others() {
 }
 
 #[tokio::test]
+async fn an_error_code_counts_although_its_message_is_no_text() {
+    let registry = Registry::start();
+    registry.state().failures = vec![(404, r#"{"error_code":40403,"message":{"a":1}}"#)];
+    let client = Client::builder(&registry.url).build().unwrap();
+    let error = to_json(&client, SEVEN).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::UnknownSchema);
+}
+
+#[tokio::test]
 async fn a_reason_that_may_quote_a_proxys_credentials_is_omitted() {
     let registry = Registry::start();
     for quoted in ["Basic dTpzZWNyZXQ=", "basic dTpzZWNyZXQ="] {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 const MAX_MESSAGE_CHARS: usize = 300;
 
@@ -10,6 +10,7 @@ const MAX_MESSAGE_CHARS: usize = 300;
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Reason {
     pub(crate) error_code: Option<u32>,
+    #[serde(default, deserialize_with = "text_or_nothing")]
     message: Option<String>,
 }
 
@@ -23,6 +24,12 @@ impl Reason {
         reason.message = reason.message.map(|message| printable(message, secrets));
         reason
     }
+}
+
+/// A message of another type must not cost the error code, which classifies the failure.
+fn text_or_nothing<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let value = serde_json::Value::deserialize(deserializer)?;
+    Ok(value.as_str().map(str::to_owned))
 }
 
 fn printable(mut message: String, secrets: &[String]) -> String {
