@@ -2,6 +2,7 @@
 //! may be personal data.
 
 use tracing::field::Empty;
+use tracing::level_filters::LevelFilter;
 use tracing::{Span, info_span};
 
 use super::Attempt;
@@ -10,6 +11,11 @@ use crate::processor::model::Failure;
 /// Creates the `process` span of an attempt. With the feature `opentelemetry`, it links to the span
 /// that produced each record.
 pub(crate) fn process(attempt: &Attempt) -> Span {
+    // Without a subscriber, `info_span!` evaluates its fields for the crate `log`, and a logger
+    // would print a line for each record.
+    if LevelFilter::current() < LevelFilter::INFO {
+        return Span::none();
+    }
     let record = &attempt.first;
     let shared = &attempt.shared;
     // These are closures, so that a disabled span costs nothing.
