@@ -117,16 +117,19 @@ async fn an_error_code_counts_although_its_message_is_no_text() {
 }
 
 #[tokio::test]
-async fn a_reason_that_may_quote_a_proxys_credentials_is_omitted() {
+async fn a_message_is_omitted_if_it_may_quote_a_proxys_credentials() {
+    const BODY: &str = r#"{"error_code":40301,"message":"denied: dTpzZWNyZXQ="}"#;
     let registry = Registry::start();
-    for quoted in ["Basic dTpzZWNyZXQ=", "basic dTpzZWNyZXQ="] {
-        let body = serde_json::json!({"error_code": 40301, "message": format!("denied: {quoted}")});
-        registry.state().failures = vec![(403, &*body.to_string().leak()); 2];
-        // This header's value is a secret that matches inside the word "Basic".
-        let settings = "request.header.X-Zone=a";
-        let client = configured(&format!("schema.registry.url={}\n{settings}", registry.url));
-        let error = to_json(&client, SEVEN).await.unwrap_err().to_string();
-        assert!(error.contains("(error code 40301)"), "{error}");
+    let proxy = Registry::start();
+    for (credentials, shown) in [
+        ("u:secret@", "(error code 40301)"),
+        ("", "(error code 40301: denied: dTpzZWNyZXQ=)"),
+    ] {
+        proxy.state().failures = vec![(403, BODY); 2];
+        let proxy_url = proxy.url.replace("//", &format!("//{credentials}"));
+        let builder = Client::builder(&registry.url).proxy(&proxy_url);
+        let error = to_json(&builder.build().unwrap(), SEVEN).await.unwrap_err();
+        assert!(error.to_string().contains(shown), "{error}");
     }
 }
 

@@ -14,7 +14,7 @@ use crate::credentials::Credentials;
 use crate::http::{Api, Document, password_of, query_secrets};
 use crate::payload::{Payload, Schema};
 use crate::subject::{CacheKey, SchemaKey};
-use crate::transport::{Route, Settings, Tls, Transport};
+use crate::transport::{Route, Settings, Tls, Transport, environment_has_proxy_credentials};
 use crate::{Error, ErrorKind, Format, Renewed, SchemaId, Subject, TokenSource, references, wire};
 
 /// A registry client. Clones share the cache and the connections. It needs a Tokio runtime.
@@ -332,6 +332,10 @@ impl ClientBuilder {
         };
         let is_loopback =
             |url: &Url| matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
+        let has_proxy_credentials = match &self.proxy {
+            Some(url) => url.contains('@'),
+            None => environment_has_proxy_credentials(),
+        };
         let route = match proxy {
             Some(url) => Route::Proxy(Box::new(Proxy::all(url).map_err(|_| invalid_proxy())?)),
             None if urls.iter().all(is_loopback) => Route::Direct,
@@ -350,6 +354,7 @@ impl ClientBuilder {
                 urls,
                 credentials: self.credentials,
                 secrets,
+                has_proxy_credentials,
                 timeout: self.timeout,
                 preferred: 0.into(),
             },

@@ -68,6 +68,8 @@ pub(crate) struct Api {
     /// The values of the custom headers, and the URLs' passwords and queries. No error may quote
     /// them.
     pub(crate) secrets: Vec<String>,
+    /// Whether requests may pass through a proxy whose URL has credentials.
+    pub(crate) has_proxy_credentials: bool,
     pub(crate) timeout: Duration,
     /// The index of the URL to try first.
     pub(crate) preferred: AtomicUsize,
@@ -313,7 +315,11 @@ impl Api {
             source.rejected(&secret);
         }
         secrets.push(secret);
-        receive(response, &secrets).await
+        // The HTTP client adds `Proxy-Authorization` itself, so `secrets` lacks its value. With
+        // TLS, only the request for the tunnel has that header, and its response is never quoted.
+        let has_unknown_secret = self.has_proxy_credentials && base.scheme() == "http";
+        let secrets = (!has_unknown_secret).then_some(secrets.as_slice());
+        receive(response, secrets).await
     }
 }
 
@@ -355,7 +361,7 @@ pub(crate) fn query_secrets(url: &Url) -> Vec<String> {
 
 async fn receive<T: DeserializeOwned>(
     mut response: reqwest::Response,
-    secrets: &[String],
+    secrets: Option<&[String]>,
 ) -> Result<T, Failure> {
     let status = response.status();
     let mut body = Vec::new();

@@ -15,13 +15,14 @@ pub(crate) struct Reason {
 }
 
 impl Reason {
-    /// Removes the request's `secrets` from a response that quotes them.
-    pub(crate) fn parse(body: &[u8], secrets: &[String]) -> Self {
+    /// Removes the request's `secrets` from a response that quotes them. If they are not all known,
+    /// it keeps only the error code.
+    pub(crate) fn parse(body: &[u8], secrets: Option<&[String]>) -> Self {
         let mut reason: Self = serde_json::from_slice(body).unwrap_or_default();
-        reason
-            .message
-            .take_if(|message| may_quote_proxy_credentials(message));
-        reason.message = reason.message.map(|message| printable(message, secrets));
+        reason.message = match (reason.message, secrets) {
+            (Some(message), Some(secrets)) => Some(printable(message, secrets)),
+            _ => None,
+        };
         reason
     }
 }
@@ -41,12 +42,6 @@ fn printable(mut message: String, secrets: &[String]) -> String {
     }
     let shortened = String::from_iter(message.trim().chars().take(MAX_MESSAGE_CHARS));
     shortened.replace(char::is_control, " ")
-}
-
-/// Whether the message may quote a `Proxy-Authorization` header. The HTTP client adds that header
-/// itself, also for a proxy from the environment, so it is not among the request's secrets.
-fn may_quote_proxy_credentials(message: &str) -> bool {
-    message.to_ascii_lowercase().contains("basic ")
 }
 
 /// A suffix for the HTTP status. It is empty for a body that is not a registry's.

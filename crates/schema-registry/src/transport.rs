@@ -26,6 +26,15 @@ pub(crate) enum Route {
     Proxy(Box<Proxy>),
 }
 
+/// Whether the environment's proxy for plain HTTP has a user name or a password in its URL.
+pub(crate) fn environment_has_proxy_credentials() -> bool {
+    let names = ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"];
+    let mut urls = names
+        .into_iter()
+        .filter_map(|name| std::env::var(name).ok());
+    urls.any(|url| url.contains('@'))
+}
+
 /// The settings of the HTTP client other than TLS.
 pub(crate) struct Settings {
     pub(crate) headers: HeaderMap,
