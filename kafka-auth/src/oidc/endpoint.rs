@@ -141,6 +141,11 @@ impl Endpoint {
         }
         let mut content = self.request.load()?;
         content.hide_query_of(&self.url);
+        // The HTTP client adds `Proxy-Authorization` itself. With TLS, only the request for the
+        // tunnel has that header, and its response is never quoted.
+        content.has_unknown_secret = self.url.scheme() == "http"
+            && !self.is_loopback()
+            && environment_has_proxy_credentials();
         let mut request = client
             .build()
             .map_err(|error| with_causes(&error))?
@@ -200,6 +205,15 @@ impl Endpoint {
             crate::unix_time(),
         )
     }
+}
+
+/// Whether the environment's proxy for plain HTTP has a user name or a password in its URL.
+fn environment_has_proxy_credentials() -> bool {
+    let names = ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy"];
+    let mut urls = names
+        .into_iter()
+        .filter_map(|name| std::env::var(name).ok());
+    urls.any(|url| url.contains('@'))
 }
 
 impl Provider for Endpoint {

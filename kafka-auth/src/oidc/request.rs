@@ -139,6 +139,8 @@ pub(super) struct Content {
     form: Vec<(String, String)>,
     pub(super) basic_auth: Option<(String, String)>,
     secrets: Vec<String>,
+    /// Whether the request has a secret that `secrets` lacks, so that no response may be quoted.
+    pub(super) has_unknown_secret: bool,
 }
 
 impl Content {
@@ -181,6 +183,9 @@ impl Content {
 
     /// Removes this request's secrets from a response that quotes them.
     pub(super) fn redact(&self, text: String) -> String {
+        if self.has_unknown_secret {
+            return "***".to_owned();
+        }
         let secrets = self.secrets.iter().filter(|secret| !secret.is_empty());
         let mut forms = Vec::from_iter(secrets.flat_map(|it| [it.clone(), url_encode(it)]));
         // The longest goes first, because one secret may contain another.

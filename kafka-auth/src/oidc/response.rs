@@ -208,6 +208,17 @@ mod tests {
     }
 
     #[test]
+    fn a_failure_quotes_nothing_if_the_request_has_an_unknown_secret() {
+        let mut request = Content::default();
+        request.has_unknown_secret = true;
+        let body = br#"{"error":"denied: dTpzZWNyZXQ="}"#;
+        let status = StatusCode::FORBIDDEN;
+        let parsed = parse("idp", &request, status, body, false, Duration::ZERO);
+        let error = format!("{:?}", parsed.err().unwrap());
+        assert!(error.contains("403 Forbidden: ***;"), "{error}");
+    }
+
+    #[test]
     fn failures_are_classified_and_quote_no_secret() {
         let echo = r#"{"error":"invalid_client","error_description":"hunter/2\nhunter%2F2 YXBwOmh1bnRlci8y"}"#;
         for (status, body, kind, text) in [
