@@ -252,6 +252,31 @@ fn an_error_is_not_reported_for_another_topics_record_at_its_offset() {
 }
 
 #[test]
+fn the_error_of_a_deleted_topics_record_does_not_hide_that_of_a_new_one() {
+    for new_offset in [0, 1] {
+        run(async {
+            let broker = keyed(1, 1, 1);
+            let service = Service::start(processor(&broker), move |record| async move {
+                if record.value().unwrap().len() == 1 {
+                    return Err(Outage::new("old").into());
+                }
+                down_if(record.offset() == new_offset).await
+            });
+            sleep(SECOND * 5).await;
+            broker.recreate_topic("t").unwrap();
+            append(&broker, 0, 1..3, 2);
+            sleep(SECOND * 30).await;
+            for _ in 0..60 {
+                sleep(SECOND).await;
+                let new_one = &service.handle.metrics().oldest_unfinished[0];
+                assert_eq!(new_one.offset, new_offset);
+                assert_eq!(new_one.last_error.as_deref(), Some("down"));
+            }
+        });
+    }
+}
+
+#[test]
 fn a_share_group_rejects_a_skipped_record() {
     run(async {
         let broker = keyed(1, 3, 1);

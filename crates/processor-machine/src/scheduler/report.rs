@@ -102,12 +102,12 @@ impl<T> Scheduler<T> {
         let others = owners.zip(work.other_heads());
         for (owner, record) in std::iter::once((&work.owner, &work.first)).chain(others) {
             let partition = &mut self.partitions[owner.partition];
-            let offset = record.receipt.offset;
-            let is_lowest = partition
-                .assigned
-                .last_error
-                .as_ref()
-                .is_none_or(|(other, _)| offset <= other.offset);
+            // A record from before a rewind blocks no commit, so it ranks after all others.
+            let rank = |receipt: Receipt| (!partition.is_unfinished(receipt), receipt.offset);
+            let is_lowest = match &partition.assigned.last_error {
+                Some((other, _)) => rank(record.receipt) <= rank(*other),
+                None => true,
+            };
             if is_lowest && partition.revocations == owner.revocations {
                 partition.assigned.last_error = Some((record.receipt, error.to_owned()));
             }
