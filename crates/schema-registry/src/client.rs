@@ -332,14 +332,15 @@ impl ClientBuilder {
         };
         let is_loopback =
             |url: &Url| matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
-        let has_proxy_credentials = match &self.proxy {
-            Some(url) => url.contains('@'),
-            None => environment_has_proxy_credentials(),
-        };
         let route = match proxy {
             Some(url) => Route::Proxy(Box::new(Proxy::all(url).map_err(|_| invalid_proxy())?)),
             None if urls.iter().all(is_loopback) => Route::Direct,
             None => Route::Environment,
+        };
+        let has_proxy_credentials = match route {
+            Route::Direct => false,
+            Route::Environment => environment_has_proxy_credentials(),
+            Route::Proxy(_) => self.proxy.is_some_and(|url| url.contains('@')),
         };
         let settings = Settings {
             headers,
