@@ -46,6 +46,33 @@ fn a_ten_minute_outage_is_probed_and_summarised(sweep: &Sweep) {
     }
 }
 
+sweep!(all_backlogs_of_a_batch_handler_resume_within_one_backoff);
+fn all_backlogs_of_a_batch_handler_resume_within_one_backoff(sweep: &Sweep) {
+    for (topics, partitions, size) in sweep.one_of([(1, 4, 300), (1, 40, 300), (12, 1, 100)]) {
+        run(async {
+            let names = Vec::from_iter((0..topics).map(|index| format!("t{index}")));
+            let broker = broker(1);
+            for name in &names {
+                broker.create_topic(name, partitions).unwrap();
+                for index in 0..partitions {
+                    append_to(&broker, name, index, 0..700, 1);
+                }
+            }
+            let end = Instant::now() + SECOND * 60;
+            let processor = member(&broker).processor(&names).local();
+            let handle = processor.handle();
+            let _task = spawn_local(processor.run_batches(size, move |_| async move {
+                down_if(Instant::now() < end).await?;
+                sleep(SECOND / 5).await;
+                Ok::<_, BoxError>(())
+            }));
+            sleep(SECOND * 65 + BACKOFF).await;
+            let records = topics * partitions * 700;
+            assert_eq!(handle.metrics().succeeded, records as u64);
+        });
+    }
+}
+
 sweep!(keys_that_succeed_continue_during_an_outage_of_others);
 fn keys_that_succeed_continue_during_an_outage_of_others(sweep: &Sweep) {
     type IsDown = fn(i32, i64) -> bool;

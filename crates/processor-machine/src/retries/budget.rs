@@ -91,6 +91,9 @@ pub(super) struct Permits {
     failures: u32,
     /// The permit for each kind of [`Attempt`].
     permits: [Permit; 2],
+    /// The partition has been granted a probe, and none of its records has failed or succeeded
+    /// since.
+    has_probe: bool,
 }
 
 /// Which kinds of call a partition could start, if it had the permit.
@@ -161,6 +164,10 @@ impl PartitionRetries {
 impl Permits {
     pub(super) const fn forget_failures(&mut self) {
         self.failures = 0;
+    }
+
+    pub(super) const fn forget_probe(&mut self) {
+        self.has_probe = false;
     }
 }
 
@@ -235,9 +242,10 @@ impl RetryBudget {
         }
     }
 
-    /// Gives the topic `index` the credit for one successful record.
+    /// Gives the partition's topic the credit for one successful record.
     #[cold]
-    fn earn(&mut self, index: usize, call: &EndedCall) {
+    fn earn(&mut self, partition: &mut PartitionRetries, call: &EndedCall) {
+        let index = partition.topic;
         if let Some(topic) = self.outage(index) {
             // A call that started before the outage does not show that the dependency works.
             if Some(call.started) < topic.outage_began {
@@ -249,7 +257,11 @@ impl RetryBudget {
         }
         if let Some(probes) = &mut self.probes {
             probes.succeeded();
+            if partition.permits.has_probe {
+                probes.probe_succeeded();
+            }
         }
+        partition.permits.forget_probe();
     }
 
     /// Puts the partition `id` into a line. It can pass the partitions with a higher `cost`.
@@ -446,7 +458,7 @@ impl RetryBudget {
         partition.permits.forget_failures();
         // In an outage, a success earns credit unless it did without the dependency.
         if self.probes.is_some() && call.contact != Contact::None {
-            self.earn(partition.topic, call);
+            self.earn(partition, call);
         }
     }
 
@@ -517,6 +529,7 @@ impl<T> Retries<T> {
                 permits[attempt as usize] = budget.paid(attempt, partition.id, queue);
                 if is_probe && let Some(probes) = &mut budget.probes {
                     probes.sent(u32::try_from(records).unwrap_or(u32::MAX), now);
+                    partition.permits.has_probe = true;
                 }
             }
             TurnLine::Share(place) => {

@@ -91,6 +91,8 @@ pub(super) struct Probes {
     paid_at: Option<Instant>,
     /// How long the latest failed call held its slot.
     failure_time: Duration,
+    /// The probes that are due at once, because a probe has succeeded.
+    earned: u32,
 }
 
 impl Probes {
@@ -102,6 +104,7 @@ impl Probes {
             latest: None,
             paid_at: None,
             failure_time: Duration::ZERO,
+            earned: 0,
         }
     }
 
@@ -120,8 +123,15 @@ impl Probes {
         self.paid_at = None;
     }
 
+    /// Notes a successful probe, which pays for two more. The other partitions and topics have
+    /// probably recovered too, and each would otherwise wait for the timer in turn.
+    pub(super) const fn probe_succeeded(&mut self) {
+        self.earned = 2;
+    }
+
     pub(super) const fn sent(&mut self, records: u32, now: Instant) {
         self.latest = Some((now, records));
+        self.earned = self.earned.saturating_sub(1);
     }
 
     /// When the next probe is due.
@@ -135,6 +145,9 @@ impl Probes {
         let Some((at, records)) = self.latest else {
             return self.began + PROBE_INTERVAL;
         };
+        if self.earned > 0 {
+            return at;
+        }
         // The backoff grows with the age of the outage, within the route's limits.
         let backoff = backoff.clamp(at - self.began);
         let latest = at + backoff * records.min(OUTAGE_FAILURES) / OUTAGE_FAILURES;

@@ -160,7 +160,7 @@ impl<T> Scheduler<T> {
         end: CallEnd<'_>,
     ) {
         let end = self.unfinished(end);
-        let partition = &self.partitions[id].retries;
+        let partition = &mut self.partitions[id].retries;
         self.retries
             .record_failed(partition, record, is_outage, &end);
     }
