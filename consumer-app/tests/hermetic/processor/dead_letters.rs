@@ -141,3 +141,37 @@ fn the_tasks_of_letters_that_wait_for_a_sink_count_against_the_memory() {
         assert_eq!(committed(&broker, 0), RECORDS);
     });
 }
+
+#[test]
+fn a_hanging_letter_does_not_hold_back_the_parts_of_a_batch_that_has_timed_out() {
+    struct HangingTable;
+    impl DeadLetterSink for HangingTable {
+        async fn write(&self, _: DeadLetter) -> Handled {
+            hang_if(true).await
+        }
+    }
+    run(async {
+        let broker = broker(2);
+        append(&broker, 0, 0..2, 1);
+        let processor = processor(&broker)
+            .concurrency(2)
+            .handler_timeout(SECOND * 10)
+            .dead_letter_sink(HangingTable);
+        let seen = Mutex::new(std::collections::BTreeSet::new());
+        let _task = spawn_local(processor.run_batches(100, move |records: Vec<Delivery>| {
+            let is_first_call = seen.lock().unwrap().insert(records[0].partition());
+            let is_bad = records[0].partition() == 0 && records[0].offset() == 0;
+            async move {
+                hang_if(is_first_call).await?;
+                if is_bad {
+                    return Err(Permanent::new("bad").into());
+                }
+                Handled::Ok(())
+            }
+        }));
+        sleep(SECOND * 30).await;
+        append(&broker, 1, 0..50, 1);
+        sleep(SECOND * 30).await;
+        assert_eq!(committed(&broker, 1), 50);
+    });
+}

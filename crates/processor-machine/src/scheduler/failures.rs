@@ -47,6 +47,10 @@ impl<T> Scheduler<T> {
         if call.stage == CallStage::Returned {
             call.stage = CallStage::Detached;
             self.routes[call.route.0].running -= 1;
+            // The limit on the parts of timed-out batches counts slots, and this call has none now.
+            if std::mem::take(&mut call.repeats_timeout) {
+                self.timed_out_part_ended(call.route);
+            }
         }
         self.refresh(id);
         true
