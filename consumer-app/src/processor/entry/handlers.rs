@@ -84,7 +84,8 @@ impl<S: Future> Processor<S> {
     /// The search begins after one backoff, and other keys and partitions continue meanwhile. A
     /// batch that exceeds `handler_timeout` is halved too, so a record that hangs in a batch of 500
     /// costs nine timeouts before its first attempt. The parts of such batches take at most half of
-    /// the [`concurrency`](Self::concurrency), rounded up.
+    /// the [`concurrency`](Self::concurrency), rounded up. If a partition has several such records,
+    /// some return to full batches, and cost further timeouts.
     ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery};
