@@ -211,7 +211,7 @@ impl ClientBuilder {
     }
 
     /// Sends every request through this HTTP proxy, whose URL may contain `user:password@`. By
-    /// default `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply, except to a registry on loopback.
+    /// default `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` apply, unless all URLs are on loopback.
     pub fn proxy(mut self, url: &str) -> Self {
         self.proxy = Some(url.to_owned());
         self
