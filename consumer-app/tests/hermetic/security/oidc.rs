@@ -291,6 +291,39 @@ async fn a_rotated_client_secret_serves_the_next_token_request() {
     }
 }
 
+#[tokio::test]
+async fn a_client_secret_rotates_although_the_endpoints_ca_file_is_gone() {
+    let secret = "${file:$FILE:secret}";
+    for properties in [
+        keys(&format!(
+            "~client.id=app\n~client.secret={secret}\nhttps.ca.location=$CA"
+        )),
+        java(&format!(
+            "clientId=app clientSecret='{secret}' ssl.truststore.location='$CA'"
+        )),
+    ] {
+        let certificate = CA.issue(&["127.0.0.1"], Validity::Now).unwrap();
+        Setup::run(Some(certificate), async |setup| {
+            let ca_file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&ca_file, CA.pem()).unwrap();
+            setup.write("secret=first");
+            // The endpoint denies every request, so the client keeps sending them.
+            let properties = properties.replace("$URL", "$URL/denied");
+            let properties = properties.replace("$CA", ca_file.path().to_str().unwrap());
+            let builder = setup.builder(&format!("config.providers=file\n{properties}"));
+            let builder = builder.set("sasl.login.retry.backoff.max.ms", "5");
+            let builder = builder.set("sasl.login.retry.backoff.ms", "5");
+            let consumer = builder.spawn_local().unwrap();
+            consumer.assign([tp(0)]).await.unwrap();
+            setup.await_request("[app:first]").await;
+            ca_file.close().unwrap();
+            setup.write("secret=second");
+            setup.await_request("[app:second]").await;
+        })
+        .await;
+    }
+}
+
 #[test]
 fn a_secret_or_a_key_in_the_url_reaches_no_output() {
     let runtime = tokio::runtime::Builder::new_current_thread()

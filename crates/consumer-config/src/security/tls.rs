@@ -79,11 +79,35 @@ pub(super) fn latest_client_config(
     Ok(Loader::new(settings, build).into_latest(initial))
 }
 
+#[cfg(feature = "oidc")]
+type LoadClientConfig = Arc<dyn Fn() -> Result<ClientConfig, ConfigError> + Send + Sync>;
+
+/// The stores of a token endpoint. They outlast its provider, which is rebuilt when a secret
+/// rotates, because a pipe or a deleted file cannot be opened again.
+#[cfg(feature = "oidc")]
+#[derive(Default)]
+pub(super) struct EndpointStores(Option<(ConsumerConfig, LoadClientConfig)>);
+
+#[cfg(feature = "oidc")]
+impl EndpointStores {
+    /// Returns the previous loader, unless the TLS `settings` have changed.
+    pub(super) fn loader(&mut self, settings: ConsumerConfig) -> LoadClientConfig {
+        if let Some((previous, load)) = &self.0
+            && *previous == settings
+        {
+            return Arc::clone(load);
+        }
+        let load: LoadClientConfig = Arc::new(reloading_client_config(settings.clone()));
+        self.0 = Some((settings, Arc::clone(&load)));
+        load
+    }
+}
+
 /// The TLS settings of `config`, for an HTTPS client that is rebuilt for each request. Each call of
 /// the returned function reads the files again, and so blocks. Once a call has succeeded, none
 /// fails.
 #[cfg(feature = "oidc")]
-pub(super) fn reloading_client_config(
+fn reloading_client_config(
     config: ConsumerConfig,
 ) -> impl Fn() -> Result<ClientConfig, ConfigError> {
     let opened = std::sync::Mutex::new(None::<(Loader<ClientConfig>, ClientConfig)>);

@@ -134,7 +134,10 @@ impl schema_registry::TokenSource for Latest<String> {
 #[cfg(feature = "oidc")]
 fn own_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
     const FIELDS: &[&str] = &[CLIENT_ID, CLIENT_SECRET, "https.ca.pem"];
-    let provider = sasl::renewed::Renewed::new(endpoint(config)?, config, FIELDS, endpoint);
+    let mut stores = crate::security::tls::EndpointStores::default();
+    let initial = endpoint(config, &mut stores)?;
+    let rebuild = move |config: &ConsumerConfig| endpoint(config, &mut stores);
+    let provider = sasl::renewed::Renewed::new(initial, config, FIELDS, rebuild);
     let policy = sasl::options::refresh_policy(config);
     Ok(Arc::new(kafka_auth::TokenCache::new(provider, policy)))
 }
@@ -142,7 +145,10 @@ fn own_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigErr
 /// The client credentials grant. As in Java, the registry's TLS settings also apply to the token
 /// endpoint.
 #[cfg(feature = "oidc")]
-fn endpoint(config: &ConsumerConfig) -> sasl::renewed::Built {
+fn endpoint(
+    config: &ConsumerConfig,
+    stores: &mut crate::security::tls::EndpointStores,
+) -> sasl::renewed::Built {
     use kafka_auth::oidc::{ClientAuth, Grant, TokenRequest};
 
     let url = filled(config.registry_issuer()).ok_or(missing(ENDPOINT))?;
@@ -161,7 +167,7 @@ fn endpoint(config: &ConsumerConfig) -> sasl::renewed::Built {
     if config.https_ca_location().is_some() || config.https_ca_pem().is_some() {
         tls.reset_trust_store(None);
     }
-    let endpoint = sasl::oidc::endpoint_with_tls(config, ENDPOINT, url, request, tls)?;
+    let endpoint = sasl::oidc::endpoint_with_tls(config, ENDPOINT, url, request, tls, stores)?;
     Ok(Arc::new(endpoint))
 }
 

@@ -13,13 +13,18 @@ use super::renewed::Built;
 use super::tokens::ENDPOINT;
 use super::{JAAS, assertion, unusable};
 use crate::sasl::kinds::{GrantType, Retriever};
-use crate::security::{store, tls};
+use crate::security::store;
+use crate::security::tls::{self, EndpointStores};
 use crate::{ConfigError, ConsumerConfig, Secret};
 
 /// The released tracing target, which log filters depend on.
 const LOG: &str = "consumer_app::security::sasl::oidc";
 
-pub(super) fn provider(config: &ConsumerConfig, options: &mut Options) -> Built {
+pub(super) fn provider(
+    config: &ConsumerConfig,
+    options: &mut Options,
+    stores: &mut EndpointStores,
+) -> Built {
     let url = config
         .sasl_oauthbearer_token_endpoint_url()
         .ok_or(ConfigError::Missing {
@@ -40,6 +45,7 @@ pub(super) fn provider(config: &ConsumerConfig, options: &mut Options) -> Built 
         url,
         client.request(config)?,
         options.take_prefixed("ssl."),
+        stores,
     )?;
     // Only librdkafka has this key, and only its jwt-bearer flow falls back. Java always sends the
     // access token.
@@ -136,6 +142,7 @@ pub(super) fn endpoint(
     url: &str,
     request: TokenRequest,
     ssl: Vec<(String, String)>,
+    stores: &mut EndpointStores,
 ) -> Result<Endpoint, ConfigError> {
     let mut settings = tls::https_defaults(config);
     for (name, value) in ssl {
@@ -143,7 +150,7 @@ pub(super) fn endpoint(
             .set(&format!("ssl.{name}"), &value)
             .map_err(|error| unusable(JAAS, error.to_string()))?;
     }
-    endpoint_with_tls(config, url_key, url, request, settings)
+    endpoint_with_tls(config, url_key, url, request, settings, stores)
 }
 
 /// `settings` holds the endpoint's `ssl.*` keys.
@@ -153,6 +160,7 @@ pub(in crate::security) fn endpoint_with_tls(
     url: &str,
     request: TokenRequest,
     mut settings: ConsumerConfig,
+    stores: &mut EndpointStores,
 ) -> Result<Endpoint, ConfigError> {
     for (key, value) in [
         ("ssl.ca.location", config.https_ca_location()),
@@ -162,7 +170,7 @@ pub(in crate::security) fn endpoint_with_tls(
             settings.set(key, value)?;
         }
     }
-    let load = tls::reloading_client_config(settings);
+    let load = stores.loader(settings);
     let tls = Arc::new(move || {
         load().map_err(|error| {
             format!("TLS settings of the token endpoint: {error}").replace("ssl.ca.", "https.ca.")

@@ -9,6 +9,7 @@ use tracing::warn;
 use super::options::Options;
 use super::{JAAS, LOG, module};
 use crate::security::latest::Latest;
+use crate::security::tls::EndpointStores;
 use crate::{ConfigError, ConsumerConfig};
 
 /// The fields that hold the credentials for the brokers' token endpoint.
@@ -26,11 +27,15 @@ pub(in crate::security) type Built = Result<Arc<dyn Provider>, ConfigError>;
 /// Caches the tokens of the provider that `build` creates from the keys and the JAAS options.
 pub(super) fn cache(
     config: &ConsumerConfig,
-    build: fn(&ConsumerConfig, &mut Options) -> Built,
+    build: fn(&ConsumerConfig, &mut Options, &mut EndpointStores) -> Built,
 ) -> Result<TokenCache, ConfigError> {
     let mut options = Options::from(module(config)?);
-    let initial = build(config, &mut options)?;
-    let rebuild = move |config: &ConsumerConfig| build(config, &mut module(config)?.into());
+    let mut stores = EndpointStores::default();
+    let initial = build(config, &mut options, &mut stores)?;
+    let rebuild = move |config: &ConsumerConfig| {
+        let mut options = Options::from(module(config)?);
+        build(config, &mut options, &mut stores)
+    };
     options.into_cache(config, Renewed::new(initial, config, FIELDS, rebuild))
 }
 
@@ -45,7 +50,7 @@ impl Renewed {
         initial: Arc<dyn Provider>,
         config: &ConsumerConfig,
         fields: &'static [&'static str],
-        build: impl Fn(&ConsumerConfig) -> Built + Send + 'static,
+        build: impl FnMut(&ConsumerConfig) -> Built + Send + 'static,
     ) -> Self {
         Self {
             timeout: initial.timeout(),

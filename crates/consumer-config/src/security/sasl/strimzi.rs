@@ -10,6 +10,7 @@ use super::oidc::{checked, endpoint, read_text};
 use super::options::Options;
 use super::renewed::Built;
 use super::{JAAS, unusable};
+use crate::security::tls::EndpointStores;
 use crate::{ConfigError, ConsumerConfig};
 
 /// The released tracing target, which log filters depend on.
@@ -42,7 +43,11 @@ const TLS: [&str; 6] = [
     "truststore.type",
 ];
 
-pub(super) fn provider(config: &ConsumerConfig, options: &mut Options) -> Built {
+pub(super) fn provider(
+    config: &ConsumerConfig,
+    options: &mut Options,
+    stores: &mut EndpointStores,
+) -> Built {
     let mut settings = Settings {
         options,
         environment: |name| std::env::var(name).ok(),
@@ -90,7 +95,7 @@ pub(super) fn provider(config: &ConsumerConfig, options: &mut Options) -> Built 
             "set oauth.client.id, and oauth.client.secret or another credential",
         )
     })?;
-    let mut endpoint = endpoint(config, JAAS, url, request, ssl)?;
+    let mut endpoint = endpoint(config, JAAS, url, request, ssl, stores)?;
     endpoint.connect_timeout = timeout(connect_timeout, config.sasl_login_connect_timeout());
     endpoint.read_timeout = timeout(read_timeout, config.sasl_login_read_timeout());
     endpoint.max_lifetime = max_lifetime.unwrap_or(endpoint.max_lifetime);
