@@ -2,7 +2,7 @@
 
 use actor_kit::{Sweep, sweep};
 use consumer_app::health::{HealthStatus, ProblemKind};
-use consumer_app::processor::Outage;
+use consumer_app::processor::{BadRecords, Outage, Permanent};
 
 use super::*;
 use crate::support::log::logged;
@@ -69,6 +69,44 @@ fn all_backlogs_of_a_batch_handler_resume_within_one_backoff(sweep: &Sweep) {
             sleep(SECOND * 65 + BACKOFF).await;
             let records = topics * partitions * 700;
             assert_eq!(handle.metrics().succeeded, records as u64);
+        });
+    }
+}
+
+sweep!(bad_records_in_the_probes_do_not_prolong_an_outage);
+fn bad_records_in_the_probes_do_not_prolong_an_outage(sweep: &Sweep) {
+    type Rejection = fn(usize) -> BoxError;
+    let rejections: [Rejection; 4] = [
+        |_| Permanent::new("bad").into(),
+        |_| "bad".into(),
+        |index| {
+            BadRecords::others_written()
+                .with(index, Permanent::new("bad"))
+                .into()
+        },
+        |index| BadRecords::others_written().with(index, "bad").into(),
+    ];
+    for rejection in sweep.one_of(rejections) {
+        run(async {
+            let broker = keyed(6, 700, 700);
+            let end = Instant::now() + SECOND * 60;
+            let processor = processor(&broker).skip_failed();
+            let handle = processor.handle();
+            let _task = spawn_local(processor.run_batches(
+                300,
+                move |records: Vec<Delivery>| async move {
+                    down_if(Instant::now() < end).await?;
+                    match records
+                        .iter()
+                        .position(|record| record.offset() % 350 == 10)
+                    {
+                        Some(index) => Err(rejection(index)),
+                        None => Handled::Ok(()),
+                    }
+                },
+            ));
+            sleep(SECOND * 70 + BACKOFF).await;
+            assert_eq!(handle.metrics().succeeded, 6 * 698);
         });
     }
 }

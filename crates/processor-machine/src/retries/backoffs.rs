@@ -82,7 +82,7 @@ impl<T> Retries<T> {
     /// Notes a record that must be retried. With `is_outage`, its key counts as failing.
     pub(crate) fn record_failed(
         &mut self,
-        partition: &mut PartitionRetries,
+        partition: &PartitionRetries,
         record: &mut PendingRecord<T>,
         is_outage: bool,
         end: &Unfinished,
@@ -94,7 +94,6 @@ impl<T> Retries<T> {
         // The record's part of the call's time is the expected cost of its retry.
         let micros = time.as_micros() / u128::from(end.call.size);
         record.failed_mut().slot_micros = u32::try_from(micros).unwrap_or(u32::MAX);
-        partition.permits.forget_probe();
         let budget = &mut self.routes[partition.route.index()].budget;
         budget.failed(partition.topic, record, is_outage, time, end.call.ended);
     }

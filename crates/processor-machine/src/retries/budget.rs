@@ -91,8 +91,7 @@ pub(super) struct Permits {
     failures: u32,
     /// The permit for each kind of [`Attempt`].
     permits: [Permit; 2],
-    /// The partition has been granted a probe, and none of its records has failed or succeeded
-    /// since.
+    /// The partition has been granted a probe, and none of its calls has ended since.
     has_probe: bool,
 }
 
@@ -164,10 +163,6 @@ impl PartitionRetries {
 impl Permits {
     pub(super) const fn forget_failures(&mut self) {
         self.failures = 0;
-    }
-
-    pub(super) const fn forget_probe(&mut self) {
-        self.has_probe = false;
     }
 }
 
@@ -261,7 +256,7 @@ impl RetryBudget {
                 probes.probe_succeeded();
             }
         }
-        partition.permits.forget_probe();
+        partition.permits.has_probe = false;
     }
 
     /// Puts the partition `id` into a line. It can pass the partitions with a higher `cost`.
@@ -486,6 +481,19 @@ impl<T> Retries<T> {
     ) {
         let budget = &mut self.routes[partition.route.index()].budget;
         budget.request(partition, queue, waiting);
+    }
+
+    /// Notes a call of the partition that has not succeeded as a whole. A probe that has met no
+    /// outage counts as successful, or each step of the search for a bad record would need a probe.
+    pub(crate) fn end_probe(&mut self, partition: &mut PartitionRetries, has_met_outage: bool) {
+        let was_probe = std::mem::take(&mut partition.permits.has_probe);
+        if !was_probe || has_met_outage {
+            return;
+        }
+        partition.permits.forget_failures();
+        if let Some(probes) = &mut self.routes[partition.route.index()].budget.probes {
+            probes.probe_succeeded();
+        }
     }
 
     /// The route's next partition that may get a permit. `slots` is called only if one waits.

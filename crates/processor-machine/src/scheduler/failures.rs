@@ -17,7 +17,8 @@ use super::partition::Partition;
 use super::rate::Limiter;
 use super::staging::Backpressure;
 use super::work::{Call, CallEnd, CallStage};
-use super::{Fault, Next, RouteId, Scheduler, Work};
+use super::{Fault, Next, Outcome, RouteId, Scheduler, Work};
+use crate::batching::Cause;
 use crate::queue::{Batch, Dispatch, PendingRecord};
 use crate::retries::{Circumstances, Judgement, Occupancy, Relieved, Unfinished, Waiting};
 use crate::tracker::Tracker;
@@ -68,6 +69,8 @@ impl<T> Scheduler<T> {
         let retry_at = now + route.backoff.max();
         route.batching.call_failed(work.len(), cause, retry_at);
         let judgement = self.judge(&mut work, fault, now);
+        let blames_record = matches!(judgement.outcome, Outcome::Failed | Outcome::GivenUp);
+        self.end_probes(&work, !blames_record || cause == Cause::Timeout);
         let id = work.owner.partition;
         // A commit can store the start of the retry deadline, so the partition has changed.
         if judgement.counts_for_deadline
@@ -89,6 +92,16 @@ impl<T> Scheduler<T> {
             None
         };
         Verdict { next, given_up }
+    }
+
+    /// Reports a call that has not succeeded as a whole, since it may have been a probe of any of
+    /// its partitions.
+    pub(super) fn end_probes(&mut self, work: &Work<T>, has_met_outage: bool) {
+        let others = work.others.iter().map(|(owner, _)| owner);
+        for owner in std::iter::once(&work.owner).chain(others) {
+            let partition = &mut self.partitions[owner.partition].retries;
+            self.retries.end_probe(partition, has_met_outage);
+        }
     }
 
     /// Reports a failed call to the adaptive limit, and asks what follows for its records.
@@ -164,7 +177,7 @@ impl<T> Scheduler<T> {
         end: CallEnd<'_>,
     ) {
         let end = self.unfinished(end);
-        let partition = &mut self.partitions[id].retries;
+        let partition = &self.partitions[id].retries;
         self.retries
             .record_failed(partition, record, is_outage, &end);
     }

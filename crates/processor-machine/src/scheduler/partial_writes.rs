@@ -72,6 +72,9 @@ impl<T> Scheduler<T> {
             outcome = Outcome::Named;
         }
         self.end_call(&mut work.call, outcome, now);
+        let is_unavailable = |result: &RecordResult| matches!(result, RecordResult::Unavailable(_));
+        let has_met_outage = outcome != Outcome::Succeeded && results.iter().any(is_unavailable);
+        self.end_probes(&work, has_met_outage);
         let singles = work.divide(&mut self.partitions).into_iter().zip(results);
         let sorted = sort_results(singles, is_sink, |single| {
             (single.owner.partition, &mut single.first)
