@@ -353,5 +353,5 @@ fn decimal(attributes: &Object) -> Option<Logical> {
     let scale = attributes.get("scale").map_or(Some(0), Value::as_u64)?;
     let is_valid = precision > 0 && scale <= precision;
     let scale = scale.try_into().ok()?;
-    is_valid.then_some(Logical::Decimal { scale })
+    is_valid.then_some(Logical::Decimal { precision, scale })
 }

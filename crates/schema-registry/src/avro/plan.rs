@@ -326,7 +326,7 @@ fn binary(written: &Type, wanted: &Type, length: Length) -> Node {
         (Type::Bytes(Some(Logical::Uuid)), Type::String(_), _) => Node::Uuid(length),
         (_, Type::String(_), _) => Node::Text(length),
         (_, _, Some(Logical::Uuid)) => Node::Uuid(length),
-        (_, _, Some(Logical::Decimal { scale })) => Node::Decimal(length, Some(scale)),
+        (_, _, Some(Logical::Decimal { scale, .. })) => Node::Decimal(length, Some(scale)),
         (_, _, Some(Logical::BigDecimal)) => Node::Decimal(length, None),
         (_, _, Some(Logical::Time(_)) | None) => Node::Bytes(length),
     }
@@ -343,7 +343,7 @@ enum Fit {
 fn fit(written: &Type, wanted: &Type) -> Option<Fit> {
     // Unlike Java, never read a number at another scale or in another unit.
     if let (Some(one), Some(other)) = (written.logical(), wanted.logical())
-        && one != other
+        && !one.has_meaning_of(other)
     {
         return None;
     }

@@ -52,6 +52,7 @@ pub(super) enum Type {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Logical {
     Decimal {
+        precision: u64,
         scale: u32,
     },
     BigDecimal,
@@ -59,6 +60,16 @@ pub(super) enum Logical {
     /// A date, time, timestamp or duration, which is presented as it is stored. Holds the logical
     /// type's name.
     Time(&'static str),
+}
+
+impl Logical {
+    /// Whether a stored value means the same in both types. A decimal's precision only bounds it.
+    pub(super) fn has_meaning_of(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Decimal { scale, .. }, Self::Decimal { scale: other, .. }) => scale == other,
+            _ => self == other,
+        }
+    }
 }
 
 pub(super) struct Name {
@@ -133,7 +144,7 @@ impl fmt::Display for Type {
         // A plan can hold a message for each branch of a union, so a long name is cut.
         write!(f, "{:.200}", self.label())?;
         match self.logical() {
-            Some(Logical::Decimal { scale }) => write!(f, " (a decimal of scale {scale})"),
+            Some(Logical::Decimal { scale, .. }) => write!(f, " (a decimal of scale {scale})"),
             Some(Logical::BigDecimal) => f.write_str(" (big-decimal)"),
             Some(Logical::Uuid) => f.write_str(" (uuid)"),
             Some(Logical::Time(name)) => write!(f, " ({name})"),
