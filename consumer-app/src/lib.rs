@@ -88,7 +88,7 @@
 //! - [`Consumer::recv`] returns one owned [`Message`] at a time. Tests construct one with a
 //!   `testing::MessageBuilder`.
 //! - [`Record::decode`] decodes a [`Field`], the key or the value, or fails with [`NotDecodable`].
-//!   The module `schema` decodes through a schema registry.
+//!   The module `schema` decodes and encodes through a schema registry.
 //! - [`Consumer::poll_batches`] returns [`Batches`], whose [`PartitionBatches`] are decompressed on
 //!   other threads.
 //!

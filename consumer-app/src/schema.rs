@@ -1,8 +1,9 @@
-//! Decodes Avro, Protobuf and JSON Schema records through a schema registry. Requires the feature
-//! `schema-registry`.
+//! Decodes and encodes Avro, Protobuf and JSON Schema records through a schema registry. Requires
+//! the feature `schema-registry`.
 //!
 //! Each of the features `avro`, `protobuf` and `json-schema` enables this module and adds that
-//! format's decoder. [`crate::guide::schemas`] has the settings and the type mappings.
+//! format. A [`Writer`] of Avro also needs `avro-writer`. [`crate::guide::schemas`] has the settings
+//! and the type mappings.
 //!
 //! ```
 //! # use consumer_app::{Records, schema::{DecodeError, SchemaRegistry}};
@@ -43,6 +44,7 @@
 //! limit of validation.
 
 mod error;
+mod writer;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -67,13 +69,14 @@ pub use schema_registry::{
 use schema_registry::{KEY_HEADER, VALUE_HEADER};
 use serde::de::DeserializeOwned;
 
-pub use self::error::DecodeError;
+pub use self::error::{DecodeError, EncodeError};
+pub use self::writer::{Writer, WriterBuilder};
 use crate::config::{ConfigError, ConsumerConfig};
 use crate::processor::Delivery;
 use crate::{Field, Headers, Message, Record, TopicPartition};
 
-/// Decodes the keys and values of a [`Record`] or a [`Delivery`]; `None` is a null. Clones share
-/// the schema cache.
+/// Decodes the keys and values of a [`Record`] or a [`Delivery`]; `None` is a null. It also
+/// creates each [`Writer`]. Clones share the schema cache.
 #[derive(Debug, Clone)]
 pub struct SchemaRegistry(Client);
 
@@ -99,6 +102,12 @@ impl SchemaRegistry {
     /// As [`from_config`](Self::from_config).
     pub fn builder(config: &ConsumerConfig) -> Result<ClientBuilder, ConfigError> {
         internal::registry_builder(config)
+    }
+
+    /// Starts a writer for one schema of `subject`. By convention, the subjects of a topic are
+    /// `TOPIC-key` and `TOPIC-value`.
+    pub fn writer(&self, subject: &str) -> WriterBuilder {
+        WriterBuilder(self.0.writer(subject))
     }
 
     /// Decodes the key, in any enabled format, into a serde type.
@@ -247,6 +256,6 @@ decodable!(Message, |_| None);
 decodable!(Delivery, |record| Some(record.lookups()));
 
 /// The guide's examples, as doctests.
-#[cfg(all(doctest, feature = "avro", feature = "protobuf"))]
+#[cfg(all(doctest, feature = "avro-writer", feature = "protobuf"))]
 #[doc = include_str!("../../docs/guide/schemas.md")]
 struct Guide;

@@ -1,4 +1,6 @@
-//! A decoding failure that the processor can classify.
+//! Failures of decoding and encoding that the processor can classify.
+
+use std::fmt;
 
 use schema_registry::{Error, ErrorKind};
 
@@ -47,5 +49,26 @@ impl DecodeError {
     /// Whether the registry is unavailable. Retry such a record; do not skip it.
     pub fn is_retriable(&self) -> bool {
         self.kind == ErrorKind::Unavailable
+    }
+}
+
+/// A value does not match the schema of its [`Writer`](super::Writer).
+///
+/// It counts as [`Permanent`], so a processor does not retry a handler that returns it with `?`.
+#[derive(thiserror::Error)]
+#[error(transparent)]
+#[non_exhaustive]
+pub struct EncodeError(Permanent);
+
+impl EncodeError {
+    pub(super) fn new(error: Error) -> Self {
+        Self(Permanent::new(error))
+    }
+}
+
+/// Prints the `Display` text, because `main` and `unwrap` print this form.
+impl fmt::Debug for EncodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }

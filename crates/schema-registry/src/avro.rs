@@ -11,6 +11,8 @@ mod cursor;
 mod de;
 mod decimal;
 mod default;
+#[cfg(feature = "avro-writer")]
+pub(crate) mod encoder;
 mod fault;
 mod json;
 mod limits;

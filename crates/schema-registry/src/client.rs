@@ -12,10 +12,15 @@ use reqwest::{Proxy, Url};
 use crate::cache::Cache;
 use crate::credentials::Credentials;
 use crate::http::{Api, Document, password_of, query_secrets};
+use crate::in_memory::InMemory;
 use crate::payload::{Payload, Schema};
+use crate::references::Resolved;
 use crate::subject::{CacheKey, SchemaKey};
 use crate::transport::{Route, Settings, Tls, Transport, environment_has_proxy_credentials};
-use crate::{Error, ErrorKind, Format, Renewed, SchemaId, Subject, TokenSource, references, wire};
+use crate::{
+    Error, ErrorKind, Format, Renewed, SchemaId, Subject, TokenSource, WriterBuilder, references,
+    wire,
+};
 
 /// A registry client. Clones share the cache and the connections. It needs a Tokio runtime.
 #[derive(Clone)]
@@ -52,6 +57,7 @@ impl Client {
             timeout: Duration::from_secs(5),
             cache_capacity: 1000,
             proxy: None,
+            in_memory: None,
             decoding: Decoding {
                 max_payload_bytes: 8 << 20,
                 validates_json: true,
@@ -60,6 +66,20 @@ impl Client {
                 sends_value_subject: true,
             },
         }
+    }
+
+    /// Starts a client of an empty registry in memory, which does no I/O and sets no timer.
+    #[doc(hidden)]
+    pub fn in_memory() -> ClientBuilder {
+        ClientBuilder {
+            in_memory: Some(InMemory::default()),
+            ..Self::builder("http://in-memory.invalid")
+        }
+    }
+
+    /// Starts a writer for one schema of `subject`, such as `invoices-value`.
+    pub fn writer(&self, subject: &str) -> WriterBuilder {
+        WriterBuilder::new(self.clone(), subject)
     }
 
     /// Pairs a key or value with its schema. `header` is the value of the record's
@@ -105,6 +125,19 @@ impl Client {
             results.push((origin, self.0.api.check(url).await));
         }
         results
+    }
+
+    pub(crate) fn api(&self) -> &Api {
+        &self.0.api
+    }
+
+    #[cfg(feature = "json-schema")]
+    pub(crate) fn validates_json(&self) -> bool {
+        self.0.decoding.validates_json
+    }
+
+    pub(crate) async fn references(&self, root: &Document) -> Result<Vec<Resolved>, Error> {
+        references::resolve(&self.0.api, &self.0.references, root).await
     }
 
     async fn look_up<'a>(
@@ -157,21 +190,14 @@ impl Client {
         if format == Format::Json && !decoding.validates_json {
             return Schema::compile(format, &root.schema, &[], decoding.max_payload_bytes);
         }
-        let references = references::resolve(api, &self.0.references, &root).await?;
+        let references = self.references(&root).await?;
         #[cfg(feature = "json-schema")]
         if format == Format::Json {
             let schema = crate::json::Schema::validating(&root, &references)?;
             return Ok(Schema::Json(Box::new(schema)));
         }
-        let texts = references
-            .iter()
-            .map(|(reference, document)| (reference.name.as_str(), document.schema.as_str()));
-        Schema::compile(
-            format,
-            &root.schema,
-            &Vec::from_iter(texts),
-            decoding.max_payload_bytes,
-        )
+        let texts = references::texts(&references);
+        Schema::compile(format, &root.schema, &texts, decoding.max_payload_bytes)
     }
 }
 
@@ -185,6 +211,7 @@ pub struct ClientBuilder {
     timeout: Duration,
     cache_capacity: usize,
     proxy: Option<String>,
+    in_memory: Option<InMemory>,
     decoding: Decoding,
 }
 
@@ -268,8 +295,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Whether JSON data must match its schema. Defaults to true, unlike Java's
-    /// `json.fail.invalid.schema`.
+    /// Whether JSON data must match its schema, when it is read and when it is written. Defaults to
+    /// true, unlike Java's `json.fail.invalid.schema`.
     pub const fn validate_json(mut self, validates: bool) -> Self {
         self.decoding.validates_json = validates;
         self
@@ -352,6 +379,7 @@ impl ClientBuilder {
         Ok(Client(Arc::new(Shared {
             api: Api {
                 transport,
+                in_memory: self.in_memory,
                 urls,
                 credentials: self.credentials,
                 secrets,

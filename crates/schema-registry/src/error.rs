@@ -3,12 +3,23 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// Why a client could not be built, or data could not be decoded. It never contains credentials.
-#[derive(Debug, Clone, thiserror::Error)]
+/// Why a client or a writer could not be built, or data could not be decoded or encoded. It never
+/// contains credentials.
+#[derive(Clone, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     kind: ErrorKind,
     message: Arc<str>,
+    /// Whether the same request may succeed soon. Rejected credentials are `Unavailable`, but not
+    /// transient.
+    pub(crate) is_transient: bool,
+}
+
+/// Begins with the `Display` text, because `main` and `unwrap` print this form.
+impl fmt::Debug for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{self} ({:?})", self.kind)
+    }
 }
 
 /// The class of an [`Error`].
@@ -21,10 +32,11 @@ pub enum ErrorKind {
     /// registry's. Retry the same record.
     Unavailable,
     /// The registry has no schema with this id. The id is wrong or has not been replicated yet, or
-    /// the user may not read its subject.
+    /// the user may not read its subject. For a writer, the subject does not have the schema.
     UnknownSchema,
     /// The schema is invalid, lacks a reference, exceeds a limit, has a rule such as encryption, or
-    /// has a format whose Cargo feature is off.
+    /// has a format whose Cargo feature is off. For a writer, the registry may also have rejected
+    /// the schema, for example as incompatible.
     UnusableSchema,
     /// The data does not match the wire format, its schema or the requested type, or exceeds a
     /// limit. A retry cannot help.
@@ -36,6 +48,7 @@ impl ErrorKind {
         Error {
             kind: self,
             message: message.to_string().into(),
+            is_transient: false,
         }
     }
 }
@@ -81,6 +94,9 @@ impl Error {
     }
 
     pub(crate) fn context(self, context: impl fmt::Display) -> Self {
-        self.kind.error(format_args!("{context}: {self}"))
+        Self {
+            message: format!("{context}: {self}").into(),
+            ..self
+        }
     }
 }

@@ -5,12 +5,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use percent_encoding::percent_decode_str;
-use reqwest::header::AUTHORIZATION;
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE};
 use reqwest::{Request, StatusCode, Url};
-use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::credentials::Credentials;
+use crate::in_memory::InMemory;
 use crate::reason::Reason;
 use crate::rules::RuleSet;
 use crate::transport::Transport;
@@ -21,6 +23,7 @@ pub(crate) const MAX_SCHEMA_BYTES: usize = 8 << 20;
 /// The registry's codes for an unknown subject, version and schema. Any other 404 comes from a
 /// wrong URL or a proxy.
 const NOT_FOUND: [u32; 3] = [40401, 40402, 40403];
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
 /// A schema as the registry returns it.
 #[derive(Debug, Deserialize)]
@@ -34,6 +37,18 @@ pub(crate) struct Document {
 }
 
 impl Document {
+    /// The schema that a writer has for `subject`.
+    pub(crate) fn new(subject: &str, format: Format, text: &str, references: &[Reference]) -> Self {
+        let document = Self {
+            schema: text.to_owned(),
+            schema_type: Some(format),
+            rule_set: None,
+            subject: None,
+            references: Some(references.to_vec()),
+        };
+        document.qualify_references(Some(subject))
+    }
+
     /// The references, each with its context.
     pub(crate) fn references(&self) -> &[Reference] {
         self.references.as_deref().unwrap_or_default()
@@ -53,7 +68,7 @@ impl Document {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 pub(crate) struct Reference {
     /// The type name, import path or `$ref` in the referring schema.
     pub(crate) name: String,
@@ -61,8 +76,18 @@ pub(crate) struct Reference {
     pub(crate) version: i32,
 }
 
+/// The response to a writer's lookup or registration.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Registered {
+    pub(crate) id: i32,
+    pub(crate) rule_set: Option<RuleSet>,
+}
+
 pub(crate) struct Api {
     pub(crate) transport: Transport,
+    /// A registry for tests, which receives the requests instead of the transport.
+    pub(crate) in_memory: Option<InMemory>,
     pub(crate) urls: Vec<Url>,
     pub(crate) credentials: Option<Credentials>,
     /// The values of the custom headers, and the URLs' passwords and queries. No error may quote
@@ -79,7 +104,14 @@ pub(crate) struct Api {
 enum Failure {
     // Karapace reports a missing permission in the same way.
     #[error("not found, or the registry user lacks the permission to read its subject")]
-    NotFound,
+    NotFound(Reason),
+    #[error(
+        "the schema is not registered{0}; register it, or call `register()` on the writer. If it is registered, check that the registry user may read the subject"
+    )]
+    Unregistered(Reason),
+    /// The registry does not accept a writer's schema.
+    #[error("HTTP {0}{1}; correct the schema, or the subject's compatibility level or mode")]
+    Rejected(StatusCode, Reason),
     #[error("the response exceeds {MAX_SCHEMA_BYTES} bytes")]
     TooLarge,
     /// HTTP 403 for one schema, from a registry that accepts the credentials.
@@ -95,6 +127,17 @@ enum Failure {
     Transport(String),
     #[error("cannot obtain a token: {0}")]
     Token(String),
+}
+
+impl Failure {
+    fn is_transient(&self) -> bool {
+        match self {
+            Self::Transport(_) | Self::Token(_) => true,
+            Self::Status(StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS, _) => true,
+            Self::Status(status, _) => status.is_server_error(),
+            _ => false,
+        }
+    }
 }
 
 const fn advice(status: StatusCode) -> &'static str {
@@ -178,7 +221,7 @@ impl Api {
             // A mirrored topic, or one with another naming strategy, has no such subject.
             // Confluent's registry then searches the default context itself, but Karapace does not,
             // and neither does a URL that names a context.
-            (Err(Failure::NotFound), Some(subject)) => {
+            (Err(Failure::NotFound(_)), Some(subject)) => {
                 let context = subject::context_of(subject);
                 self.get(url, &path, context.map(query)).await
             }
@@ -190,10 +233,10 @@ impl Api {
         match self.get(url, &["schemas", "guids", guid], None).await {
             // Older registries lack this route. That is no outage, or any record that starts with
             // byte 1 would be retried forever.
-            Err(Failure::Status(StatusCode::NOT_FOUND, _)) => {
+            Err(Failure::Status(StatusCode::NOT_FOUND, reason)) => {
                 self.get::<Vec<String>>(url, &["schemas", "types"], None)
                     .await?;
-                Err(Failure::NotFound)
+                Err(Failure::NotFound(reason))
             }
             other => other,
         }
@@ -204,17 +247,42 @@ impl Api {
         let version = reference.version.to_string();
         let path = ["subjects", subject, "versions", &version];
         // Records outlive the soft deletion of their schemas.
-        let lookup = |url| self.get(url, &path, Some(("deleted", "true")));
+        let lookup = |url| self.get::<Document>(url, &path, Some(("deleted", "true")));
         let found = self.with_failover(ErrorKind::UnusableSchema, lookup).await;
         found
             .map(|found| found.qualify_references(Some(subject)))
             .map_err(|error| error.context(format_args!("reference {subject:?} version {version}")))
     }
 
+    /// Posts a writer's schema to `path`, which either looks it up or registers it. Both requests
+    /// are idempotent.
+    pub(crate) async fn identify(&self, path: &[&str], body: &Value) -> Result<Registered, Error> {
+        let post = |url| self.identify_at(url, path, body);
+        self.with_failover(ErrorKind::UnknownSchema, post).await
+    }
+
+    async fn identify_at(
+        &self,
+        url: &Url,
+        path: &[&str],
+        body: &Value,
+    ) -> Result<Registered, Failure> {
+        match self.send(url, path, None, Some(body)).await {
+            // Readers reject a record with a negative id.
+            Ok(Registered { id: ..0, .. }) => Err(Failure::Unexpected),
+            Err(Failure::NotFound(reason)) => Err(Failure::Unregistered(reason)),
+            Err(Failure::Status(
+                status @ (StatusCode::CONFLICT | StatusCode::UNPROCESSABLE_ENTITY),
+                reason,
+            )) => Err(Failure::Rejected(status, reason)),
+            other => other,
+        }
+    }
+
     /// Makes the request that decoding makes, for an id that need not exist.
     pub(crate) async fn check(&self, url: &Url) -> Result<(), Error> {
         let result = match self.schema_by_id(url, "0", None).await {
-            Ok(_) | Err(Failure::NotFound) => Ok(()),
+            Ok(_) | Err(Failure::NotFound(_)) => Ok(()),
             // Permissions are granted by subject, and an unknown id has none.
             Err(Failure::Status(StatusCode::FORBIDDEN, _)) => self.check_credentials(url).await,
             Err(failure) => Err(failure),
@@ -222,34 +290,41 @@ impl Api {
         result.map_err(|failure| ErrorKind::Unavailable.error(failure))
     }
 
-    async fn with_failover<'a, F>(
+    async fn with_failover<'a, T, F>(
         &'a self,
         not_found: ErrorKind,
         lookup: impl Fn(&'a Url) -> F,
-    ) -> Result<Document, Error>
+    ) -> Result<T, Error>
     where
-        F: Future<Output = Result<Document, Failure>>,
+        F: Future<Output = Result<T, Failure>>,
     {
         let first = self.preferred.load(Ordering::Relaxed);
         let mut failures = Vec::new();
         let mut is_outage = false;
+        let mut is_transient = false;
         for index in (first..self.urls.len()).chain(0..first) {
             // If the caller gives up on a silent registry, the next lookup starts elsewhere.
             self.preferred
                 .store((index + 1) % self.urls.len(), Ordering::Relaxed);
             let url = &self.urls[index];
             let response = lookup(url).await;
-            if matches!(response, Ok(_) | Err(Failure::NotFound | Failure::TooLarge)) {
+            if matches!(
+                response,
+                Ok(_) | Err(Failure::NotFound(_) | Failure::TooLarge)
+            ) {
                 self.preferred.store(index, Ordering::Relaxed);
             }
             let failure = match response {
-                Ok(document) => return Ok(document),
+                Ok(found) => return Ok(found),
                 Err(failure) => failure,
             };
             let message = format!("registry {}: {failure}", url.origin().ascii_serialization());
+            is_transient |= failure.is_transient();
             match failure {
-                Failure::NotFound => return Err(not_found.error(message)),
-                Failure::TooLarge => return Err(Error::unusable(message)),
+                Failure::NotFound(_) | Failure::Unregistered(_) => {
+                    return Err(not_found.error(message));
+                }
+                Failure::TooLarge | Failure::Rejected(..) => return Err(Error::unusable(message)),
                 // Another replica may already have a grant that this one lacks.
                 Failure::Hidden(_) => {}
                 _ => is_outage = true,
@@ -262,7 +337,9 @@ impl Api {
         } else {
             not_found
         };
-        Err(kind.error(failures.join("; ")))
+        let mut error = kind.error(failures.join("; "));
+        error.is_transient = is_transient;
+        Err(error)
     }
 
     async fn get<T: DeserializeOwned>(
@@ -271,6 +348,21 @@ impl Api {
         path: &[&str],
         query: Option<(&str, &str)>,
     ) -> Result<T, Failure> {
+        self.send(base, path, query, None).await
+    }
+
+    /// Sends a POST if there is a `body`, and otherwise a GET.
+    async fn send<T: DeserializeOwned>(
+        &self,
+        base: &Url,
+        path: &[&str],
+        query: Option<(&str, &str)>,
+        body: Option<&Value>,
+    ) -> Result<T, Failure> {
+        if let Some(registry) = &self.in_memory {
+            let (status, response) = registry.respond(path, body);
+            return parse_response(status, response.to_string().as_bytes(), Some(&[]));
+        }
         let mut url = base.clone();
         // Setting the path or the credentials fails only for a URL without a host, which the
         // builder rejects.
@@ -285,7 +377,13 @@ impl Api {
             url.query_pairs_mut().append_pair(name, value);
         }
         let client = self.transport.client().await.map_err(Failure::Transport)?;
-        let request = client.get(url);
+        let request = match body {
+            Some(body) => client
+                .post(url)
+                .header(CONTENT_TYPE, MEDIA_TYPE)
+                .body(body.to_string()),
+            None => client.get(url),
+        };
         // `secret` is the password or the token.
         let (request, secret) = match &self.credentials {
             None => (request, String::new()),
@@ -370,18 +468,26 @@ async fn receive<T: DeserializeOwned>(
     {
         body.extend_from_slice(&chunk);
     }
+    parse_response(status, &body, secrets)
+}
+
+fn parse_response<T: DeserializeOwned>(
+    status: StatusCode,
+    body: &[u8],
+    secrets: Option<&[String]>,
+) -> Result<T, Failure> {
     if status == StatusCode::OK {
         if body.len() > MAX_SCHEMA_BYTES {
             return Err(Failure::TooLarge);
         }
-        return serde_json::from_slice(&body).map_err(|_| Failure::Unexpected);
+        return serde_json::from_slice(body).map_err(|_| Failure::Unexpected);
     }
-    let reason = Reason::parse(&body, secrets);
+    let reason = Reason::parse(body, secrets);
     let is_unknown = reason
         .error_code
         .is_some_and(|code| NOT_FOUND.contains(&code));
     if status == StatusCode::NOT_FOUND && is_unknown {
-        return Err(Failure::NotFound);
+        return Err(Failure::NotFound(reason));
     }
     Err(Failure::Status(status, reason))
 }

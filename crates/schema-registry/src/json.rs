@@ -1,6 +1,7 @@
 //! JSON Schema: the data is JSON text, which may be validated against the writer's schema.
 
 mod dialect;
+mod encoder;
 mod field;
 mod pattern;
 mod size;

@@ -1,8 +1,8 @@
-//! Decodes keys and values in Confluent's wire format, with schemas from a Confluent-compatible
-//! registry.
+//! Decodes and encodes keys and values in Confluent's wire format, with schemas from a
+//! Confluent-compatible registry.
 //!
-//! Each format has a Cargo feature: `avro`, `protobuf` and `json-schema`. This crate works on
-//! bytes; `consumer_app::schema` applies it to records.
+//! Each format has a Cargo feature: `avro`, `protobuf` and `json-schema`. Encoding Avro also needs
+//! `avro-writer`. This crate works on bytes; `consumer_app::schema` applies it to records.
 //!
 //! ```no_run
 //! # async fn example(value: &[u8]) -> Result<(), schema_registry::Error> {
@@ -20,6 +20,7 @@ mod client;
 mod credentials;
 mod error;
 mod http;
+mod in_memory;
 #[cfg(feature = "json-schema")]
 mod json;
 #[cfg(any(feature = "avro", feature = "protobuf"))]
@@ -33,6 +34,11 @@ mod rules;
 mod subject;
 mod transport;
 mod wire;
+#[cfg_attr(
+    not(any(feature = "avro-writer", feature = "json-schema", feature = "protobuf")),
+    expect(dead_code, reason = "only a format's method finishes a writer")
+)]
+mod writer;
 
 pub use client::{Client, ClientBuilder};
 #[doc(hidden)]
@@ -44,3 +50,4 @@ pub use payload::{Format, Payload};
 pub use prost;
 pub use subject::Subject;
 pub use wire::{KEY_HEADER, SchemaId, VALUE_HEADER};
+pub use writer::{Writer, WriterBuilder};

@@ -24,6 +24,7 @@
 mod de;
 mod defaults;
 mod descriptor;
+pub(crate) mod encoder;
 mod fault;
 mod fields;
 mod files;

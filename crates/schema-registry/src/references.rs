@@ -13,6 +13,14 @@ const MAX_REFERENCES: usize = 256;
 /// A reference, and the schema that it selects.
 pub(crate) type Resolved = (Reference, Arc<Document>);
 
+/// The name and the text of each reference.
+pub(crate) fn texts(references: &[Resolved]) -> Vec<(&str, &str)> {
+    references
+        .iter()
+        .map(|(reference, document)| (reference.name.as_str(), document.schema.as_str()))
+        .collect()
+}
+
 /// Returns every schema that `root` refers to, each after its own references. `cache` is keyed by
 /// subject and version.
 pub(crate) async fn resolve(

@@ -1,5 +1,5 @@
 //! Data contract rules. This crate executes none, so it rejects a schema whose rules change the
-//! data that a reader sees.
+//! data that a reader sees, or encrypt the data that a writer sends.
 
 use serde::Deserialize;
 
@@ -27,10 +27,9 @@ struct Rule {
 
 impl RuleSet {
     pub(crate) fn check(&self) -> Result<(), Error> {
-        let rules = self.encoding_rules.iter().chain(&self.domain_rules);
-        for rule in rules.flatten().filter(|rule| rule.disabled != Some(true)) {
+        for rule in self.enabled() {
             let executor = rule.executor.as_deref().unwrap_or_default();
-            let (effect, result) = if executor.to_ascii_uppercase().starts_with("ENCRYPT") {
+            let (effect, result) = if rule.encrypts() {
                 ("encrypts the data", "the ciphertext")
             } else if rule.must_transform_on_read() {
                 ("transforms the data when it is read", "the stored values")
@@ -45,9 +44,31 @@ impl RuleSet {
         }
         Ok(())
     }
+
+    /// No setting turns this check off, since the one for reading ciphertext must not also let a
+    /// service write plaintext.
+    pub(crate) fn check_writing(&self) -> Result<(), Error> {
+        let Some(rule) = self.enabled().find(|rule| rule.encrypts()) else {
+            return Ok(());
+        };
+        Err(Error::unusable(format_args!(
+            "the rule {:?} requires encryption, and this client does not execute rules",
+            rule.name.as_deref().unwrap_or_default()
+        )))
+    }
+
+    fn enabled(&self) -> impl Iterator<Item = &Rule> {
+        let rules = self.encoding_rules.iter().chain(&self.domain_rules);
+        rules.flatten().filter(|rule| rule.disabled != Some(true))
+    }
 }
 
 impl Rule {
+    fn encrypts(&self) -> bool {
+        let executor = self.executor.as_deref().unwrap_or_default();
+        executor.to_ascii_uppercase().starts_with("ENCRYPT")
+    }
+
     /// A `WRITEREAD` rule may list two failure actions, of which the second applies to reading.
     fn must_transform_on_read(&self) -> bool {
         let on_failure = self.on_failure.as_deref().unwrap_or_default();

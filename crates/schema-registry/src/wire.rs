@@ -30,6 +30,14 @@ impl fmt::Display for SchemaId {
     }
 }
 
+/// The magic byte and a numeric id.
+pub(crate) type Prefix = [u8; 5];
+
+pub(crate) const fn prefix(id: i32) -> Prefix {
+    let [first, second, third, fourth] = id.to_be_bytes();
+    [0, first, second, third, fourth]
+}
+
 /// Returns the id and the bytes after it.
 #[inline]
 pub(crate) fn split_id(bytes: &[u8]) -> Result<(SchemaId, &[u8]), Error> {

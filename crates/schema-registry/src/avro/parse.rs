@@ -68,7 +68,7 @@ fn parse_with(text: &str, references: &[&str], role: Role) -> Result<Types, Erro
     Ok(types)
 }
 
-fn document(text: &str) -> Result<Value, Error> {
+pub(super) fn document(text: &str) -> Result<Value, Error> {
     serde_json::from_str(text)
         .or_else(|_| serde_json::from_slice(&without_comments(text)))
         .map_err(|error| Error::unusable(format_args!("cannot parse the schema's JSON: {error}")))

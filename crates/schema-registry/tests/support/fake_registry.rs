@@ -27,6 +27,8 @@ pub(crate) struct State {
     /// joined with commas.
     pub(crate) requests: Vec<HashMap<String, String>>,
     pub(crate) uris: Vec<String>,
+    /// The body of each POST.
+    pub(crate) posts: Vec<Vec<u8>>,
     /// Responses that replace the next ones.
     pub(crate) failures: Vec<(u16, &'static str)>,
     is_stopped: bool,
@@ -97,7 +99,8 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
     let mut reader = BufReader::new(stream);
     loop {
         let mut lines = reader.by_ref().lines().map_while(Result::ok);
-        let uri = lines.next()?.split(' ').nth(1)?.to_owned();
+        let request_line = lines.next()?;
+        let uri = request_line.split(' ').nth(1)?.to_owned();
         let mut headers = HashMap::<String, String>::new();
         for line in lines.take_while(|line| !line.is_empty()) {
             let (name, value) = line.split_once(": ")?;
@@ -109,7 +112,11 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> Option<()> {
         let length = headers
             .get("content-length")
             .map_or(Ok(0), |length| length.parse());
-        reader.read_exact(&mut vec![0; length.ok()?]).ok()?;
+        let mut content = vec![0; length.ok()?];
+        reader.read_exact(&mut content).ok()?;
+        if request_line.starts_with("POST ") {
+            state.lock().unwrap().posts.push(content);
+        }
         let (status, body) = state.lock().unwrap().respond(uri, headers);
         let response = format!(
             "HTTP/1.1 {status} \r\ncontent-length: {}\r\n\r\n{body}",

@@ -1,0 +1,123 @@
+//! Encodes a value with `apache-avro`. The module `mapping` presents the value to that crate, so
+//! that the Rust type which our decoder fills can also be written.
+
+mod containers;
+mod mapping;
+mod unscaled;
+
+use apache_avro::Schema;
+use apache_avro::error::Details;
+use apache_avro::writer::datum::GenericDatumWriter;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use self::mapping::Place;
+use super::parse::{self, Role};
+use super::types::{Type, Types};
+use crate::Error;
+use crate::http::Document;
+use crate::references::Resolved;
+use crate::wire::Prefix;
+use crate::writer::Encode;
+
+/// The capacity that a record's buffer starts with.
+const INITIAL_BYTES: usize = 128;
+
+pub(crate) struct Encoder {
+    types: Types,
+    datum: Datum,
+}
+
+/// The writer of `apache-avro`, with the schema that it borrows.
+#[ouroboros::self_referencing]
+struct Datum {
+    /// A record with a field for each reference, and a last one for the schema itself.
+    all: Schema,
+    #[borrows(all)]
+    #[covariant]
+    writer: GenericDatumWriter<'this>,
+}
+
+impl Encoder {
+    pub(crate) fn compile(root: &Document, references: &[Resolved]) -> Result<Self, Error> {
+        let text = root.schema.as_str();
+        let references = references.iter().map(|(_, document)| &*document.schema);
+        let references = Vec::from_iter(references);
+        let types = parse::parse(text, &references, Role::Writer)?;
+        // A schema that repeats the definitions of its references does not depend on them.
+        let datum = compile_datum(text, &references)
+            .or_else(|error| compile_datum(text, &[]).map_err(|_| error))?;
+        Ok(Self { types, datum })
+    }
+}
+
+/// Parses the texts as the fields of one record, so that each can use every type before it.
+fn compile_datum(text: &str, references: &[&str]) -> Result<Datum, Error> {
+    let mut fields = Vec::new();
+    for (index, text) in references.iter().chain([&text]).enumerate() {
+        let mut schema = parse::document(text)?;
+        keep_null_defaults(&mut schema);
+        fields.push(json!({"name": format!("schema{index}"), "type": schema}));
+    }
+    let all = json!({"type": "record", "name": "_SchemaAndReferences", "fields": fields});
+    let all = Schema::parse(all).map_err(Error::unusable)?;
+    Datum::try_new(all, |all| {
+        let Schema::Record(record) = all else {
+            unreachable!("the JSON above is a record");
+        };
+        let root = &record.fields[references.len()].schema;
+        let builder = GenericDatumWriter::builder(root).schemata(vec![all])?;
+        builder.build()
+    })
+    .map_err(Error::unusable)
+}
+
+/// Removes all defaults but `null`, so that a value must have those fields. `apache-avro` would
+/// write a default of bytes as UTF-8, which turns a decimal into another number.
+fn keep_null_defaults(schema: &mut Value) {
+    match schema {
+        Value::Array(items) => items.iter_mut().for_each(keep_null_defaults),
+        Value::Object(attributes) => {
+            attributes.retain(|name, value| name != "default" || value.is_null());
+            attributes.values_mut().for_each(keep_null_defaults);
+        }
+        _ => {}
+    }
+}
+
+impl<T: Serialize + ?Sized> Encode<T> for Encoder {
+    fn encode(&self, prefix: &Prefix, value: &T) -> Result<Vec<u8>, Error> {
+        let root = Place::root(&self.types);
+        let mut bytes = Vec::with_capacity(INITIAL_BYTES);
+        bytes.extend_from_slice(prefix);
+        let writer = self.datum.borrow_writer();
+        let written = writer.write_ser(&mut bytes, &root.with(value));
+        written.map_err(explain)?;
+        // Confluent's deserializers expect top-level bytes without their length.
+        if matches!(root.of, Type::Bytes(_)) {
+            let start = prefix.len();
+            let continued = bytes[start..].iter().take_while(|byte| **byte >= 0x80);
+            let last = start + continued.count();
+            bytes.drain(start..=last);
+        }
+        Ok(bytes)
+    }
+}
+
+/// Leaves out the schema, which these errors would print whole.
+#[cold]
+fn explain(error: apache_avro::Error) -> Error {
+    Error::malformed(match error.into_details() {
+        Details::SerializeRecordFieldWithSchema {
+            field_name, error, ..
+        } => format!("field {field_name:?}: {error}"),
+        Details::SerializeValueWithSchema {
+            value_type, value, ..
+        } => format!("found a value of type `{value_type}`: {value}"),
+        Details::MissingDefaultForSkippedField { field_name, .. } => {
+            format!("the value lacks the field {field_name:?}")
+        }
+        Details::SerializeValue(message) => message,
+        other => other.to_string(),
+    })
+}
