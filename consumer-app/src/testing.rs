@@ -6,6 +6,8 @@
 //! [`crate::guide::testing`] for examples.
 
 mod harness;
+#[cfg(feature = "schema-registry")]
+mod registry;
 
 use std::io;
 use std::sync::Arc;
@@ -21,6 +23,8 @@ pub use {
 };
 
 pub use self::harness::{Harness, snapshot};
+#[cfg(feature = "schema-registry")]
+pub use self::registry::TestRegistry;
 use crate::connect::{Connect, ConnectFuture, Stream};
 pub use crate::message::MessageBuilder;
 use crate::{Consumer, ConsumerBuilder, OffsetReset};

@@ -1,4 +1,4 @@
-//! Decoding through a schema registry: against a scripted one, and against Apicurio
+//! Decoding and encoding through a schema registry: against a scripted one, and against Apicurio
 //! (`.ci/full schema-registry`).
 
 mod apicurio;
@@ -11,3 +11,4 @@ mod records;
 mod rotation;
 mod subjects;
 mod support;
+mod writers;
