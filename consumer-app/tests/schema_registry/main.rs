@@ -9,6 +9,8 @@ mod connection;
 mod formats;
 mod records;
 mod rotation;
+#[path = "../../../crates/schema-registry/tests/writer/samples.rs"]
+mod samples;
 mod subjects;
 mod support;
 mod writers;
