@@ -113,10 +113,13 @@ async fn large_batches(pair: &mut Pair) -> Result<()> {
     }
     // The fetch offset has moved only in partition 0, so Kafka reads the two separately.
     group
-        .run([
-            ("a batch from each read", fetch().max_bytes(300)),
-            ("idle", idle()),
-        ])
+        .run([("a batch from each read", fetch().max_bytes(300))])
+        .await?;
+    // Kafka's order of the partitions varies after a response with both, so one with only
+    // partition 0 must precede the case that depends on that order.
+    group.append(0).await?;
+    group
+        .run([("one partition", fetch()), ("idle", idle())])
         .await?;
     for partition in [0, 1].repeat(2) {
         group.append(partition).await?;
