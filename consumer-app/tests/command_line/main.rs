@@ -14,6 +14,7 @@ mod dialects;
 mod getting_started;
 mod group;
 mod kcat;
+mod lag;
 mod output;
 mod perf;
 mod process;
