@@ -23,3 +23,4 @@ mod quickstart;
 mod reasons;
 mod share;
 mod signals;
+mod slips;

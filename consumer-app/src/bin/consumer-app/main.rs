@@ -17,6 +17,7 @@ mod perf;
 mod produce;
 mod quickstart;
 mod start_from;
+mod stdin;
 mod stdout;
 mod table;
 mod tally;
@@ -45,6 +46,9 @@ struct Arguments {
     /// Format of logs and notes on stderr. RUST_LOG sets the level, such as "info" or "off".
     #[arg(long, global = true, value_enum, default_value_t = log::Format::Text)]
     log_format: log::Format,
+    /// Whether the line began with an option instead of a command.
+    #[arg(skip)]
+    is_command_implied: bool,
 }
 
 const EXIT_CODES: &str = "\
@@ -77,16 +81,23 @@ enum Command {
 fn main() -> ExitCode {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     address_space::use_one_arena_if_limited();
-    let mut words = with_default_command(std::env::args_os().collect());
-    attached::keep_equals_signs(&Arguments::command(), &mut words);
     // On a usage error, clap exits here with the same code as `EXIT_WRONG_USAGE`.
-    let arguments = Arguments::parse_from(words);
+    let arguments = parse(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let is_quiet = match &arguments.command {
         Command::Consume(consume) => consume.quiet,
         Command::Produce(produce) => produce.quiet,
         _ => false,
     };
     log::start(arguments.log_format, is_quiet);
+    // kcat would write such input. Scripts that consume often inherit a pipe as their stdin, so the
+    // input must not select the producer here.
+    if let Command::Consume(consume) = &arguments.command
+        && arguments.is_command_implied
+        && !consume.has_kcat_mode()
+        && stdin::is_piped()
+    {
+        log::note("consuming, and ignoring stdin; add -P to write its lines to the topic");
+    }
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -107,9 +118,20 @@ fn main() -> ExitCode {
     }
 }
 
-/// Inserts `consume` or `produce` if the line has no subcommand, like those of kcat and the console
+fn parse(mut words: Vec<OsString>) -> Result<Arguments, clap::Error> {
+    let implied = implied_command(&words);
+    if let Some(command) = implied {
+        words.insert(1, command.into());
+    }
+    attached::keep_equals_signs(&Arguments::command(), &mut words);
+    let mut arguments = Arguments::try_parse_from(&words)?;
+    arguments.is_command_implied = implied.is_some();
+    Ok(arguments)
+}
+
+/// Returns `consume` or `produce` if the line has no subcommand, like those of kcat and the console
 /// consumer.
-fn with_default_command(mut words: Vec<OsString>) -> Vec<OsString> {
+fn implied_command(words: &[OsString]) -> Option<&'static str> {
     const TOP_LEVEL: [&str; 4] = ["-h", "--help", "-V", "--version"];
     // The global option may precede a subcommand, so the word after it decides.
     let index = match words.get(1).and_then(|word| word.to_str()) {
@@ -117,18 +139,15 @@ fn with_default_command(mut words: Vec<OsString>) -> Vec<OsString> {
         Some(word) if word.starts_with("--log-format=") => 2,
         _ => 1,
     };
-    if let Some(first) = words.get(index).and_then(|word| word.to_str())
-        && first.starts_with('-')
-        && !TOP_LEVEL.iter().any(|option| first.starts_with(option))
-    {
-        let command = if produce::is_selected(&words) {
-            "produce"
-        } else {
-            "consume"
-        };
-        words.insert(1, command.into());
+    let first = words.get(index)?.to_str()?;
+    if !first.starts_with('-') || TOP_LEVEL.iter().any(|option| first.starts_with(option)) {
+        return None;
     }
-    words
+    if produce::is_selected(words) {
+        Some("produce")
+    } else {
+        Some("consume")
+    }
 }
 
 fn completions(shell: Shell) -> anyhow::Result<()> {

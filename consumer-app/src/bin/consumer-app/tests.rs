@@ -6,9 +6,7 @@ use clap::error::ErrorKind;
 use super::*;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
-    Arguments::try_parse_from(with_default_command(
-        line.split_whitespace().map(Into::into).collect(),
-    ))
+    super::parse(line.split_whitespace().map(Into::into).collect())
 }
 
 fn is_wrong(line: &str) -> ErrorKind {

@@ -95,8 +95,13 @@ Short options are kcat's. Examples:
   a kcat command line:             consume -C -b localhost:9092 -t orders -o -5 -e -f '%p %o %s\\n'";
 
 impl Arguments {
-    pub(super) fn dialect(&self) -> Dialect {
-        if self.kcat || self.kcat_group.is_some() {
+    /// Whether `-C` or `-G` selects one of kcat's consumers.
+    pub(crate) const fn has_kcat_mode(&self) -> bool {
+        self.kcat || self.kcat_group.is_some()
+    }
+
+    pub(super) const fn dialect(&self) -> Dialect {
+        if self.has_kcat_mode() {
             Dialect::Kcat
         } else {
             Dialect::Native
