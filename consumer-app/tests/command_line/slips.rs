@@ -3,10 +3,25 @@
 use std::io::Write;
 use std::time::Duration;
 
-use test_broker::TestBroker;
+use test_broker::{ClosedPort, TestBroker};
 
 use crate::broker::Broker;
-use crate::process::{Ended, Program, run, words};
+use crate::process::{Ended, Program, output, run, words};
+
+/// Asserts that each line is a usage error with this advice, and without clap's advice about `-G`
+/// and `--`.
+fn assert_advice(lines: &[&str], advice: &str) {
+    let port = ClosedPort::bind().unwrap();
+    for line in lines {
+        let line = line.replace("HOST", &port.address().to_string());
+        let ended = run(&Vec::from_iter(line.split(' ')));
+        assert_eq!((ended.code, ended.text()), (Some(2), ""), "{line}");
+        let stderr = &ended.stderr;
+        assert!(stderr.contains(advice), "{line}: {stderr}");
+        let misleads = stderr.contains("-G <GROUP>") || stderr.contains("as a value");
+        assert!(!misleads, "{line}: {stderr}");
+    }
+}
 
 fn run_piped(broker: &Broker, line: &str) -> Ended {
     let (program, mut stdin) = Program::start_piped(&words(broker, line));
@@ -23,6 +38,7 @@ fn piped_input_without_a_mode_causes_a_note_and_is_not_written() {
     assert_eq!((ended.code, ended.text()), (Some(0), "0\n"));
     assert!(ended.stderr.contains("add -P"), "{ended:?}");
     assert_eq!(broker.records("t").unwrap().len(), 1);
+    assert_advice(&["-t t -k key", "-t t -H a=b"], "or -P");
 }
 
 #[test]
@@ -40,4 +56,69 @@ fn a_script_that_selects_the_consumer_gets_no_note_about_stdin() {
     }
     // Here stdin is /dev/null, as under cron.
     assert_eq!(run(&words(&broker, "-t t -e")).quiet(), b"0\n");
+}
+
+#[test]
+fn options_before_the_command_are_explained() {
+    assert_advice(
+        &["-b HOST topics", "-b HOST topics -t t --json"],
+        "options follow the command: put 'topics' first",
+    );
+    assert_advice(
+        &["-b HOST lag --all-groups", "-b HOST lag -g g"],
+        "put 'lag' first",
+    );
+    assert_advice(&["-b HOST produce -t t -k a"], "put 'produce' first");
+}
+
+#[test]
+fn a_topic_may_have_the_name_of_a_command() {
+    let builder = TestBroker::builder().topic("topics", 1);
+    let broker = Broker::start(builder.group_initial_rebalance_delay(Duration::ZERO));
+    broker.fill("topics", 0, 1);
+    for line in [
+        "-t topics -e",
+        "-o beginning -c 1 topics -G g",
+        "consume -g h -e topics",
+    ] {
+        assert_eq!(output(&broker, line), "0\n", "{line}");
+    }
+}
+
+#[test]
+fn a_bare_topic_is_pointed_to_its_option() {
+    assert_advice(
+        &[
+            "consume orders -b HOST",
+            "consume topics -b HOST",
+            "-b HOST orders",
+            "consume orders --share-group g",
+        ],
+        "use '-t TOPIC'",
+    );
+    let mistyped = run(&["consume", "-t", "t", "-X", "sasl.password", "secret"]);
+    assert!(!mistyped.stderr.contains("secret"), "{mistyped:?}");
+}
+
+#[test]
+fn kcats_listing_is_pointed_to_topics() {
+    assert_advice(
+        &["-L -b HOST", "-b HOST -L -t t", "-Lb HOST"],
+        "use 'consumer-app topics",
+    );
+    assert_advice(&["-Q -b HOST"], "unexpected argument '-Q'");
+    assert_advice(&["consume --topik t"], "'--topic'");
+}
+
+#[test]
+fn a_list_of_topics_is_pointed_to_repeating_the_option() {
+    assert_advice(
+        &[
+            "consume -t a,b",
+            "-C -t a,b",
+            "topics -t a,b",
+            "check -t a,b",
+        ],
+        "repeat -t",
+    );
 }

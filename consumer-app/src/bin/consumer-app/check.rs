@@ -8,15 +8,15 @@ use consumer_app::check::{Check, Finding, Report, Step};
 use serde::Serialize;
 
 use super::connect::{CommandSettings, Connection};
-use super::stdout;
 use super::usage::WrongUsage;
+use super::{stdout, topic_name};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
     #[command(flatten)]
     connection: Connection,
     /// A topic that must be readable; may be repeated.
-    #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
+    #[arg(short, long, value_parser = topic_name::parser())]
     topic: Vec<String>,
     /// A topic that must be writable, for a processor's outputs or dead letters; may be repeated.
     /// Nothing is written.

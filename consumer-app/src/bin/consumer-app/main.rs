@@ -3,6 +3,7 @@
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 mod address_space;
+mod advice;
 mod attached;
 mod broker;
 mod check;
@@ -24,6 +25,7 @@ mod tally;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod topic_name;
 mod topics;
 mod usage;
 
@@ -124,7 +126,11 @@ fn parse(mut words: Vec<OsString>) -> Result<Arguments, clap::Error> {
         words.insert(1, command.into());
     }
     attached::keep_equals_signs(&Arguments::command(), &mut words);
-    let mut arguments = Arguments::try_parse_from(&words)?;
+    if implied.is_some() {
+        advice::check_order(Arguments::command(), &words)?;
+    }
+    let mut arguments = Arguments::try_parse_from(&words)
+        .map_err(|error| advice::correct(error, Arguments::command(), &words))?;
     arguments.is_command_implied = implied.is_some();
     Ok(arguments)
 }

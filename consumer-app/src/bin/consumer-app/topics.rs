@@ -6,9 +6,9 @@ use anyhow::bail;
 use serde::Serialize;
 
 use super::connect::{CommandSettings, Connection};
-use super::stdout;
 use super::table::Align::{Left, Right};
 use super::table::{Table, or_dash};
+use super::{stdout, topic_name};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -17,7 +17,7 @@ pub(super) struct Arguments {
     #[command(flatten)]
     connection: Connection,
     /// List only this topic; may be repeated.
-    #[arg(short, long)]
+    #[arg(short, long, value_parser = topic_name::parser())]
     topic: Vec<String>,
     /// Print one JSON object per partition.
     #[arg(long)]

@@ -10,6 +10,7 @@ use crate::connect::{CommandSettings, Connection};
 use crate::inspect::Inspect;
 use crate::output::Dialect;
 use crate::start_from::{Bound, StartFrom};
+use crate::topic_name;
 use crate::usage::WrongUsage;
 
 #[derive(Debug, clap::Args)]
@@ -23,7 +24,7 @@ pub(crate) struct Arguments {
     #[arg(short = 'C', long)]
     kcat: bool,
     /// A topic to read; may be repeated.
-    #[arg(short, long, group = "source", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(short, long, group = "source", value_parser = topic_name::parser())]
     topic: Vec<String>,
     /// With -G: the topics to read. One that starts with ^ is a regular expression.
     #[arg(group = "source", requires = "kcat_group", value_parser = NonEmptyStringValueParser::new())]
