@@ -122,3 +122,18 @@ fn a_list_of_topics_is_pointed_to_repeating_the_option() {
         "repeat -t",
     );
 }
+
+#[test]
+fn consume_accepts_json_like_the_other_commands() {
+    let broker = Broker::with_records("t", 1, 1);
+    let short = run(&words(&broker, "consume -t t -e --json"));
+    assert_eq!(short.json()[0]["value"], "0");
+    assert_eq!(
+        short.text(),
+        output(&broker, "consume -t t -e --output json")
+    );
+    assert_advice(
+        &["-t t --json -J", "-t t --json --output count"],
+        "cannot be used with",
+    );
+}

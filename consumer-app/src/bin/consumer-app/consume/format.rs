@@ -15,6 +15,9 @@ pub(super) struct Format {
     /// What to print of each record.
     #[arg(long, value_enum, default_value_t = Output::Text, conflicts_with_all = ["format", "envelope"])]
     output: Output,
+    /// The same as --output json.
+    #[arg(long, conflicts_with_all = ["output", "format", "envelope"])]
+    json: bool,
     /// With --output text: print the key and this separator before the value (accepts escapes such
     /// as \t, \n, \x00).
     #[arg(short = 'K', long, value_name = "TEXT", allow_hyphen_values = true)]
@@ -120,17 +123,21 @@ impl Format {
         }
         let template = self.template(dialect)?;
         let packs = || template.key_pack.iter().chain(&template.value_pack);
-        if packs().next().is_some() && (self.envelope || matches!(self.output, Output::Json)) {
+        if packs().next().is_some() && (self.envelope || matches!(self.output(), Output::Json)) {
             log::note("pack strings (-s) do not apply to JSON output");
         } else if dialect == Dialect::Kcat && packs().any(Pack::has_little_endian) {
             log::note("as in kcat 1.7.1, < has no effect; to read little-endian, omit -C and -G");
         }
-        Ok(match self.output {
+        Ok(match self.output() {
             _ if self.envelope => Layout::Envelope(self.envelope_separator(dialect)?),
             Output::Text => Layout::Text(template),
             Output::Json => Layout::Json,
             Output::Count => Layout::Count,
         })
+    }
+
+    const fn output(&self) -> Output {
+        if self.json { Output::Json } else { self.output }
     }
 
     fn template(&self, dialect: Dialect) -> Result<Template, WrongUsage> {
