@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::Duration;
 
-use test_broker::{ClosedPort, TestBroker};
+use test_broker::{ApiKey, ClosedPort, Fault, TestBroker};
 
 use crate::broker::Broker;
 use crate::process::{Ended, Program, output, run, words};
@@ -136,4 +136,38 @@ fn consume_accepts_json_like_the_other_commands() {
         &["-t t --json -J", "-t t --json --output count"],
         "cannot be used with",
     );
+}
+
+#[test]
+fn the_timeout_ends_the_wait_for_a_refused_port() {
+    let port = ClosedPort::bind().unwrap();
+    let address = port.address().to_string();
+    for command in [
+        "topics",
+        "consume -t t",
+        "consume -t t -g g",
+        "consume -t t --share-group g",
+    ] {
+        let line = format!("{command} -b {address} --timeout-ms 50");
+        let ended = run(&Vec::from_iter(line.split(' ')));
+        assert_eq!((ended.code, ended.text()), (Some(1), ""), "{line}");
+        let last = ended.stderr.lines().last().unwrap();
+        assert!(last.contains("in 50ms (--timeout-ms)"), "{line}: {last}");
+        assert!(last.contains("refused"), "{line}: {last}");
+    }
+    let help = run(&["topics", "-h"]);
+    assert!(help.text().contains("[default: 5000]"), "{help:?}");
+}
+
+#[test]
+fn a_short_timeout_does_not_fail_a_slow_cluster() {
+    let broker = Broker::with_topic("t", 1);
+    broker.inject(Fault::delay(Duration::from_millis(100)).on(ApiKey::Metadata));
+    let port = ClosedPort::bind().unwrap();
+    for command in ["topics", "consume -t t"] {
+        let servers = format!("{},{}", port.address(), broker.address);
+        let line = format!("{command} -b {servers} --timeout-ms 1");
+        let ended = run(&Vec::from_iter(line.split(' ')));
+        assert_eq!(ended.code, Some(0), "{line}: {}", ended.stderr);
+    }
 }

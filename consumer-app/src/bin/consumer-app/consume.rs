@@ -33,7 +33,7 @@ use super::interrupt::Interrupt;
 use super::output::{Dialect, Reader};
 use super::start_from::StartFrom;
 use super::throttle::Throttle;
-use super::{connect, log, stdout};
+use super::{connect, log, stdout, unreachable};
 
 /// The released tracing target, which log filters depend on.
 const LOG: &str = "consumer_app::cli::consume";
@@ -76,11 +76,13 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     {
         printer.decoder = registry::Decoder::if_needed(&arguments.format, consumer.config())?;
     }
+    let handle = consumer.handle();
     let end = tokio::select! {
         biased;
         () = interrupt.wait() => Ok(End::Interrupted),
         () = stdout::closed() => Ok(End::ReaderGone),
         end = follow(&mut consumer, &arguments, listener.as_ref(), &mut printer) => end,
+        error = unreachable::after(arguments.max_idle(), &handle) => Err(error),
     };
     let end = finish(&consumer, &arguments, &mut printer, end).await;
     match end {
@@ -125,9 +127,7 @@ async fn follow(
     let mut silence = Silence::new(now());
     let mut throttle = Throttle::default();
     let mut ends = begin::begin(consumer, arguments, listener, &mut silence).await?;
-    let max_idle = arguments
-        .timeout_ms
-        .map_or(Duration::MAX, Duration::from_millis);
+    let max_idle = arguments.max_idle();
     let mut idle_since = now();
     // In a group, the next poll marks this one as processed.
     let flushes_each_poll = arguments.format.unbuffered || consumer.config().group_id().is_some();

@@ -27,6 +27,7 @@ mod tests;
 mod throttle;
 mod topic_name;
 mod topics;
+mod unreachable;
 mod usage;
 
 use std::ffi::OsString;

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::connect::{CommandSettings, Connection};
 use super::table::Align::{Left, Right};
 use super::table::{Table, or_dash};
-use super::{stdout, topic_name};
+use super::{stdout, topic_name, unreachable};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -19,6 +19,9 @@ pub(super) struct Arguments {
     /// List only this topic; may be repeated.
     #[arg(short, long, value_parser = topic_name::parser())]
     topic: Vec<String>,
+    /// Fail after this long if no broker can be reached.
+    #[arg(long, value_name = "MS", default_value_t = 5000)]
+    timeout_ms: u64,
     /// Print one JSON object per partition.
     #[arg(long)]
     json: bool,
@@ -39,7 +42,11 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         .connection
         .open(&CommandSettings::default())
         .await?;
-    let topics = consumer.list_topics().await;
+    let timeout = Duration::from_millis(arguments.timeout_ms);
+    let topics = tokio::select! {
+        topics = consumer.list_topics() => topics.map_err(anyhow::Error::from),
+        error = unreachable::after(timeout, &consumer) => Err(error),
+    };
     consumer.close(CLOSE_TIMEOUT).await?;
     let mut topics = topics?;
     let wanted = &arguments.topic;

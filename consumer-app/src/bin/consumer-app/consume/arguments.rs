@@ -1,5 +1,7 @@
 //! The options of `consume`, and the consumer settings that they imply.
 
+use std::time::Duration;
+
 use clap::ArgGroup;
 use clap::builder::NonEmptyStringValueParser;
 use consumer_app::ConsumerConfig;
@@ -73,9 +75,9 @@ pub(crate) struct Arguments {
     /// at startup.
     #[arg(short = 'e', long)]
     pub(super) exit_at_end: bool,
-    /// Exit when no record has arrived for this long.
+    /// Exit when no record has arrived for this long; with 1 if no broker can be reached.
     #[arg(long, value_name = "MS")]
-    pub(super) timeout_ms: Option<u64>,
+    timeout_ms: Option<u64>,
     /// Whether to read the records of open and aborted transactions.
     #[arg(long, value_name = "LEVEL", value_parser = ["read_committed", "read_uncommitted"])]
     isolation_level: Option<String>,
@@ -156,6 +158,11 @@ impl Arguments {
         // To kcat, 0 means no limit.
         self.max_records
             .filter(|&most| most > 0 || self.dialect() == Dialect::Native)
+    }
+
+    /// How long the command waits for a record.
+    pub(super) fn max_idle(&self) -> Duration {
+        self.timeout_ms.map_or(Duration::MAX, Duration::from_millis)
     }
 
     /// Whether a poll can return records that are not to be printed.

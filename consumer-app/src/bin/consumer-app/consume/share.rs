@@ -12,7 +12,7 @@ use super::printer::Printer;
 use super::{Arguments, CLOSE, End, POLL, now};
 use crate::interrupt::Interrupt;
 use crate::output::Reader;
-use crate::{connect, log, stdout};
+use crate::{connect, log, stdout, unreachable};
 
 /// How long the command may be silent before it suggests a reason.
 const FIRST_RECORD_WAIT: Duration = Duration::from_secs(5);
@@ -55,6 +55,7 @@ pub(super) async fn run(
         () = overdue => Ok(End::Interrupted),
         () = stdout::closed() => Ok(End::ReaderGone),
         end = run.follow(arguments, &interrupt) => end,
+        error = unreachable::after(arguments.max_idle(), &handle) => Err(error),
     };
     // After a failed write, nothing shows how much of the last poll was printed.
     if !end.as_ref().is_err_and(|error| error.is::<io::Error>()) {
@@ -90,9 +91,7 @@ impl Run {
             handle.partitions_for(topic).await?;
         }
         self.consumer.subscribe(arguments.topics()).await?;
-        let max_idle = arguments
-            .timeout_ms
-            .map_or(Duration::MAX, Duration::from_millis);
+        let max_idle = arguments.max_idle();
         let mut idle_since = now();
         let mut hint_after = Some(FIRST_RECORD_WAIT.min(max_idle));
         while !self.printer.has_all() {
