@@ -1,6 +1,6 @@
 //! Ordinary mistakes, and habits from kcat and rpk, get the right advice without a long wait.
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::time::Duration;
 
 use test_broker::{ApiKey, ClosedPort, Fault, TestBroker};
@@ -170,4 +170,28 @@ fn a_short_timeout_does_not_fail_a_slow_cluster() {
         let ended = run(&Vec::from_iter(line.split(' ')));
         assert_eq!(ended.code, Some(0), "{line}: {}", ended.stderr);
     }
+}
+
+#[test]
+fn a_member_that_commits_warns_about_head() {
+    let builder = TestBroker::builder().topic("t", 1);
+    let broker = Broker::start(builder.group_initial_rebalance_delay(Duration::ZERO));
+    broker.fill("t", 0, 5);
+    for (options, commits) in [
+        ("-g a", true),
+        ("-g b -c 100", true),
+        ("-G c", true),
+        ("-g d -X enable.auto.commit=false", false),
+    ] {
+        let line = format!("-t t -X auto.offset.reset=earliest -X fetch.max.wait.ms=50 {options}");
+        let (program, stdout) = Program::start_unread(&words(&broker, &line), &[]);
+        let first = BufReader::new(stdout).lines().next();
+        assert_eq!(first.unwrap().unwrap(), "0");
+        let ended = program.ended();
+        assert_eq!(ended.code, Some(0), "{line}: {}", ended.stderr);
+        let warns = ended.stderr.contains("--max-records, not with head");
+        assert_eq!(warns, commits, "{line}: {}", ended.stderr);
+    }
+    let help = run(&["consume", "--help"]);
+    assert_eq!(help.text().matches("not with head").count(), 3, "{help:?}");
 }

@@ -90,8 +90,15 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         // The last poll may not have been printed, so it must not be committed.
         _ => ConsumerHandle::close(&consumer, CLOSE).await?,
     }
-    if end? == End::Interrupted && arguments.is_bounded() {
-        bail!("interrupted before the end");
+    let config = handle.config();
+    let commits = config.enable_auto_commit() || arguments.commits_printed(config);
+    match end? {
+        End::Interrupted if arguments.is_bounded() => bail!("interrupted before the end"),
+        End::ReaderGone if commits => log::note(
+            "stdout was closed, so unread records may have been committed; \
+             limit the records with --max-records, not with head",
+        ),
+        End::Done | End::Interrupted | End::ReaderGone => {}
     }
     Ok(())
 }

@@ -38,10 +38,12 @@ pub(crate) struct Arguments {
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     pub(super) partition: Vec<i32>,
     /// Join this consumer group, resume from its committed offsets and commit the printed records.
+    /// Limit them with --max-records, not with head: what is written to a pipe counts as printed.
     /// --from applies to partitions without a committed offset.
     #[arg(short, long, conflicts_with = "partition", value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
     /// Join this group as kcat does: with kcat's output, and -o overrides the committed offsets.
+    /// Limit the records with -c, not with head.
     #[arg(short = 'G', value_name = "GROUP", conflicts_with_all = ["partition", "group"], value_parser = NonEmptyStringValueParser::new())]
     pub(super) kcat_group: Option<String>,
     /// Join this share group and accept the printed records. Limit them with --max-records, not
