@@ -74,7 +74,7 @@ pub(crate) use self::backoff::RetryBackoff;
 use self::backoffs::Backoffs;
 pub(crate) use self::backoffs::Unfinished;
 use self::breaker::Breaker;
-pub(crate) use self::budget::{Attempt, Waiting};
+pub(crate) use self::budget::{Attempt, ProbeResult, Waiting};
 use self::budget::{Permits, RetryBudget};
 pub use self::crowding::WhenFull;
 use self::crowding::{Failures, Relief};

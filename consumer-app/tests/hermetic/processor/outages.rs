@@ -76,9 +76,8 @@ fn all_backlogs_of_a_batch_handler_resume_within_one_backoff(sweep: &Sweep) {
 sweep!(bad_records_in_the_probes_do_not_prolong_an_outage);
 fn bad_records_in_the_probes_do_not_prolong_an_outage(sweep: &Sweep) {
     type Rejection = fn(usize) -> BoxError;
-    let rejections: [Rejection; 4] = [
+    let rejections: [Rejection; 3] = [
         |_| Permanent::new("bad").into(),
-        |_| "bad".into(),
         |index| {
             BadRecords::others_written()
                 .with(index, Permanent::new("bad"))
@@ -109,6 +108,31 @@ fn bad_records_in_the_probes_do_not_prolong_an_outage(sweep: &Sweep) {
             assert_eq!(handle.metrics().succeeded, 6 * 698);
         });
     }
+}
+
+/// A dependency that is starting up may return other errors than while it was down.
+#[test]
+fn ordinary_errors_of_the_probes_do_not_end_an_outage() {
+    run(async {
+        let broker = keyed(6, 200, 200);
+        let began = Instant::now();
+        let failed = Counter::default();
+        let counter = failed.clone();
+        let processor = processor(&broker).skip_failed();
+        let service = Service::start(processor, move |_| {
+            let elapsed = began.elapsed();
+            let is_down = elapsed < SECOND * 20;
+            let is_starting = counter.count_if(!is_down && elapsed < SECOND * 30);
+            async move {
+                down_if(is_down).await?;
+                fail_if(is_starting).await
+            }
+        });
+        sleep(SECOND * 30).await;
+        assert!(failed.get() <= 10 * 10 + 1, "{} calls", failed.get());
+        sleep(BACKOFF * 2).await;
+        assert_eq!(service.stop().await.len(), 1200);
+    });
 }
 
 sweep!(keys_that_succeed_continue_during_an_outage_of_others);

@@ -95,6 +95,15 @@ pub(super) struct Permits {
     has_probe: bool,
 }
 
+/// How a call that has not succeeded as a whole counts, if it was a probe.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProbeResult {
+    /// The call has stored a record, or the handler has blamed one of its batch as `Permanent`.
+    /// Each step of the search for that record would otherwise need a probe.
+    Succeeded,
+    Failed,
+}
+
 /// Which kinds of call a partition could start, if it had the permit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Waiting {
@@ -483,11 +492,10 @@ impl<T> Retries<T> {
         budget.request(partition, queue, waiting);
     }
 
-    /// Notes a call of the partition that has not succeeded as a whole. A probe that has met no
-    /// outage counts as successful, or each step of the search for a bad record would need a probe.
-    pub(crate) fn end_probe(&mut self, partition: &mut PartitionRetries, has_met_outage: bool) {
+    /// Notes a call of the partition that has not succeeded as a whole, in case it was a probe.
+    pub(crate) fn end_probe(&mut self, partition: &mut PartitionRetries, result: ProbeResult) {
         let was_probe = std::mem::take(&mut partition.permits.has_probe);
-        if !was_probe || has_met_outage {
+        if !was_probe || result == ProbeResult::Failed {
             return;
         }
         partition.permits.forget_failures();

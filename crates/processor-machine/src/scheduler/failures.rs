@@ -17,10 +17,12 @@ use super::partition::Partition;
 use super::rate::Limiter;
 use super::staging::Backpressure;
 use super::work::{Call, CallEnd, CallStage};
-use super::{Fault, Next, Outcome, RouteId, Scheduler, Work};
+use super::{Fault, Next, RouteId, Scheduler, Work};
 use crate::batching::Cause;
 use crate::queue::{Batch, Dispatch, PendingRecord};
-use crate::retries::{Circumstances, Judgement, Occupancy, Relieved, Unfinished, Waiting};
+use crate::retries::{
+    Circumstances, Judgement, Occupancy, ProbeResult, Relieved, Unfinished, Waiting,
+};
 use crate::tracker::Tracker;
 
 /// The result of [`Scheduler::failed`].
@@ -69,8 +71,14 @@ impl<T> Scheduler<T> {
         let retry_at = now + route.backoff.max();
         route.batching.call_failed(work.len(), cause, retry_at);
         let judgement = self.judge(&mut work, fault, now);
-        let blames_record = matches!(judgement.outcome, Outcome::Failed | Outcome::GivenUp);
-        self.end_probes(&work, !blames_record || cause == Cause::Timeout);
+        // An unmarked error may come from a dependency that is still down.
+        let has_bad_record = judgement.next == Next::InParts && cause == Cause::Permanent;
+        let result = if has_bad_record {
+            ProbeResult::Succeeded
+        } else {
+            ProbeResult::Failed
+        };
+        self.end_probes(&work, result);
         let id = work.owner.partition;
         // A commit can store the start of the retry deadline, so the partition has changed.
         if judgement.counts_for_deadline
@@ -96,11 +104,11 @@ impl<T> Scheduler<T> {
 
     /// Reports a call that has not succeeded as a whole, since it may have been a probe of any of
     /// its partitions.
-    pub(super) fn end_probes(&mut self, work: &Work<T>, has_met_outage: bool) {
+    pub(super) fn end_probes(&mut self, work: &Work<T>, result: ProbeResult) {
         let others = work.others.iter().map(|(owner, _)| owner);
         for owner in std::iter::once(&work.owner).chain(others) {
             let partition = &mut self.partitions[owner.partition].retries;
-            self.retries.end_probe(partition, has_met_outage);
+            self.retries.end_probe(partition, result);
         }
     }
 

@@ -15,6 +15,7 @@ use super::work::Call;
 use super::{Outcome, Retry, Scheduler, Work};
 use crate::batching::{RecordResult, sort_results};
 use crate::queue::Batch;
+use crate::retries::ProbeResult;
 
 /// Records of one key in offset order, with their indices in the write. The first is to be given
 /// up, and each of the others is either written or to be given up. The last one holds the key.
@@ -49,6 +50,18 @@ impl<T> Work<T> {
     }
 }
 
+/// What the results of a call show about an outage of its store.
+fn probe_result(results: &[RecordResult]) -> ProbeResult {
+    let is_unavailable = |result: &RecordResult| matches!(result, RecordResult::Unavailable(_));
+    let has_met_outage = results.iter().any(is_unavailable);
+    let has_bad_record = results.contains(&RecordResult::Hopeless);
+    if results.contains(&RecordResult::Written) || (has_bad_record && !has_met_outage) {
+        ProbeResult::Succeeded
+    } else {
+        ProbeResult::Failed
+    }
+}
+
 impl<T> Scheduler<T> {
     /// Ends a write with one result per record, in the order of [`Work::jobs`]. The records that
     /// must be written again return to their queues, and the caller must settle the others.
@@ -72,9 +85,7 @@ impl<T> Scheduler<T> {
             outcome = Outcome::Named;
         }
         self.end_call(&mut work.call, outcome, now);
-        let is_unavailable = |result: &RecordResult| matches!(result, RecordResult::Unavailable(_));
-        let has_met_outage = outcome != Outcome::Succeeded && results.iter().any(is_unavailable);
-        self.end_probes(&work, has_met_outage);
+        self.end_probes(&work, probe_result(&results));
         let singles = work.divide(&mut self.partitions).into_iter().zip(results);
         let sorted = sort_results(singles, is_sink, |single| {
             (single.owner.partition, &mut single.first)
