@@ -14,6 +14,7 @@
 //! Writes are idempotent, and wait for all in-sync replicas. A failed send has an [`Outcome`],
 //! which says whether the record can be in the log. The guide is [`crate::guide::producing`].
 
+mod blocking;
 mod builder;
 mod error;
 mod inputs;
@@ -28,6 +29,7 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::thread::ThreadId;
 use std::time::Duration;
 
 use producer_actor::intake::{self, Sender};
@@ -58,13 +60,18 @@ pub struct Producer {
     sender: Sender,
     settings: Settings,
     network: Arc<NetworkStats>,
+    /// The thread that runs the producer's actor, on which no call may block.
+    actor_thread: ThreadId,
 }
 
 /// The future of an admitted record's result. Dropping it withdraws nothing; a
 /// [flush](Producer::flush) then reports a failure. A share consumer acknowledges with a
 /// [`share::Receipt`](crate::share::Receipt) instead.
 #[non_exhaustive]
-pub struct Receipt(intake::Receipt);
+pub struct Receipt {
+    result: intake::Receipt,
+    actor_thread: ThreadId,
+}
 
 impl Producer {
     /// Begins a configuration.
@@ -136,7 +143,7 @@ impl Producer {
             .view(&output, Mode::Plain)
             .and_then(|record| Ok(self.sender.try_enqueue(&record)?));
         admitted
-            .map(Receipt)
+            .map(|result| self.receipt(result))
             .map_err(|reason| SendError::unadmitted(output, reason))
     }
 
@@ -218,7 +225,7 @@ impl Producer {
             if let Ok(record) = self.view(&output, mode)
                 && let Ok(receipt) = self.sender.enqueue_if_next(&record)
             {
-                return Ok(Receipt(receipt));
+                return Ok(self.receipt(receipt));
             }
             Box::pin(self.admit_in_turn(output, mode))
         };
@@ -228,8 +235,15 @@ impl Producer {
     async fn admit_in_turn(&self, output: Output, mode: Mode) -> Result<Receipt, SendError> {
         let admitted = async { Ok(self.sender.enqueue(&self.view(&output, mode)?).await?) }.await;
         admitted
-            .map(Receipt)
+            .map(|result| self.receipt(result))
             .map_err(|reason| SendError::unadmitted(output, reason))
+    }
+
+    const fn receipt(&self, result: intake::Receipt) -> Receipt {
+        Receipt {
+            result,
+            actor_thread: self.actor_thread,
+        }
     }
 
     fn view<'a>(&self, output: &'a Output, mode: Mode) -> Result<producer_actor::View<'a>, Reason> {
@@ -272,7 +286,7 @@ impl Future for Receipt {
     type Output = Result<Written, SendError>;
 
     fn poll(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Self::Output> {
-        Pin::new(&mut self.0)
+        Pin::new(&mut self.result)
             .poll(task)
             .map_err(SendError::admitted)
     }

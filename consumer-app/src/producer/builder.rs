@@ -120,6 +120,7 @@ impl Launch {
             sender: Sender::start(actor.watched(vital)),
             settings: self.settings,
             network,
+            actor_thread: std::thread::current().id(),
         }
     }
 

@@ -35,6 +35,7 @@ enum Record {
 pub(super) enum Reason {
     Invalid(InvalidOutput),
     NeedsTransaction,
+    WouldBlock,
     Failed(Cause),
 }
 
@@ -63,6 +64,10 @@ pub enum SendErrorKind {
     Rejected,
     /// The producer was closed.
     Closed,
+    /// A blocking call, such as [`Receipt::wait`](super::Receipt::wait), was made on the thread
+    /// that runs the producer, where it would never end. The record has not failed, and is still
+    /// sent.
+    WouldBlock,
 }
 
 /// Records have failed, and no receipt has returned their errors.
@@ -85,6 +90,7 @@ impl SendError {
     pub fn kind(&self) -> SendErrorKind {
         match &self.reason {
             Reason::Invalid(_) | Reason::NeedsTransaction => SendErrorKind::Invalid,
+            Reason::WouldBlock => SendErrorKind::WouldBlock,
             Reason::Failed(Cause::Full) => SendErrorKind::Full,
             Reason::Failed(Cause::TooLarge { .. }) => SendErrorKind::TooLarge,
             Reason::Failed(Cause::Expired(Some(last)))
@@ -146,12 +152,12 @@ impl SendError {
     fn write_error(&self) -> Option<&ProduceError> {
         match &self.reason {
             Reason::Failed(cause) => cause.error(),
-            Reason::Invalid(_) | Reason::NeedsTransaction => None,
+            Reason::Invalid(_) | Reason::NeedsTransaction | Reason::WouldBlock => None,
         }
     }
 
-    /// The record. Every error of a send or a receipt has it, unless the producer has panicked;
-    /// [`FlushError::first`] does not.
+    /// The record. Every error of a send or a receipt has it, unless the producer has panicked
+    /// or [still sends it](SendErrorKind::WouldBlock); [`FlushError::first`] does not.
     ///
     /// Until then, the error of an admitted record can retain the record's whole batch, so do not
     /// keep many such errors for long.
@@ -170,6 +176,15 @@ impl SendError {
             reason,
             outcome: Outcome::NotWritten,
             record: Some(Record::Unadmitted(Box::new(output))),
+        }
+    }
+
+    pub(super) const fn would_block(topic: Arc<str>) -> Self {
+        Self {
+            topic,
+            reason: Reason::WouldBlock,
+            outcome: Outcome::Unknown,
+            record: None,
         }
     }
 
@@ -225,6 +240,9 @@ impl fmt::Display for SendError {
             Reason::NeedsTransaction => {
                 f.write_str("transactional.id is set; send it in a transaction, or remove the key")
             }
+            Reason::WouldBlock => f.write_str(
+                "a blocking call cannot wait for it on the thread that runs the producer; await the call instead, or start the producer with build",
+            ),
             Reason::Failed(cause) => cause.fmt(f),
         }
     }

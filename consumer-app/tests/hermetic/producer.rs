@@ -19,6 +19,7 @@ mod rejections;
 mod requests;
 mod spread;
 mod tally;
+mod threads;
 mod throttles;
 mod transactions;
 mod unknown_outcomes;

@@ -284,6 +284,13 @@ pub struct Receipt {
     has_returned: bool,
 }
 
+impl Receipt {
+    /// The record's topic.
+    pub fn topic(&self) -> Arc<str> {
+        Arc::clone(&self.results.topic)
+    }
+}
+
 impl Future for Receipt {
     type Output = Result<Written, Failure>;
 

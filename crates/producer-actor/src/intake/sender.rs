@@ -187,6 +187,12 @@ impl Sender {
         }
     }
 
+    /// The number of records without a result, and the topic of one of them. It does not need the
+    /// actor to run.
+    pub fn pending(&self) -> (u64, Arc<str>) {
+        self.core.with(|intake| intake.machine.writer.pending())
+    }
+
     /// Completes when the actor has stopped. It does not keep the producer open.
     pub fn stopped(&self) -> impl Future<Output = ()> + Send + use<> {
         self.resolved(Shared::STOPPED)

@@ -129,6 +129,13 @@ impl Writer {
         self.results.pending > 0
     }
 
+    /// The number of records without a result, and the topic of one of them.
+    pub(crate) fn pending(&self) -> (u64, Arc<str>) {
+        let queue = self.queues.iter().find(|queue| queue.oldest().is_some());
+        let topic = queue.map(|queue| Arc::clone(&queue.destination.topic));
+        (self.results.pending as u64, topic.unwrap_or_default())
+    }
+
     pub(crate) fn has_records_for(&self, topic: &str) -> bool {
         self.queues.has_topic(topic)
     }
