@@ -42,7 +42,7 @@ use self::error::Reason;
 pub use self::error::{FlushError, SendError, SendErrorKind};
 pub(crate) use self::inputs::member_of;
 use self::settings::{Mode, Settings};
-pub use self::status::ProducerMetrics;
+pub use self::status::{NodeMetrics, ProducerMetrics, TopicMetrics};
 pub use self::transaction::Transaction;
 use crate::Error;
 use crate::counters::network::NetworkStats;

@@ -9,7 +9,7 @@ use crate::health::{Health, PartitionSnapshot, PartitionStatus};
 use crate::metrics::{MetricDefinition, MetricKind, Metrics};
 use crate::metrics::{definitions, processor};
 use crate::processor::ProcessorMetrics;
-use crate::producer::ProducerMetrics;
+use crate::producer::{NodeMetrics, ProducerMetrics, TopicMetrics};
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -179,6 +179,95 @@ impl<'a> Exposition<'a> {
         let help = "For how long the oldest record has waited for its result.";
         self.family(GROUP, "oldest-record-seconds", "gauge", help)
             .sample(&[], metrics.oldest_record_age.as_secs_f64());
+        let help = "Admitted records that have no result yet.";
+        self.family(GROUP, "queued-records", "gauge", help)
+            .sample(&[], metrics.queued_records);
+        for (topic, metrics) in &metrics.topics {
+            self.producer_topic(topic, metrics);
+        }
+        for (node, metrics) in &metrics.nodes {
+            self.producer_node(*node, metrics);
+        }
+    }
+
+    fn producer_topic(&mut self, topic: &str, metrics: &TopicMetrics) {
+        for (name, help, value) in [
+            (
+                "record-send-total",
+                "Records that a broker has acknowledged.",
+                metrics.record_send_total,
+            ),
+            (
+                "byte-total",
+                "Bytes of acknowledged batches, after compression.",
+                metrics.byte_total,
+            ),
+            (
+                "record-retry-total",
+                "Records in batches that were retried.",
+                metrics.record_retry_total,
+            ),
+            (
+                "record-error-total",
+                "Admitted records that have failed.",
+                metrics.record_error_total,
+            ),
+        ] {
+            self.family("producer-topic-metrics", name, "counter", help)
+                .sample(&[("topic", &Escaped(topic))], value);
+        }
+    }
+
+    fn producer_node(&mut self, node: i32, metrics: &NodeMetrics) {
+        const GROUP: &str = "producer-node-metrics";
+        let node = format!("node-{node}");
+        for (name, help, value) in [
+            (
+                "request-total",
+                "Requests of all kinds.",
+                metrics.request_total,
+            ),
+            (
+                "response-total",
+                "Responses of all kinds.",
+                metrics.response_total,
+            ),
+            (
+                "outgoing-byte-total",
+                "Bytes of all requests, without the overhead of TLS.",
+                metrics.outgoing_byte_total,
+            ),
+            (
+                "incoming-byte-total",
+                "Bytes of all responses, without the overhead of TLS.",
+                metrics.incoming_byte_total,
+            ),
+            (
+                "produce-throttle-time-ms-total",
+                "Throttle times in Produce responses.",
+                metrics.produce_throttle_time_total.as_millis() as u64,
+            ),
+        ] {
+            self.family(GROUP, name, "counter", help)
+                .sample(&[("node_id", &node)], value);
+        }
+        for (name, help, latency) in [
+            (
+                "request-latency-avg",
+                "Mean milliseconds from a recent request to the start of its response.",
+                metrics.request_latency_avg,
+            ),
+            (
+                "request-latency-max",
+                "Maximum milliseconds from a recent request to the start of its response.",
+                metrics.request_latency_max,
+            ),
+        ] {
+            if let Some(latency) = latency {
+                self.family(GROUP, name, "gauge", help)
+                    .sample(&[("node_id", &node)], latency.as_secs_f64() * 1e3);
+            }
+        }
     }
 
     pub(super) fn finish(self) -> String {

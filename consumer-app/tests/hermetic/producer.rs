@@ -12,6 +12,7 @@ mod idempotence;
 mod keys;
 mod lookups;
 mod metadata;
+mod metrics;
 mod overlapping;
 mod partitions;
 mod queue;

@@ -13,7 +13,8 @@ pub(crate) mod results;
 mod sender;
 mod transaction;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use actix::Addr;
@@ -111,7 +112,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// The writer's counters.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct Totals {
     /// The records in retried batches. Each retry counts a partition's first failed batch.
     pub retried: u64,
@@ -123,8 +124,21 @@ pub struct Totals {
     pub responses: u64,
     /// The sum of those responses' latencies.
     pub latency: Duration,
-    /// The sum of those responses' throttle times.
-    pub throttle_time: Duration,
+    /// The sum of those responses' throttle times, by the broker's node id.
+    pub throttle_times: BTreeMap<i32, Duration>,
+}
+
+/// The counters of one topic.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct TopicTotals {
+    /// The acknowledged records.
+    pub written: u64,
+    /// The size of their batches, after compression.
+    pub written_bytes: u64,
+    /// As [`Totals::retried`].
+    pub retried: u64,
+    /// The records that have failed, with either outcome.
+    pub failed: u64,
 }
 
 /// The admitted records, by their results.
@@ -136,12 +150,21 @@ pub struct Counts {
     pub unknown: u64,
 }
 
+impl Counts {
+    /// The records without a result.
+    pub const fn pending(&self) -> u64 {
+        self.admitted - self.written - self.not_written - self.unknown
+    }
+}
+
 /// The producer's state, for its health and metrics. Each duration says how long its condition has
 /// lasted.
 #[derive(Debug, Default)]
 pub struct Status {
     pub totals: Totals,
     pub counts: Counts,
+    /// The topics that have had records within `metadata.max.age.ms`, in any order.
+    pub topics: Vec<(Arc<str>, TopicTotals)>,
     /// What the batches count against `buffer.memory`.
     pub held_bytes: usize,
     /// The age of the oldest record without a result.

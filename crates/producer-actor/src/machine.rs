@@ -44,6 +44,7 @@ mod pipeline;
 mod queue;
 mod refusals;
 mod spread;
+mod topic_counters;
 mod transactions;
 mod writer;
 

@@ -65,7 +65,7 @@ partition's oldest unfinished record.
 ## Producer
 
 `Inspector::producer_metrics(producer)` adds these series, with the consumer's `client_id`. `producer.metrics()` returns
-the counters and the oldest record's age.
+their values, with those of each topic in `topics`, and of each broker in `nodes`.
 
 | `kafka_producer_` | type | value |
 |---|---|---|
@@ -76,6 +76,16 @@ the counters and the oldest record's age.
 | `metrics_outgoing_byte_total`, `metrics_incoming_byte_total` | counter | their bytes, after compression and without the overhead of TLS |
 | `metrics_buffer_available_bytes` | gauge | the free memory for records |
 | `metrics_oldest_record_seconds` | gauge | for how long the oldest record has waited for its result |
+| `metrics_queued_records` | gauge | the buffered records that have no result yet, including those in flight |
+| `topic_metrics_record_send_total{topic}`, `topic_metrics_byte_total{topic}` | counter | acknowledged records, and the size of their batches after compression. Java counts both at each attempt |
+| `topic_metrics_record_retry_total{topic}`, `topic_metrics_record_error_total{topic}` | counter | retried records, and failed records, also for a missing or denied topic |
+| `node_metrics_request_total{node_id}`, `node_metrics_response_total{node_id}` | counter | requests of all kinds to one broker, and their responses |
+| `node_metrics_outgoing_byte_total{node_id}`, `node_metrics_incoming_byte_total{node_id}` | counter | their bytes |
+| `node_metrics_request_latency_avg{node_id}`, `node_metrics_request_latency_max{node_id}` | gauge | the milliseconds from a request to the start of its response; absent after a minute without one |
+| `node_metrics_produce_throttle_time_ms_total{node_id}` | counter | the throttle times in the broker's Produce responses. Java has no such metric for each broker |
+
+A topic's series begin with its first result or retry. Like its metadata, they are dropped when the topic has had no
+record for `metadata.max.age.ms`, and then begin again at 0.
 ";
 
 fn page() -> String {

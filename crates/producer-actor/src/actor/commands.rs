@@ -97,7 +97,7 @@ impl Handler<Command> for ProducerActor {
             Command::End(id, ending) => self.update(ctx, |intake| intake.end(id, ending)),
             Command::Revoke => self.update(ctx, |intake| intake.machine.revoke()),
             Command::Describe(reply) => {
-                let status = self.shared.with(|intake| intake.status());
+                let status = self.shared.with(Intake::status);
                 drop(reply.send(status));
             }
             Command::CreateTopic(topic, reply) => {

@@ -23,7 +23,7 @@ pub(crate) use self::waiters::SenderKind;
 pub(super) use self::waiters::WaiterId;
 use self::waiters::Waiters;
 use super::results::{Promise, Unreported};
-use super::{Counts, Receipt, Status, Tally, lock};
+use super::{Counts, Receipt, Status, Tally, TopicTotals, lock};
 use crate::machine::{CallId, Effect, Ending, Precedence, ProducerMachine, Run, Settled};
 use crate::streak::Streak;
 use crate::{Cause, FailedRecord, Failure, Outcome, OutputResults, RetriedError, View};
@@ -291,6 +291,7 @@ impl Intake {
 
     /// Counts the results of an application's records, and passes them to their receipts.
     fn settle(&mut self, settled: Settled) {
+        self.count_for_topic(&settled);
         let Settled {
             runs, to, result, ..
         } = settled;
@@ -319,6 +320,19 @@ impl Intake {
                 }
             }
         }
+    }
+
+    /// Adds the results of one batch to its topic's metrics.
+    fn count_for_topic(&mut self, settled: &Settled) {
+        let records = settled.runs.iter().map(Run::count).sum::<usize>() as u64;
+        let mut added = TopicTotals::default();
+        if settled.result.is_ok() {
+            added.written = records;
+            added.written_bytes = settled.batch_bytes as u64;
+        } else {
+            added.failed = records;
+        }
+        self.machine.writer.count(&settled.to.topic, added);
     }
 
     /// Notes a failure for the metrics, the flushes and the health.
@@ -354,9 +368,8 @@ impl Intake {
             self.apply(effect);
         }
         // A panic may have dropped records, and any flush could be waiting for one of them.
-        let counts = self.counts;
         let mut unreported = lock(&self.unreported);
-        let lost = counts.admitted - counts.written - counts.not_written - counts.unknown;
+        let lost = self.counts.pending();
         if lost > 0 {
             let failure = Failure::new(&Arc::default(), Cause::Closed, Outcome::Unknown);
             unreported.add_to_all(&failure, lost);
@@ -365,7 +378,8 @@ impl Intake {
     }
 
     /// The machine's status, with what only the intake knows.
-    pub(crate) fn status(&self) -> Status {
+    pub(crate) fn status(&mut self) -> Status {
+        let topics = self.machine.writer.topic_totals();
         let writer = &self.machine.writer;
         let failing = self.failing.iter().filter_map(|(topic, streak)| {
             let time = streak.duration(writer.now, writer.has_records_for(topic))?;
@@ -373,6 +387,7 @@ impl Intake {
         });
         Status {
             counts: self.counts,
+            topics,
             blocked: self.waiters.oldest().map(|since| writer.now - since),
             failed: failing.max_by_key(|(time, _)| *time),
             is_closing: self.is_closed,

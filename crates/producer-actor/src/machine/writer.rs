@@ -42,8 +42,9 @@ use super::chunks::BatchPool;
 use super::cluster::Cluster;
 use super::identity::Identity;
 use super::queue::{Destination, Queue, QueueState, Queues};
+use super::topic_counters::TopicCounters;
 use super::{CallId, Effect, ProducerId, RequestId, Time};
-use crate::intake::{Status, Totals};
+use crate::intake::{Status, TopicTotals, Totals};
 use crate::{ProduceError, ProducerConfig, Ticket, Unavailable};
 
 /// Above the default `socket.request.max.bytes`, a broker disconnects instead of returning an
@@ -106,6 +107,7 @@ pub(crate) struct Writer {
     /// The number of the latest `RequestId`.
     requests: u64,
     totals: Totals,
+    topic_counters: TopicCounters,
 }
 
 impl Writer {
@@ -114,6 +116,7 @@ impl Writer {
         Self {
             queues: Queues::new(identity.epochs()),
             identity,
+            topic_counters: TopicCounters::new(config.metadata_max_age),
             config,
             now,
             wall,
@@ -222,7 +225,7 @@ impl Writer {
             .filter_map(|(node, broker)| Some((self.now - broker.busy_since()?, node.0)));
         let oldest = self.queues.iter().filter_map(Queue::oldest);
         Status {
-            totals: self.totals,
+            totals: self.totals.clone(),
             held_bytes: self.held,
             oldest_record: oldest.map(|run| self.now - run.admitted).max(),
             failing: failing.map(|failing| (self.now - failing.since, failing.last.clone())),
@@ -232,6 +235,17 @@ impl Writer {
             refusal: self.identity.refusals.first().cloned(),
             ..Status::default()
         }
+    }
+
+    /// Adds the counts of one batch to its topic's metrics.
+    pub(crate) fn count(&mut self, topic: &Arc<str>, added: TopicTotals) {
+        self.topic_counters
+            .add(self.now, &self.queues, topic, added);
+    }
+
+    /// The metrics of the topics that are in use.
+    pub(crate) fn topic_totals(&mut self) -> Vec<(Arc<str>, TopicTotals)> {
+        self.topic_counters.read(self.now, &self.queues)
     }
 
     const fn request_id(&mut self) -> RequestId {

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use kafka_types::ErrorCode;
 
 use super::{Event, Writer};
+use crate::intake::TopicTotals;
 use crate::machine::batch::{BatchId, Run};
 use crate::machine::identity::Epochs;
 use crate::machine::pipeline::{Pipeline, Sent};
@@ -186,7 +187,7 @@ impl Writer {
                 // The broker has appended nothing, and accepts the batch once the previous
                 // transaction's markers are written. That takes milliseconds, so the backoff is
                 // short, the leader is kept, and no failure is reported.
-                self.totals.retried += failed.records as u64;
+                self.count_retry(failed);
                 self.results.events.push(Event::MetConcurrent);
                 let queue = &mut self.queues[id];
                 let backoff = CONCURRENT_BACKOFF.delay(queue.failures, self.jitter.next());
@@ -197,7 +198,7 @@ impl Writer {
                 // A batch in doubt keeps its bytes and its numbers, so a broker that has appended
                 // it acknowledges the retry as a duplicate. A newer leader in the response
                 // (KIP-951) gets the retry at once.
-                self.totals.retried += failed.records as u64;
+                self.count_retry(failed);
                 let to = &self.queues[id].destination;
                 let has_new_leader = self.cluster.replace_leader(to, rejection.leader);
                 if has_new_leader {
@@ -225,6 +226,17 @@ impl Writer {
                 self.queues[id].pipeline.renew_epoch();
             }
         }
+    }
+
+    /// Adds the failed batch's records to the metrics of retries.
+    fn count_retry(&mut self, failed: &FailedBatch) {
+        let added = TopicTotals {
+            retried: failed.records as u64,
+            ..TopicTotals::default()
+        };
+        self.totals.retried += added.retried;
+        let topic = Arc::clone(&self.queues[failed.queue].destination.topic);
+        self.count(&topic, added);
     }
 
     /// Rebuilds the failed batch without the records that have a result, and with at most

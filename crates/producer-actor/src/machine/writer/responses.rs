@@ -61,7 +61,7 @@ impl Writer {
         self.cluster.brokers.append(&mut produced.brokers);
         self.totals.responses += 1;
         self.totals.latency += self.now - request.sent;
-        self.totals.throttle_time += produced.throttle;
+        *self.totals.throttle_times.entry(node.0).or_default() += produced.throttle;
         self.results
             .events
             .push(Event::Responded(produced.throttle));

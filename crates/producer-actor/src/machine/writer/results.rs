@@ -44,6 +44,8 @@ pub(crate) struct Settled {
     /// The ticket of each record that is a processor's output.
     pub(crate) tickets: Vec<Ticket>,
     pub(crate) to: Destination,
+    /// The size of the whole batch, after any compression.
+    pub(crate) batch_bytes: usize,
     /// The place of the batch's first record; or else the failure, with the batch if a receipt can
     /// still return a record.
     pub(crate) result: Result<Written, FailedRuns>,
@@ -118,6 +120,7 @@ impl Results {
             runs,
             tickets,
             to: to.clone(),
+            batch_bytes: batch.size(),
             result,
         }));
     }

@@ -19,6 +19,7 @@ const IGNORED_FIELDS: &[&str] = &[
     "timeout",
     // These are statistics, and the counter from which ids are taken.
     "totals",
+    "topic_counters",
     "requests",
     // Each backoff ends at the next wait, whatever its jitter.
     "jitter",
