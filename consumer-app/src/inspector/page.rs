@@ -1,5 +1,5 @@
-//! The page: one constant document. Its content security policy permits only its own script and
-//! style sheet.
+//! The page: one constant document for each kind of client. Its content security policy permits
+//! only its own script and style sheet.
 
 use std::sync::LazyLock;
 
@@ -9,27 +9,40 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use sha2::{Digest, Sha256};
 
 const STYLE: &str = include_str!("page.css");
-const SCRIPT: &str = include_str!("page.js");
 
-static DOCUMENT: LazyLock<String> = LazyLock::new(|| {
-    include_str!("page.html")
-        .replace("/* page.css */", STYLE)
-        .replace("/* page.js */", SCRIPT)
+pub(super) static CONSUMER: LazyLock<Page> = LazyLock::new(|| {
+    let main = include_str!("consumer.html");
+    Page::new("Consumer inspector", main, include_str!("consumer.js"))
 });
 
-static POLICY: LazyLock<String> = LazyLock::new(|| {
-    // Browsers normalise line endings before they hash.
-    let [style, script] = [STYLE, SCRIPT]
-        .map(|text| BASE64_STANDARD.encode(Sha256::digest(text.replace("\r\n", "\n"))));
-    format!(
-        "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; connect-src 'self'; img-src data:; \
-         base-uri 'none'; form-action 'none'; frame-ancestors 'self'; require-trusted-types-for 'script'"
-    )
-});
+pub(super) struct Page {
+    document: String,
+    policy: String,
+}
 
-pub(super) async fn page() -> impl IntoResponse {
-    (
-        [(header::CONTENT_SECURITY_POLICY, POLICY.as_str())],
-        Html(DOCUMENT.as_str()),
-    )
+impl Page {
+    /// Adds a client's own elements and script to those that all pages share.
+    fn new(title: &str, main: &str, own_script: &str) -> Self {
+        let script = [include_str!("page.js"), own_script].concat();
+        let document = include_str!("page.html")
+            .replace("/* title */", title)
+            .replace("<!-- main -->", main)
+            .replace("/* page.css */", STYLE)
+            .replace("/* page.js */", &script);
+        // Browsers normalise line endings before they hash.
+        let [style, script] = [STYLE, &script]
+            .map(|text| BASE64_STANDARD.encode(Sha256::digest(text.replace("\r\n", "\n"))));
+        let policy = format!(
+            "default-src 'none'; style-src 'sha256-{style}'; script-src 'sha256-{script}'; connect-src 'self'; img-src data:; \
+             base-uri 'none'; form-action 'none'; frame-ancestors 'self'; require-trusted-types-for 'script'"
+        );
+        Self { document, policy }
+    }
+
+    pub(super) fn response(&'static self) -> impl IntoResponse {
+        (
+            [(header::CONTENT_SECURITY_POLICY, self.policy.as_str())],
+            Html(self.document.as_str()),
+        )
+    }
 }

@@ -25,7 +25,7 @@ pub(super) fn router() -> Router<Inspector> {
         )
     };
     Router::new()
-        .route("/", get(page::page))
+        .route("/", get(async || page::CONSUMER.response()))
         .route("/snapshot", get(snapshot))
         .route(
             "/health/live",
