@@ -1,10 +1,10 @@
-//! A read-only web page, health routes and Prometheus metrics for one consumer or processor.
-//! Requires the feature `inspector`.
+//! A read-only web page, health routes and Prometheus metrics for one consumer, processor or
+//! producer. Requires the feature `inspector`.
 //!
 //! | route | response |
 //! |---|---|
 //! | `/` | the page |
-//! | `/snapshot` | the [`Snapshot`](crate::health::Snapshot) as JSON |
+//! | `/snapshot` | the [`Snapshot`](crate::health::Snapshot), or a producer's metrics, as JSON |
 //! | `/health/live`, `/health/ready` | 200 or 503, with the [`Health`](crate::health::Health) as JSON |
 //! | `/metrics` | all metrics in the Prometheus text format |
 //!
@@ -13,6 +13,7 @@
 //! handlers' errors](Inspector::show_handler_errors).
 
 mod page;
+mod producer;
 mod prometheus;
 mod routes;
 mod server;
@@ -20,6 +21,7 @@ mod subject;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::sync::Arc;
 
 use axum::Router;
 
@@ -29,7 +31,8 @@ use crate::health::ErrorText;
 use crate::processor::ProcessorHandle;
 use crate::{ConsumerHandle, Producer};
 
-/// Serves the state of a consumer or a [processor](Self::for_processor) over HTTP.
+/// Serves the state of a consumer, a [processor](Self::for_processor) or a
+/// [producer](Self::for_producer) over HTTP.
 ///
 /// ```no_run
 /// use consumer_app::inspector::Inspector;
@@ -42,9 +45,16 @@ use crate::{ConsumerHandle, Producer};
 /// ```
 #[derive(Debug, Clone)]
 pub struct Inspector {
-    subject: Subject,
+    clients: Clients,
     errors: ErrorText,
-    producer: Option<Producer>,
+}
+
+#[derive(Debug, Clone)]
+#[expect(clippy::large_enum_variant, reason = "an inspector has one such value")]
+enum Clients {
+    /// A consumer or a processor, and a producer that appears only in `/metrics`.
+    Consuming(Subject, Option<Producer>),
+    Producing(Producer),
 }
 
 impl Inspector {
@@ -55,9 +65,8 @@ impl Inspector {
     /// An inspector of `consumer`. It does not keep the consumer open.
     pub const fn new(consumer: ConsumerHandle) -> Self {
         Self {
-            subject: Subject::Consumer(consumer),
+            clients: Clients::Consuming(Subject::Consumer(consumer), None),
             errors: ErrorText::Hidden,
-            producer: None,
         }
     }
 
@@ -77,9 +86,27 @@ impl Inspector {
     /// ```
     pub const fn for_processor(processor: ProcessorHandle) -> Self {
         Self {
-            subject: Subject::Processor(processor),
+            clients: Clients::Consuming(Subject::Processor(processor), None),
             errors: ErrorText::Hidden,
-            producer: None,
+        }
+    }
+
+    /// An inspector of a service that only produces. The probes follow [`Producer::health`], and
+    /// the page shows [`Producer::metrics`].
+    ///
+    /// The inspector keeps its clone of the producer, so dropping the others does not close that.
+    ///
+    /// ```no_run
+    /// use consumer_app::inspector::Inspector;
+    ///
+    /// # fn example(producer: consumer_app::Producer) -> std::io::Result<()> {
+    /// let _server = Inspector::for_producer(producer.clone()).start()?;
+    /// # Ok(()) }
+    /// ```
+    pub const fn for_producer(producer: Producer) -> Self {
+        Self {
+            clients: Clients::Producing(producer),
+            errors: ErrorText::Hidden,
         }
     }
 
@@ -99,8 +126,9 @@ impl Inspector {
         self
     }
 
-    /// Adds the metrics of `producer` and the number of its [problems](Producer::health) to
-    /// `/metrics`. The probes and the page do not cover it. A second call replaces the first.
+    /// Adds the metrics of `producer` and its [health](Producer::health) to `/metrics`. The probes
+    /// and the page of a consumer or a processor do not cover it. An inspector has one producer, so
+    /// this replaces any earlier one.
     ///
     /// ```
     /// # use consumer_app::inspector::Inspector;
@@ -110,7 +138,10 @@ impl Inspector {
     /// ```
     #[must_use]
     pub fn producer_metrics(mut self, producer: Producer) -> Self {
-        self.producer = Some(producer);
+        match &mut self.clients {
+            Clients::Consuming(_, earlier) => *earlier = Some(producer),
+            Clients::Producing(earlier) => *earlier = producer,
+        }
         self
     }
 
@@ -127,7 +158,7 @@ impl Inspector {
     /// # }
     /// ```
     pub fn router<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
-        routes::router().with_state(self)
+        routes::router().with_state(Arc::new(self))
     }
 
     /// [`start_on`](Self::start_on) the [default address](Self::DEFAULT_ADDRESS).

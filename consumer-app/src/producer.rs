@@ -60,6 +60,7 @@ pub struct Producer {
     sender: Sender,
     settings: Settings,
     network: Arc<NetworkStats>,
+    client_id: Arc<str>,
     /// The thread that runs the producer's actor, on which no call may block.
     actor_thread: ThreadId,
 }
@@ -217,6 +218,11 @@ impl Producer {
         }
     }
 
+    #[cfg(feature = "inspector")]
+    pub(crate) fn client_id(&self) -> &str {
+        &self.client_id
+    }
+
     /// The wait for memory is boxed, so that thousands of tasks which await their records stay
     /// small enough for the CPU's cache.
     async fn admit(&self, output: Output, mode: Mode) -> Result<Receipt, SendError> {
@@ -294,7 +300,9 @@ impl Future for Receipt {
 
 impl fmt::Debug for Producer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Producer").finish_non_exhaustive()
+        f.debug_struct("Producer")
+            .field("client_id", &self.client_id)
+            .finish_non_exhaustive()
     }
 }
 

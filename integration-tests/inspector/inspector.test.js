@@ -1,9 +1,9 @@
-// The inspector of the real binary, in Chromium and Prometheus. Run by `.ci/full inspector`; SCREENSHOTS=DIR keeps screenshots.
+// The inspector of the real binary and of an example, in Chromium and Prometheus. Run by `.ci/full inspector`; SCREENSHOTS=DIR keeps screenshots.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { TIMEOUT_MS, broker, inspected, launchBrowser, prometheus, until } from "./processes.js";
+import { TIMEOUT_MS, broker, inspected, launchBrowser, producer, prometheus, until } from "./processes.js";
 
 const ROWS = "#partitions tbody tr";
 const MARKUP = `<img src=x onerror="document.title='injected'">\\</script>`;
@@ -197,4 +197,57 @@ test("names and messages are text, also under a path prefix", async (t) => {
   await sees("#problems", "HTTP status 502");
   reply = { json: snapshot };
   await sees("main:not(.stale)");
+});
+
+test("a producer shows its topics, brokers and failures, also with 1,000 topics and in an outage", async (t) => {
+  const tenants = Array.from({ length: 998 }, (_, index) => `tenant-${index}`);
+  const cluster = await broker(t, "--nodes=3", "--topic=orders:6", "--topic=receipts:1", ...tenants.map((name) => `--topic=${name}:1`));
+  const app = await producer(t, cluster.address);
+  const { page, faults, sees } = await open(t, `http://${app.address}/`);
+  const query = await prometheus(t, app.address);
+  const probe = async (name) => (await fetch(`http://${app.address}/health/${name}`)).status;
+  await sees("#health", "Healthy");
+  await sees("#nodes td", "connects at its first record");
+  assert.equal(await page.title(), "Healthy · producer");
+
+  // The broker rejects a batch of over 1 MiB.
+  app.input.write(`receipts ${"x".repeat(2 << 20)}\n`);
+  app.input.write(tenants.map((name) => `${name} hello\n`).join(""));
+  const traffic = setInterval(() => app.input.write(`orders ${"x".repeat(200)}\n`.repeat(20)), 100);
+  try {
+    await sees("#throughput strong", /^[1-9]/);
+    await sees("#range", "25 of 1,000");
+    await sees("#counts div.bad", /^Failed10 may be in the log/);
+    await sees("#topics tbody tr:nth-child(1)", /^receipts.*1$/);
+    await sees("#topics tbody tr:nth-child(2)", /^orders[1-9]/);
+    await sees("#nodes tbody tr:nth-child(3)", /^3.* ms/);
+    assert.ok((await page.locator("*").count()) < 1000);
+    await page.fill("#filter", "tenant-77");
+    assert.equal(await page.locator("#topics tbody tr").count(), 11);
+    await query("count(kafka_producer_topic_metrics_record_send_total) == 1000");
+    await query('kafka_producer_topic_metrics_record_error_total{topic="receipts"} == 1');
+    await query('rate(kafka_producer_topic_metrics_byte_total{topic="orders"}[1m]) > 0');
+    await query('kafka_producer_node_metrics_request_latency_avg{node_id="node-3"} > 0');
+    await query("sum(scrape_samples_scraped) == count({client_id='producer'})");
+    await page.fill("#filter", "r");
+    await screenshot(page, "producer");
+
+    await cluster.stop("SIGKILL");
+    await sees("#health", "Degraded");
+    await sees("#problems", "records have been retried");
+    await sees("#queued p", /^[1-9][\d,]* records · the oldest for \d+ s/);
+    await query("kafka_producer_metrics_queued_records > 0 and kafka_producer_problems > 0 and kafka_producer_live == 1");
+    assert.deepEqual([await probe("live"), await probe("ready")], [200, 200]);
+  } finally {
+    clearInterval(traffic);
+  }
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.setViewportSize({ width: 390, height: 800 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+  await screenshot(page, "producer-phone");
+  assert.deepEqual(faults, []);
+
+  // The producer closes at the end of its input, and waits for the queued records.
+  app.input.end();
+  await sees("#problems", "the producer is closing");
 });

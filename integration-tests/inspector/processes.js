@@ -10,6 +10,8 @@ import { chromium } from "playwright-core";
 
 export const TIMEOUT_MS = 120_000;
 const BINARY = resolve(process.env.CARGO_TARGET_DIR ?? "target", "debug/consumer-app");
+const PRODUCER = resolve(BINARY, "../examples/produce_only");
+const INSPECTOR = /inspector at http:\/\/(\S+)\//;
 
 /** Returns the first truthy result of `probe`. */
 export async function until(probe) {
@@ -35,11 +37,13 @@ async function start(test, program, args, pattern) {
     if (child.exitCode !== null) throw new Error(`${program} exited: ${output}`);
     return output.match(pattern)?.[1];
   });
-  return { address, stop };
+  return { address, stop, input: child.stdin };
 }
 
 export const broker = (test, ...args) => start(test, BINARY, ["broker", "--port=0", ...args], /listening on (\S+)\n/);
-export const inspected = (test, ...args) => start(test, BINARY, [...args, "--inspect=0"], /inspector at http:\/\/(\S+)\//);
+export const inspected = (test, ...args) => start(test, BINARY, [...args, "--inspect=0"], INSPECTOR);
+/** The example that writes each line `TOPIC VALUE` of its `input`. */
+export const producer = (test, brokers) => start(test, PRODUCER, [brokers, "127.0.0.1:0"], INSPECTOR);
 
 /** Starts a Prometheus that scrapes `target`. Returns a function that waits for a query to match, and returns its first series. */
 export async function prometheus(test, target) {

@@ -15,6 +15,11 @@ pub(super) static CONSUMER: LazyLock<Page> = LazyLock::new(|| {
     Page::new("Consumer inspector", main, include_str!("consumer.js"))
 });
 
+pub(super) static PRODUCER: LazyLock<Page> = LazyLock::new(|| {
+    let main = include_str!("producer.html");
+    Page::new("Producer inspector", main, include_str!("producer.js"))
+});
+
 pub(super) struct Page {
     document: String,
     policy: String,

@@ -13,8 +13,8 @@ use crate::producer::{NodeMetrics, ProducerMetrics, TopicMetrics};
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-pub(super) struct Exposition<'a> {
-    client_id: &'a str,
+pub(super) struct Exposition {
+    client_id: String,
     /// The lines of each metric, by group and name. They must be adjacent, even if the metric has
     /// several scopes.
     families: BTreeMap<(&'static str, &'static str), Family>,
@@ -27,22 +27,16 @@ struct Family {
     text: String,
 }
 
-impl<'a> Exposition<'a> {
-    pub(super) const fn new(client_id: &'a str) -> Self {
+impl Exposition {
+    pub(super) fn new(client_id: &str) -> Self {
         Self {
-            client_id,
+            client_id: client_id.to_owned(),
             families: BTreeMap::new(),
         }
     }
 
     pub(super) fn health(&mut self, health: &Health) {
-        self.gauge("live", "0 if the consumer needs a restart, otherwise 1.")
-            .sample(&[], u8::from(health.is_live()));
-        self.gauge(
-            "ready",
-            "1 if the consumer can receive records, otherwise 0.",
-        )
-        .sample(&[], u8::from(health.is_ready()));
+        self.probes("consumer", "receive", health);
         self.gauge("problems", "Problems in the health report.")
             .sample(&[], health.problems.len());
     }
@@ -121,10 +115,11 @@ impl<'a> Exposition<'a> {
         family.suffixed("_count", &[], metrics.handler_time.count());
     }
 
-    pub(super) fn producer_problems(&mut self, count: usize) {
+    pub(super) fn producer_health(&mut self, health: &Health) {
+        self.probes("producer", "accept", health);
         let help = "Problems in the producer's health report.";
         self.family("producer", "problems", "gauge", help)
-            .sample(&[], count);
+            .sample(&[], health.problems.len());
     }
 
     pub(super) fn producer(&mut self, metrics: &ProducerMetrics) {
@@ -277,6 +272,16 @@ impl<'a> Exposition<'a> {
             .collect()
     }
 
+    /// The results of the two probes. `work` is what a ready `client` does with records.
+    fn probes(&mut self, client: &'static str, work: &str, health: &Health) {
+        let help = format!("0 if the {client} needs a restart, otherwise 1.");
+        self.family(client, "live", "gauge", help)
+            .sample(&[], u8::from(health.is_live()));
+        let help = format!("1 if the {client} can {work} records, otherwise 0.");
+        self.family(client, "ready", "gauge", help)
+            .sample(&[], u8::from(health.is_ready()));
+    }
+
     fn gauge(&mut self, name: &'static str, help: &str) -> &mut Family {
         self.family("consumer", name, "gauge", help)
     }
@@ -291,7 +296,7 @@ impl<'a> Exposition<'a> {
         self.families.entry((group, name)).or_insert_with(|| {
             let name = format!("kafka_{group}_{name}").replace('-', "_");
             Family {
-                client_label: format!("{{client_id=\"{}\"", Escaped(self.client_id)),
+                client_label: format!("{{client_id=\"{}\"", Escaped(&self.client_id)),
                 text: format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"),
                 name,
             }

@@ -1,4 +1,6 @@
-//! The HTTP handlers.
+//! The HTTP handlers. Every kind of client has the same routes.
+
+use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::State;
@@ -6,15 +8,17 @@ use axum::http::{StatusCode, header};
 use axum::middleware::map_response;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use futures_util::future::{join, try_join};
+use futures_util::future::try_join;
 use serde::Serialize;
-use tokio::time::timeout;
 
-use super::subject::ACTOR_TIMEOUT;
-use super::{Inspector, page, prometheus};
-use crate::health::{Health, Snapshot};
+use super::prometheus::{self, Exposition};
+use super::subject::Subject;
+use super::{Clients, Inspector, page, producer};
+use crate::health::{ErrorText, Health, Snapshot};
 
-pub(super) fn router() -> Router<Inspector> {
+type Inspected = State<Arc<Inspector>>;
+
+pub(super) fn router() -> Router<Arc<Inspector>> {
     let headers = async |response: Response| {
         (
             [
@@ -25,7 +29,7 @@ pub(super) fn router() -> Router<Inspector> {
         )
     };
     Router::new()
-        .route("/", get(async || page::CONSUMER.response()))
+        .route("/", get(page))
         .route("/snapshot", get(snapshot))
         .route(
             "/health/live",
@@ -39,23 +43,40 @@ pub(super) fn router() -> Router<Inspector> {
         .route_layer(map_response(headers))
 }
 
-async fn read(inspector: &Inspector) -> Result<Snapshot, Health> {
-    let Inspector {
-        subject, errors, ..
-    } = inspector;
-    let consumer = subject.consumer()?;
-    subject.or_down(consumer.snapshot_with(*errors)).await
-}
-
-async fn snapshot(State(inspector): State<Inspector>) -> Response {
-    match read(&inspector).await {
-        Ok(snapshot) => json(StatusCode::OK, &snapshot),
-        Err(health) => json(StatusCode::SERVICE_UNAVAILABLE, &health),
+async fn page(State(inspector): Inspected) -> impl IntoResponse {
+    match inspector.clients {
+        Clients::Consuming(..) => page::CONSUMER.response(),
+        Clients::Producing(_) => page::PRODUCER.response(),
     }
 }
 
-async fn probe(State(inspector): State<Inspector>, passes: fn(&Health) -> bool) -> Response {
-    let (Ok(health) | Err(health)) = read(&inspector).await.map(|snapshot| snapshot.health);
+async fn read(subject: &Subject, errors: ErrorText) -> Result<Snapshot, Health> {
+    let consumer = subject.consumer()?;
+    subject.or_down(consumer.snapshot_with(errors)).await
+}
+
+async fn snapshot(State(inspector): Inspected) -> Response {
+    let response = match &inspector.clients {
+        Clients::Consuming(subject, _) => {
+            let snapshot = read(subject, inspector.errors).await;
+            snapshot.map(|snapshot| json(StatusCode::OK, &snapshot))
+        }
+        Clients::Producing(producer) => {
+            let snapshot = producer::snapshot(producer).await;
+            snapshot.map(|snapshot| json(StatusCode::OK, &snapshot))
+        }
+    };
+    response.unwrap_or_else(|health| json(StatusCode::SERVICE_UNAVAILABLE, &health))
+}
+
+async fn probe(State(inspector): Inspected, passes: fn(&Health) -> bool) -> Response {
+    let health = match &inspector.clients {
+        Clients::Consuming(subject, _) => match read(subject, inspector.errors).await {
+            Ok(snapshot) => snapshot.health,
+            Err(health) => health,
+        },
+        Clients::Producing(producer) => producer::health(producer).await,
+    };
     let status = if passes(&health) {
         StatusCode::OK
     } else {
@@ -64,12 +85,32 @@ async fn probe(State(inspector): State<Inspector>, passes: fn(&Health) -> bool) 
     json(status, &health)
 }
 
-/// The scrape of a consumer that is down succeeds, so that its health gauges can raise an alert.
-async fn metrics(State(inspector): State<Inspector>) -> impl IntoResponse {
-    let subject = &inspector.subject;
+/// The scrape of a client that is down succeeds, so that its health gauges can raise an alert.
+async fn metrics(State(inspector): Inspected) -> impl IntoResponse {
+    let (mut exposition, producer) = match &inspector.clients {
+        Clients::Consuming(subject, producer) => (expose(subject).await, producer.as_ref()),
+        Clients::Producing(producer) => (Exposition::new(producer.client_id()), Some(producer)),
+    };
+    if let Some(producer) = producer {
+        match producer::read(producer).await {
+            Ok((health, metrics)) => {
+                exposition.producer_health(&health);
+                exposition.producer(&metrics);
+            }
+            Err(health) => exposition.producer_health(&health),
+        }
+    }
+    (
+        [(header::CONTENT_TYPE, prometheus::CONTENT_TYPE)],
+        exposition.finish(),
+    )
+}
+
+/// The series of a consumer, and of its processor if it has one.
+async fn expose(subject: &Subject) -> Exposition {
     let consumer = subject.consumer();
     let client_id = consumer.as_ref().map(|found| found.config().client_id());
-    let mut exposition = prometheus::Exposition::new(client_id.unwrap_or_default());
+    let mut exposition = Exposition::new(client_id.unwrap_or_default());
     match &consumer {
         Ok(consumer) => {
             let both = try_join(consumer.snapshot(), consumer.metrics());
@@ -87,20 +128,7 @@ async fn metrics(State(inspector): State<Inspector>) -> impl IntoResponse {
         }
         Err(health) => exposition.health(health),
     }
-    if let Some(producer) = &inspector.producer {
-        match timeout(ACTOR_TIMEOUT, join(producer.health(), producer.metrics())).await {
-            Ok((health, Ok(metrics))) => {
-                exposition.producer_problems(health.problems.len());
-                exposition.producer(&metrics);
-            }
-            // The producer is closed, or its thread is blocked.
-            _ => exposition.producer_problems(1),
-        }
-    }
-    (
-        [(header::CONTENT_TYPE, prometheus::CONTENT_TYPE)],
-        exposition.finish(),
-    )
+    exposition
 }
 
 fn json(status: StatusCode, value: &impl Serialize) -> Response {

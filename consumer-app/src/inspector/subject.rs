@@ -1,4 +1,5 @@
-//! What an inspector observes. A processor has a consumer only after its start.
+//! The consumer or the processor that an inspector observes. A processor has a consumer only after
+//! its start.
 
 use std::time::Duration;
 

@@ -92,6 +92,7 @@ struct Launch {
     settings: Settings,
     config: ProducerConfig,
     links: LinkOptions,
+    client_id: Arc<str>,
 }
 
 impl Launch {
@@ -104,6 +105,7 @@ impl Launch {
             settings,
             config,
             links: plan.link_options(),
+            client_id: plan.config.client_id().into(),
         })
     }
 
@@ -120,6 +122,7 @@ impl Launch {
             sender: Sender::start(actor.watched(vital)),
             settings: self.settings,
             network,
+            client_id: self.client_id,
             actor_thread: std::thread::current().id(),
         }
     }

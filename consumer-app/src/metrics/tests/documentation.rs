@@ -64,11 +64,13 @@ partition's oldest unfinished record.
 
 ## Producer
 
-`Inspector::producer_metrics(producer)` adds these series, with the consumer's `client_id`. `producer.metrics()` returns
-their values, with those of each topic in `topics`, and of each broker in `nodes`.
+`Inspector::for_producer(producer)` serves these series. `Inspector::producer_metrics(producer)` adds them to those of a
+consumer, with the consumer's `client_id`. `producer.metrics()` returns the values of the metrics, with those of each
+topic in `topics`, and of each broker in `nodes`.
 
 | `kafka_producer_` | type | value |
 |---|---|---|
+| `live`, `ready` | gauge | 1 or 0, like the [probes](guide/operations.md#a-service-that-only-produces) |
 | `problems` | gauge | the problems in its [health](guide/producing.md#when-a-send-fails); 1 if it is closed or does not respond |
 | `metrics_record_send_total`, `metrics_record_retry_total` | counter | acknowledged records, and retried records |
 | `metrics_record_error_total`, `metrics_record_unknown_total` | counter | records that failed after the producer had buffered them, and those of them that may be in the topic nevertheless |

@@ -9,7 +9,7 @@ use axum::http::Request;
 use consumer_app::health::PartitionStatus;
 use consumer_app::inspector::Inspector;
 use consumer_app::producer::Output;
-use test_broker::{ProducerRecord, TestBroker};
+use test_broker::{ApiKey, Fault, ProducerRecord, TestBroker};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::LocalSet;
@@ -77,6 +77,78 @@ fn producer_metrics_follow_a_send_an_outage_and_a_close() {
 
         producer.close(SECOND).await.unwrap_err();
         assert_eq!(value("problems").await, Some(1.0));
+    });
+}
+
+#[test]
+fn a_producers_probes_and_series_follow_an_outage_and_a_close() {
+    run(async {
+        let broker = broker(1);
+        let producer = builder(&broker).spawn_producer_local().unwrap();
+        let app = Inspector::for_producer(producer.clone()).router();
+        let check = async |live: bool, ready: bool, samples: &[&str]| {
+            let (_, metrics) = send(&app, "GET", "/metrics").await;
+            assert!(!metrics.contains("kafka_consumer"), "{metrics}");
+            for (probe, passes) in [("live", live), ("ready", ready)] {
+                let (status, body) = send(&app, "GET", &format!("/health/{probe}")).await;
+                assert_eq!(status, if passes { 200 } else { 503 }, "{body}");
+                let value = u8::from(passes);
+                let sample = format!("kafka_producer_{probe}{{client_id=\"test\"}} {value}\n");
+                assert!(metrics.contains(&sample), "{metrics}");
+            }
+            for sample in samples {
+                let line = format!("kafka_producer_{sample}\n");
+                assert!(metrics.contains(&line), "{line} in {metrics}");
+            }
+        };
+        let throttle = Fault::throttle(SECOND).on(ApiKey::Produce).times(1);
+        broker.inject(throttle);
+        let secret = Output::to("t").key("s3cret").value("s3cret");
+        producer.send(secret.clone()).await.unwrap();
+        let samples = [
+            r#"topic_metrics_record_send_total{client_id="test",topic="t"} 1"#,
+            r#"node_metrics_produce_throttle_time_ms_total{client_id="test",node_id="node-1"} 1000"#,
+            r#"metrics_queued_records{client_id="test"} 0"#,
+        ];
+        check(true, true, &samples).await;
+
+        broker.kill_node(1).await.unwrap();
+        producer.enqueue(secret).await.unwrap();
+        tokio::time::sleep(10 * SECOND).await;
+        let samples = [
+            r#"problems{client_id="test"} 1"#,
+            r#"metrics_queued_records{client_id="test"} 1"#,
+        ];
+        check(true, true, &samples).await;
+        for route in ROUTES {
+            let (status, body) = send(&app, "GET", route).await;
+            assert!(status == 200 && !body.contains("s3cret"), "{body}");
+        }
+        let (_, snapshot) = send(&app, "GET", "/snapshot").await;
+        let snapshot: serde_json::Value = serde_json::from_str(&snapshot).unwrap();
+        assert_eq!(snapshot["health"]["status"], "degraded");
+        assert_eq!(snapshot["topics"][0]["record_send_total"], 1);
+
+        let closed = producer.close(SECOND);
+        check(true, false, &[]).await;
+        closed.await.unwrap_err();
+        check(false, false, &[r#"problems{client_id="test"} 1"#]).await;
+        assert_eq!(send(&app, "GET", "/snapshot").await.0, 503);
+    });
+}
+
+#[test]
+fn a_producer_that_does_not_run_fails_liveness() {
+    run(async {
+        let broker = broker(1);
+        let suspended = LocalSet::new();
+        let start = async { builder(&broker).spawn_producer_local().unwrap() };
+        let app = Inspector::for_producer(suspended.run_until(start).await).router();
+        for route in ["/health/live", "/snapshot"] {
+            let (status, body) = send(&app, "GET", route).await;
+            assert_eq!(status, 503);
+            assert!(body.contains("does not respond"), "{body}");
+        }
     });
 }
 
