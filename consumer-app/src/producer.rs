@@ -11,8 +11,9 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Writes are idempotent, and wait for all in-sync replicas. A failed send has an [`Outcome`],
-//! which says whether the record can be in the log. The guide is [`crate::guide::producing`].
+//! By default, writes are idempotent, and wait for all in-sync replicas. A failed send has an
+//! [`Outcome`], which says whether the record can be in the log. The guide is
+//! [`crate::guide::producing`].
 
 mod blocking;
 mod builder;
@@ -82,8 +83,9 @@ impl Producer {
         ProducerBuilder::default()
     }
 
-    /// Writes a record, and waits until all in-sync replicas have it. It is
-    /// [`enqueue`](Self::enqueue), followed by the receipt.
+    /// Writes a record, and waits until all in-sync replicas have it, or with `acks=1` and
+    /// `allow.leader.acks=true` the leader. It is [`enqueue`](Self::enqueue), followed by the
+    /// receipt.
     ///
     /// ```
     /// # use consumer_app::producer::{Outcome, Output, Producer};

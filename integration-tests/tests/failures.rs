@@ -1,4 +1,4 @@
-//! Tests our consumer against broker failures and wrong settings.
+//! Tests our consumer and producer against broker failures and wrong settings.
 
 #![expect(
     clippy::disallowed_methods,
@@ -9,6 +9,7 @@ mod failures {
     pub(crate) mod broker_outage;
     pub(crate) mod elections;
     pub(crate) mod leaders;
+    pub(crate) mod min_in_sync;
     pub(crate) mod misconfiguration;
     pub(crate) mod reader_process;
     pub(crate) mod recreated;

@@ -224,10 +224,16 @@ impl ConsumerBuilder {
 
 fn log(warning: ConfigWarning) {
     match warning {
-        ConfigWarning::Skipped { keys, .. } => warn!(
-            "skipped keys that do not apply to this producer, which always uses acks=all: {}",
-            keys.join(", ")
-        ),
+        ConfigWarning::Skipped { keys, .. } => {
+            // The key has several names, such as `request.required.acks`.
+            let remedy = if keys.iter().any(|key| key.ends_with("acks")) {
+                "; it uses acks=all, unless acks=1 is set together with allow.leader.acks=true"
+            } else {
+                ""
+            };
+            let keys = keys.join(", ");
+            warn!("skipped keys that do not apply to this producer: {keys}{remedy}");
+        }
         ConfigWarning::DefaultIsolationLevel => {}
         warning => warn!("{warning}"),
     }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use consumer_config::internal::{ProducerSettings, is_set, transaction_timeout};
+use kafka_wire::control::Acks;
 use producer_actor::{Partitioner, ProducerConfig, TransactionConfig};
 
 use crate::config::{ConfigError, ConfigErrors};
@@ -34,6 +35,12 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
     let mut producer = facade::producer_config(config, Writes::Outputs);
     producer.auto_create_topics |= !is_set(config, "allow.auto.create.topics");
     producer.idempotence = keys.idempotence != Some(false);
+    if keys.has_leader_acks() {
+        producer.acks = Acks::Leader;
+        // As in Java: a new leader may lack acknowledged batches, and would reject the sequence
+        // numbers that follow them.
+        producer.idempotence = false;
+    }
     producer.max_in_flight = keys.max_in_flight.unwrap_or(producer.max_in_flight);
     if let Some(size) = keys.batch_size {
         producer.batch_size = size.clamp(1, producer.max_request_size);

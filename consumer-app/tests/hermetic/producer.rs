@@ -10,6 +10,7 @@ mod flushes;
 mod health;
 mod idempotence;
 mod keys;
+mod leader_acks;
 mod lookups;
 mod metadata;
 mod metrics;

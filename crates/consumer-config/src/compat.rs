@@ -67,19 +67,6 @@ const fn skipped(name: &'static str, reason: &'static str) -> ConfigKey {
     row(name, "string", &[], KeyStatus::Skipped(reason), "")
 }
 
-/// A key for the acknowledgements of a write, which is skipped unless it asks for all in-sync
-/// replicas.
-const fn acks(name: &'static str) -> ConfigKey {
-    let reason = "a producer always uses `acks=all`; that value causes no warning";
-    row(
-        name,
-        "string",
-        &["all", "-1"],
-        KeyStatus::Skipped(reason),
-        "",
-    )
-}
-
 /// A key that takes only the `accepted` values. The reason names the replacement.
 const fn rejected(
     name: &'static str,

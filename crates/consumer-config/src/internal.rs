@@ -11,11 +11,12 @@ use crate::sasl::kinds::Handler;
 #[cfg(feature = "schema-registry")]
 pub use crate::security::registry::{build as build_registry, builder as registry_builder};
 pub use crate::security::{Sources, secure};
-use crate::{ConfigError, ConfigErrors, ConfigKey, ConsumerConfig, key};
+use crate::{ConfigError, ConfigErrors, ConfigKey, ConsumerConfig, key, producer};
 
 pub use crate::choice::{Codec, Partitioner};
 pub use crate::producer::{
-    JAVA_PARTITIONERS, ProducerSettings, codec, partitioner, request_size, transaction_timeout,
+    AcksRequest, JAVA_PARTITIONERS, ProducerSettings, codec, partitioner, request_size,
+    transaction_timeout,
 };
 
 /// Whether the configuration was written for librdkafka, by choice or by the look of its keys.
@@ -35,8 +36,11 @@ pub fn skips(config: &ConsumerConfig, key: &str) -> bool {
 
 /// Stops reporting the keys that only a producer applies as skipped.
 pub fn use_for_producer(config: &mut ConsumerConfig) {
-    let is_deferred = |name: &str| key::lookup(name).is_some_and(ConfigKey::is_deferred);
-    config.skipped.retain(|name| !is_deferred(name));
+    let is_applied =
+        |key: &ConfigKey| key.is_deferred() && producer::applies(config, key.canonical().name);
+    let mut skipped = config.skipped.clone();
+    skipped.retain(|name| !key::lookup(name).is_some_and(is_applied));
+    config.skipped = skipped;
 }
 
 /// The changes that the builder makes to a configuration, and its checks.

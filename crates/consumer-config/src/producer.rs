@@ -6,11 +6,16 @@
 //! The keys are unset by default. A description ends with `Default: ` and the value that applies
 //! then, which the configuration reference shows in its column of defaults.
 
+mod acks;
+
 use std::time::Duration;
 
+use self::acks::Acks;
+pub use self::acks::AcksRequest;
+pub(super) use self::acks::asks_for_all_acks;
 use super::choice::{Codec, Partitioner};
 use super::key::{self, ConfigKey, Field, KindInfo, Slot};
-use super::kind::{Kind, LibrdkafkaFlag, Number, OneOf, Shown, Span, Text, Unchecked};
+use super::kind::{Flag, Kind, LibrdkafkaFlag, Number, OneOf, Shown, Span, Text, Unchecked};
 use super::section::{returned, section};
 use super::source::trim;
 use super::{ConfigError, ConfigErrors, ConsumerConfig, dialect};
@@ -80,6 +85,15 @@ macro_rules! deferred {
 }
 
 deferred! {
+    /// The replicas that must have a record before a send succeeds: `all` or `-1` for all in-sync
+    /// replicas, or `1` for only the leader. `1` needs `allow.leader.acks=true`. Without that key,
+    /// and for any other value, a producer logs a warning and uses `all`. Default: `all`.
+    "acks" => acks: AcksRequest = Acks;
+
+    /// Lets a producer apply `acks=1`, with which it can lose or repeat acknowledged records. That
+    /// turns idempotence off, and excludes transactions. Default: `false`.
+    "allow.leader.acks" => allows_leader_acks: bool = Flag;
+
     /// The most bytes in a batch of several records, before compression. Default: `1000000`.
     "batch.size" => batch_size: usize = Number::size(0);
 
@@ -156,6 +170,16 @@ impl ProducerSettings {
             "must be true if transactional.id is set",
         );
         require(
+            !settings.has_leader_acks() || settings.idempotence != Some(true),
+            "enable.idempotence",
+            "must not be true with acks=1 and allow.leader.acks=true; remove it, or set acks=all",
+        );
+        require(
+            !settings.has_leader_acks() || id.is_none(),
+            "transactional.id",
+            "must not be set with acks=1 and allow.leader.acks=true; remove it, or set acks=all",
+        );
+        require(
             settings.gapless != Some(true),
             "enable.gapless.guarantee",
             "must be false; to exclude gaps, await each send or use a transaction",
@@ -172,6 +196,12 @@ impl ProducerSettings {
         errors.into_result(settings)
     }
 
+    /// Whether `acks=1` applies. It needs the second key, because earlier releases skipped `acks`,
+    /// and their configurations must not become less durable.
+    pub fn has_leader_acks(&self) -> bool {
+        self.acks == Some(AcksRequest::Leader) && self.allows_leader_acks == Some(true)
+    }
+
     /// `delivery.timeout.ms`, or the dialect's default. `None` means no timeout.
     pub fn deadline(&self, config: &ConsumerConfig) -> Option<Duration> {
         match (self.delivery_timeout, config.source.dialect.is_librdkafka()) {
@@ -181,6 +211,16 @@ impl ProducerSettings {
             (timeout, _) => timeout,
         }
     }
+}
+
+/// Whether a producer applies the deferred key `name`, with the value that it has in `config`.
+pub(super) fn applies(config: &ConsumerConfig, name: &str) -> bool {
+    if name != acks::KEY {
+        return true;
+    }
+    // `ProducerSettings::read` reports the errors.
+    let settings = ProducerSettings::parse(config, &mut ConfigErrors::new());
+    settings.acks == Some(AcksRequest::All) || settings.has_leader_acks()
 }
 
 /// `compression.type`.
@@ -232,7 +272,11 @@ fn deferred<K: Kind>(
     };
     let key = key::find(given_as)?;
     let template = template.expose();
-    let text = config.expanded(key.name, template)?;
+    let text = match config.expanded(key.name, template) {
+        // No value of `acks` stops a producer, so this one is skipped like any unsupported text.
+        Err(_) if name == acks::KEY => template.to_owned(),
+        expanded => expanded?,
+    };
     let value = kind.parse(&dialect::values::decimal(
         config.source.dialect,
         trim(&text),

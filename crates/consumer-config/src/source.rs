@@ -102,7 +102,9 @@ impl ConsumerConfig {
             _ if key.is_deferred() => {
                 self.deferred
                     .insert(key.canonical().name, (key.name, Secret::new(text)));
-                self.skipped.insert(name.to_owned());
+                if !producer::asks_for_all_acks(key, text) {
+                    self.skipped.insert(name.to_owned());
+                }
             }
             _ if name == verification::KEY && verification::parse(text).is_some() => {
                 self.verifies_certificates = verification::parse(text);

@@ -17,6 +17,8 @@ pub use self::coordinator::{find_coordinator, find_transaction_coordinator};
 #[doc(hidden)]
 pub use self::coordinator::{found_coordinator, group_coordinator_request};
 pub use self::pool::{Link, LinkOptions, Pool};
+#[doc(hidden)]
+pub use self::produce::Acks;
 use super::connect::Connect;
 use super::connection::Connection;
 use super::error::WireError;

@@ -194,7 +194,8 @@ pub(crate) fn produce(
     let id = config.transactions.as_ref().map(|it| &*it.id);
     let timeout = config.request_timeout;
     let limit = config.silence_limit();
-    let send = |version| client.produce(version, id, batches.collect(), timeout, limit);
+    let send =
+        |version| client.produce(version, id, config.acks, batches.collect(), timeout, limit);
     let version = client
         .versions()
         .choose(ApiKey::Produce, produce_versions(protocol));

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use actor_kit::Backoff;
 use kafka_types::Address;
+use kafka_wire::control::Acks;
 use metadata_actor::admin::ClusterConfig;
 use record_batch::Compression;
 
@@ -33,6 +34,9 @@ pub struct ProducerConfig {
     /// `enable.idempotence`. While the cluster does not support or permit it, the producer logs one
     /// warning and writes without.
     pub idempotence: bool,
+    /// `acks`. It must be `All` with idempotence or transactions.
+    #[doc(hidden)]
+    pub acks: Acks,
     /// `compression.type`.
     pub compression: Compression,
     /// `batch.size`: the most bytes in a batch of several records, before compression. The producer
@@ -91,6 +95,7 @@ impl ProducerConfig {
             max_idle: Some(Duration::from_secs(540)),
             auto_create_topics: false,
             idempotence: false,
+            acks: Acks::All,
             compression: Compression::None,
             // This is just below the default `max.message.bytes` of every broker version.
             batch_size: 1_000_000,

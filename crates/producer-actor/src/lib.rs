@@ -1,10 +1,11 @@
 //! The Kafka producer, which writes an application's records and a processor's outputs and dead
 //! letters.
 //!
-//! Every write waits for all in-sync replicas (`acks=all`). With idempotence, up to five Produce
-//! requests are in flight per broker. Each record is encoded once, into its partition's open batch,
-//! and gets one result. The callers of [`Producer`] bound their own memory, and wait for lists of
-//! records. An application waits for room in the memory, and gets a receipt for each record.
+//! A write waits for all in-sync replicas, unless an application has chosen `acks=1`. With
+//! idempotence, up to five Produce requests are in flight per broker. Each record is encoded once,
+//! into its partition's open batch, and gets one result. The callers of [`Producer`] bound their
+//! own memory, and wait for lists of records. An application waits for room in the memory, and gets
+//! a receipt for each record.
 //!
 //! | [`ProducerConfig`] | calls | after a lost response |
 //! |---|---|---|

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::{FailedRecord, ProduceError};
 
-/// Where a record is in its topic. All in-sync replicas have it.
+/// Where a record is in its topic. All in-sync replicas have it, or with `acks=1` the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Written {
@@ -32,7 +32,7 @@ impl Written {
 pub enum Outcome {
     /// The record is not in the log, and never will be. Sending it again causes no duplicate.
     NotWritten,
-    /// The record was transmitted, and may be in the log once.
+    /// The record was transmitted, and may be in the log: once, unless idempotence is off.
     Unknown,
 }
 

@@ -25,8 +25,8 @@
 //! - The replication scenario also checks offsets, and with idempotence the order and that no send
 //!   fails. The original stops the controller only with ZooKeeper; here it is the only KRaft
 //!   controller.
-//! - The variants with ZooKeeper, TLS and SASL are left out. So is `acks=1`, which our producer
-//!   does not have. The readers of the producer's scenarios use only the classic group protocol.
+//! - The variants with ZooKeeper, TLS and SASL are left out. So is `acks=1`, which may lose
+//!   records. The readers of the producer's scenarios use only the classic group protocol.
 
 #![expect(
     clippy::disallowed_methods,

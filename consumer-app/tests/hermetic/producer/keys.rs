@@ -64,7 +64,10 @@ fn librdkafkas_names_apply_and_only_the_others_are_reported_as_skipped() {
             assert_eq!(began.elapsed().as_millis(), 1_500);
         })
     });
-    assert!(log.contains("always uses acks=all: acks\n"), "{log}");
+    assert!(
+        log.contains("to this producer: acks; it uses acks=all"),
+        "{log}"
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Keys that only librdkafka and its bindings have, other than those for TLS and SASL.
 
-use super::{NONE, PRODUCER, acks, alias, rejected, skipped};
+use super::{NONE, PRODUCER, alias, rejected, skipped};
 use crate::key::{ConfigKey, Slot};
 
 const CALLBACK: &str = "set through librdkafka's C API; remove it";
@@ -207,6 +207,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("produce.offset.report", PRODUCER),
     skipped("queue.buffering.backpressure.threshold", PRODUCER),
     skipped("queuing.strategy", PRODUCER),
-    acks("request.required.acks"),
+    alias("request.required.acks", "acks"),
     skipped("sticky.partitioning.linger.ms", PRODUCER),
 ];

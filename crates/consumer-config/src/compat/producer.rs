@@ -1,6 +1,6 @@
 //! Keys of Java's producer and admin client, of older consumers and of plug-ins.
 
-use super::{NONE, PRODUCER, acks, alias, rejected, row, skipped};
+use super::{NONE, PRODUCER, alias, rejected, row, skipped};
 use crate::key::{ConfigKey, KeyStatus};
 
 const REMOVED: &str = "removed from the Java client";
@@ -23,7 +23,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
         "Strimzi's options belong inside sasl.jaas.config",
     )
     .typed("password"),
-    acks("acks"),
     skipped("buffer.memory.allocation.strategy", PRODUCER),
     skipped("compression.gzip.level", PRODUCER),
     skipped("compression.lz4.level", PRODUCER),

@@ -100,8 +100,6 @@ exclude.internal.topics | true | false | 0
 const WITHOUT_EFFECT: &str = "
 key.deserializer | org.apache.kafka.common.serialization.ByteArrayDeserializer |
 value.deserializer | org.apache.kafka.common.serialization.ByteArrayDeserializer |
-acks | all ~ -1 |
-request.required.acks | all ~ -1 |
 interceptor.classes | ∅ | com.example.Audit
 metric.reporters | ∅ ~ org.apache.kafka.common.metrics.JmxReporter |
 config.providers | ∅ |

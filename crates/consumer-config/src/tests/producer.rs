@@ -10,6 +10,10 @@ use crate::internal::{ProducerSettings, use_for_producer};
 fn only_a_producer_rejects_an_invalid_value() {
     for key in ConsumerConfig::keys().filter(|key| key.is_deferred()) {
         let name = key.name();
+        // No value of `acks` is an error.
+        if key.canonical().name == "acks" {
+            continue;
+        }
         for value in ["", "5s", "-1", "${env:NO_SUCH_VARIABLE}"] {
             let config = parse(&format!(
                 "config.providers=env\n\
@@ -50,4 +54,58 @@ fn unrelated_variables_set_no_key_of_a_producer() {
     ];
     let config = ConsumerConfig::from_env("", variables).unwrap();
     assert!(config == ConsumerConfig::default());
+}
+
+/// Whether a producer waits only for the leader, and its warnings.
+fn leader_acks(mut config: ConsumerConfig) -> (bool, String) {
+    use_for_producer(&mut config);
+    let settings = ProducerSettings::read(&config).unwrap();
+    (settings.has_leader_acks(), warnings(&config).concat())
+}
+
+#[test]
+fn acks_1_applies_only_with_its_second_key_and_other_values_are_skipped() {
+    for name in ["acks", "request.required.acks", "topic.acks"] {
+        for (value, allows, is_applied, is_skipped) in [
+            ("1", "true", true, false),
+            ("1", "false", false, true),
+            ("ALL", "true", false, false),
+            ("-1", "false", false, false),
+            ("0", "true", false, true),
+            ("2", "true", false, true),
+            ("", "true", false, true),
+            ("${env:NO_SUCH_VARIABLE}", "true", false, true),
+        ] {
+            let text = format!(
+                "config.providers=env\n\
+                 config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+                 {name}={value}\nallow.leader.acks={allows}"
+            );
+            let (has_leader_acks, warnings) = leader_acks(parse(&text));
+            assert_eq!(has_leader_acks, is_applied, "{text}");
+            assert_eq!(warnings.ends_with(name), is_skipped, "{text}: {warnings}");
+        }
+    }
+    assert!(!leader_acks(parse("acks=1")).0);
+    assert_eq!(warnings(&parse("acks=all")), [""; 0]);
+}
+
+#[test]
+fn a_later_source_restores_acks_all() {
+    let earlier = parse("acks=1\nallow.leader.acks=true");
+    let config = earlier.overridden_by(&parse("request.required.acks=-1"));
+    assert_eq!(leader_acks(config), (false, String::new()));
+}
+
+#[test]
+fn leader_acks_conflict_with_idempotence_and_transactions() {
+    for entry in ["enable.idempotence=true", "transactional.id=id"] {
+        let config = parse(&format!("acks=1\nallow.leader.acks=true\n{entry}"));
+        let error = ProducerSettings::read(&config).unwrap_err().to_string();
+        let (key, _) = entry.split_once('=').unwrap();
+        assert!(error.contains(key) && error.contains("acks=all"), "{error}");
+        for alone in ["acks=1", "allow.leader.acks=true"] {
+            assert!(!leader_acks(parse(&format!("{alone}\n{entry}"))).0);
+        }
+    }
 }

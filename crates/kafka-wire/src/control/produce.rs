@@ -12,25 +12,35 @@ use crate::WireError;
 use crate::header::{NO_TAGS, TooLong, put_length};
 
 const FLEXIBLE_SINCE: i16 = 9;
-const ACKS_ALL: i16 = -1;
+
+/// The replicas that must have a batch before the broker responds; `acks`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(i16)]
+pub enum Acks {
+    /// All in-sync replicas, of which there must be `min.insync.replicas`.
+    All = -1,
+    /// Only the leader. Idempotence and transactions need `All`.
+    Leader = 1,
+}
 
 /// A partition, and the bytes of its batch in any number of parts.
 type Batch = (TopicPartition, Vec<Bytes>);
 
 impl ControlClient {
-    /// Sends a Produce request with `acks=all`, like [`pipeline`](Self::pipeline). The broker waits
-    /// for its replicas for up to `timeout`. A throttle in the response does not count against the
-    /// `limit` of later requests.
+    /// Sends a Produce request, like [`pipeline`](Self::pipeline). The broker waits for its
+    /// replicas for up to `timeout`. A throttle in the response does not count against the `limit`
+    /// of later requests.
     #[doc(hidden)]
     pub fn produce(
         &self,
         version: i16,
         transactional_id: Option<&str>,
+        acks: Acks,
         batches: Vec<Batch>,
         timeout: Duration,
         limit: Duration,
     ) -> impl Future<Output = Result<ProduceResponse, WireError>> + use<> {
-        let (rest, encoded) = match encode(version, transactional_id, batches, timeout) {
+        let (rest, encoded) = match encode(version, transactional_id, acks, batches, timeout) {
             Ok(parts) => (parts, Ok(())),
             Err(error) => (Vec::new(), Err(error.to_string())),
         };
@@ -81,6 +91,7 @@ impl Fields {
 fn encode(
     version: i16,
     transactional_id: Option<&str>,
+    acks: Acks,
     mut batches: Vec<Batch>,
     timeout: Duration,
 ) -> Result<Vec<Bytes>, TooLong> {
@@ -90,7 +101,7 @@ fn encode(
         is_flexible: version >= FLEXIBLE_SINCE,
     };
     out.string("transactional.id", transactional_id)?;
-    out.bytes.put_i16(ACKS_ALL);
+    out.bytes.put_i16(acks as i16);
     let timeout_ms = timeout.as_millis().try_into().unwrap_or(i32::MAX);
     out.bytes.put_i32(timeout_ms);
     batches.sort_by(|one, other| one.0.topic().cmp(other.0.topic()));
@@ -132,7 +143,8 @@ mod tests {
             (TopicPartition::new(topic, partition), parts.to_vec())
         });
         for (version, id) in (3..=12).flat_map(|version| [(version, None), (version, Some("id"))]) {
-            let parts = encode(version, id, batches.to_vec(), Duration::from_secs(9)).unwrap();
+            let timeout = Duration::from_secs(9);
+            let parts = encode(version, id, Acks::All, batches.to_vec(), timeout).unwrap();
             let mut body = Bytes::from(parts.concat());
             let request = ProduceRequest::decode(&mut body, version).unwrap();
             assert_eq!(

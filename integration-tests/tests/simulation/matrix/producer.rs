@@ -98,6 +98,14 @@ fn the_health_names_a_problem_while_all_sends_are_denied() {
 }
 
 #[test]
+fn with_leader_acks_lost_responses_repeat_records_but_keep_the_acknowledged_order() {
+    let line = "placement=Explicit,connection=Reset,acks=Leader,seed=1";
+    check_pinned(line, |history| {
+        history.logs.iter().flatten().count() > history.sends.len()
+    });
+}
+
+#[test]
 #[ignore = "long; .ci/full producer runs it"]
 fn all_triples_keep_the_guarantees() {
     check_all(&Scenario::all(space().triples(0..AXES.len(), |_, _| true)));

@@ -89,6 +89,12 @@ macro_rules! with_faults {
                 /// poll.
                 CloseDuringCommit,
             }
+            acks: Acks {
+                All,
+                /// `acks=1`, and thus no idempotence. The broker replicates at once, so it loses no
+                /// acknowledged record.
+                Leader,
+            }
         }
 
         const FAULTS: &[Fault] = &[$(Fault::$fault,)+];
@@ -128,6 +134,9 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(not(transactions), of([Ending::CloseDuringCommit])),
         // A transactional producer obtains its id only from its coordinator.
         Rule::meaningless(of(transactions), not([Refusal::None])),
+        // A transactional producer rejects `acks=1`, and any other then requests no producer id.
+        Rule::meaningless(of(transactions), of([Acks::Leader])),
+        Rule::meaningless(of([Refusal::NoProducerIds]), of([Acks::Leader])),
         // A deletion takes a part of a transaction with it.
         Rule::meaningless(of(transactions), of([Fault::Recreation])),
         Rule::meaningless(of(transactions), of([SecondFault::Recreation])),
@@ -163,6 +172,21 @@ impl Scenario {
 
     pub(super) fn has(&self, fault: Fault) -> bool {
         self.faults().contains(&fault)
+    }
+
+    /// Whether the broker may append a batch whose retry it cannot recognize.
+    pub(super) fn may_repeat(&self) -> bool {
+        let hides_an_append = |fault| match fault {
+            Fault::RetriableCode | Fault::Disconnect | Fault::Silence => {
+                self.stage == Stage::AfterAppend
+            }
+            Fault::LateRequest | Fault::Freeze | Fault::Kill => true,
+            _ => false,
+        };
+        let loses_response =
+            self.connection != Connection::Stable && self.stage == Stage::AfterAppend;
+        self.acks == Acks::Leader
+            && (loses_response || self.faults().into_iter().any(hides_an_append))
     }
 
     pub(super) const fn is_transactional(&self) -> bool {

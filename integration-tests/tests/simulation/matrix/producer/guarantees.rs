@@ -114,7 +114,11 @@ fn has_results(history: &History) -> Option<String> {
     })
 }
 
+/// Whether a log has the record more than once, although no lack of idempotence explains that.
 fn is_repeated(history: &History, index: usize) -> bool {
+    if history.scenario.may_repeat() && history.sends[index].topic != CALM {
+        return false;
+    }
     history
         .logs
         .iter()
@@ -145,10 +149,21 @@ fn failures_are_true(history: &History) -> Option<String> {
 
 fn keeps_order(history: &History) -> Option<String> {
     let admission = |logged: &Logged| history.sends[logged.send].admitted;
-    let mut pairs = history.logs.iter().flat_map(|log| log.windows(2));
+    // Without idempotence, an attempt that got no response can be appended at any time. Only the
+    // copies that were acknowledged keep their order then.
+    let is_ordered = |logged: &&Logged| match &history.sends[logged.send].result {
+        _ if !history.scenario.may_repeat() => true,
+        Some((_, Ok(written))) => {
+            (logged.partition, Some(logged.offset)) == (written.partition, written.offset)
+        }
+        _ => false,
+    };
+    let logs = history.logs.iter();
+    let logs = Vec::from_iter(logs.map(|log| Vec::from_iter(log.iter().filter(is_ordered))));
+    let mut pairs = logs.iter().flat_map(|log| log.windows(2));
     pairs
         .find(|pair| {
-            pair[0].partition == pair[1].partition && admission(&pair[0]) > admission(&pair[1])
+            pair[0].partition == pair[1].partition && admission(pair[0]) > admission(pair[1])
         })
         .map(|pair| format!("{pair:?}"))
 }

@@ -16,8 +16,8 @@ use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::axes::{
-    Caller, Cluster, Connection, Ending, InFlight, Linger, Neighbour, Placement, Scenario, Sizes,
-    Tasks, Validity,
+    Acks, Caller, Cluster, Connection, Ending, InFlight, Linger, Neighbour, Placement, Scenario,
+    Sizes, Tasks, Validity,
 };
 use super::faults;
 use crate::matrix::world::{SECOND, millis};
@@ -160,6 +160,10 @@ impl Run {
         let builder = match scenario.connection {
             Connection::Dropped => self.builder().set("request.timeout.ms", "30000"),
             Connection::Stable | Connection::Reset => self.builder(),
+        };
+        let builder = match scenario.acks {
+            Acks::All => builder,
+            Acks::Leader => builder.set("acks", "1").set("allow.leader.acks", "true"),
         };
         builder
             .set("compression.type", &format!("{:?}", scenario.codec))
