@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
-use consumer_config::internal::{ProducerSettings, is_set, transaction_timeout};
+use consumer_config::internal::{ProducerSettings, codec, is_set, transaction_timeout};
 use kafka_wire::control::Acks;
 use producer_actor::{Partitioner, ProducerConfig, TransactionConfig};
+use record_batch::encode::has_levels;
+use tracing::warn;
 
 use crate::config::{ConfigError, ConfigErrors};
 use crate::producer_keys::{self, Writes};
@@ -40,6 +42,14 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
         // As in Java: a new leader may lack acknowledged batches, and would reject the sequence
         // numbers that follow them.
         producer.idempotence = false;
+    }
+    if let Ok(Some(codec)) = codec(config) {
+        producer.compression_level = keys.compression_level(codec);
+        if producer.compression_level.is_some() && !has_levels(producer.compression) {
+            warn!(
+                "the compression level is not applied to {codec}; only gzip has levels, and zstd with the Cargo feature libzstd"
+            );
+        }
     }
     producer.max_in_flight = keys.max_in_flight.unwrap_or(producer.max_in_flight);
     if let Some(size) = keys.batch_size {

@@ -113,6 +113,7 @@ const SECURITY_KEYS: &[&str] = &[
 
 /// The producer's keys that only librdkafka has, other than aliases.
 const PRODUCER_KEYS: &[&str] = &[
+    "compression.level",
     "enable.gapless.guarantee",
     "message.max.bytes",
     "partitioner",

@@ -97,6 +97,18 @@ deferred! {
     /// The most bytes in a batch of several records, before compression. Default: `1000000`.
     "batch.size" => batch_size: usize = Number::size(0);
 
+    /// The level of gzip, from 1 for the fastest to 9 for the smallest batches. 0 does not
+    /// compress. Default: `-1`, which means 6.
+    "compression.gzip.level" => gzip_level: i32 = Number::int_between(-1, 9);
+
+    /// librdkafka's key for the level of gzip or zstd, which applies unless that codec's own key is
+    /// set. gzip uses at most 9. Default: `-1`, which means the codec's default.
+    "compression.level" => any_level: i32 = Number::int_between(-1, 12);
+
+    /// The level of zstd; a higher one is slower and gives smaller batches. It needs the Cargo
+    /// feature `libzstd`, which the default features include. Default: `3`.
+    "compression.zstd.level" => zstd_level: i32 = Number::int_between(-131_072, 22);
+
     /// The longest time from a record's admission until its result. It must exceed `linger.ms`. In
     /// librdkafka's dialect, 0 means no timeout. Default: `120000`, or `300000` in librdkafka's
     /// dialect.
@@ -200,6 +212,19 @@ impl ProducerSettings {
     /// and their configurations must not become less durable.
     pub fn has_leader_acks(&self) -> bool {
         self.acks == Some(AcksRequest::Leader) && self.allows_leader_acks == Some(true)
+    }
+
+    /// The level that is set for `codec`. As in Java, the key of another codec has no effect.
+    pub fn compression_level(&self, codec: Codec) -> Option<i32> {
+        // -1 is librdkafka's default, but a fast level in `compression.zstd.level`.
+        let any_level = self.any_level.filter(|level| *level != -1);
+        match codec {
+            Codec::Gzip => self.gzip_level.or(any_level),
+            Codec::Zstd => self.zstd_level.or(any_level),
+            // Level 0 is the only one that these codecs have here.
+            Codec::Lz4 | Codec::Snappy => any_level.filter(|level| *level != 0),
+            Codec::None | Codec::Inherit => None,
+        }
     }
 
     /// `delivery.timeout.ms`, or the dialect's default. `None` means no timeout.

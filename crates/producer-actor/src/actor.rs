@@ -170,7 +170,8 @@ impl ProducerActor {
 
     /// Compresses the batches without the lock, and passes the results to the machine.
     fn compress(&self, tasks: Vec<CompressionTask>, batches: Vec<Vec<Bytes>>) {
-        let results = compression::compress(self.config.compression, &batches);
+        let codec = (self.config.compression, self.config.compression_level);
+        let results = compression::compress(codec, &batches);
         // A batch can reuse its buffers only if it has the last reference.
         drop(batches);
         self.shared.with(|intake| {

@@ -39,6 +39,9 @@ pub struct ProducerConfig {
     pub acks: Acks,
     /// `compression.type`.
     pub compression: Compression,
+    /// The codec's level; `None` for its default.
+    #[doc(hidden)]
+    pub compression_level: Option<i32>,
     /// `batch.size`: the most bytes in a batch of several records, before compression. The producer
     /// never waits to fill one.
     pub batch_size: usize,
@@ -97,6 +100,7 @@ impl ProducerConfig {
             idempotence: false,
             acks: Acks::All,
             compression: Compression::None,
+            compression_level: None,
             // This is just below the default `max.message.bytes` of every broker version.
             batch_size: 1_000_000,
             max_request_size: 16 << 20,

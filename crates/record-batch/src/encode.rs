@@ -4,7 +4,7 @@ mod compress;
 
 use bytes::{BufMut, Bytes};
 
-pub use self::compress::{compress, compress_parts};
+pub use self::compress::{compress, compress_parts, has_levels};
 use crate::batch_header::{LOG_OVERHEAD, TRANSACTIONAL, UP_TO_MAGIC, V2_CRC_START, V2_HEADER};
 use crate::crc;
 

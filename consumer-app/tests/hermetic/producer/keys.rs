@@ -19,6 +19,10 @@ fn an_invalid_value_is_rejected_with_its_key() {
             ("max.in.flight", "0"),
             ("enable.idempotence", "yes"),
             ("compression.type", "xz"),
+            ("compression.gzip.level", "10"),
+            ("compression.zstd.level", "23"),
+            ("compression.level", "13"),
+            ("allow.leader.acks", "yes"),
             ("message.max.bytes", "0"),
             ("partitioner.class", "Own"),
             ("enable.gapless.guarantee", "true"),
@@ -68,6 +72,52 @@ fn librdkafkas_names_apply_and_only_the_others_are_reported_as_skipped() {
         log.contains("to this producer: acks; it uses acks=all"),
         "{log}"
     );
+}
+
+/// Writes compressible text with these keys. Returns the size of its batch, and the log.
+fn compressed_size(codec: &str, keys: &[(&str, &str)]) -> (u64, String) {
+    let text = String::from_iter((0..3_000).map(|n| format!("{{\"id\":{}}}", n * n % 1_009)));
+    let (log, size) = logged(|| {
+        run(async {
+            let broker = broker(1);
+            let producer = start(&broker, &[&[("compression.type", codec)], keys].concat());
+            let output = Output::to("t").value_copied(&text);
+            producer.send(output).await.unwrap();
+            let records = broker.partition_records("t", 0).unwrap();
+            assert_eq!(records[0].value().unwrap(), text.as_bytes());
+            producer.metrics().await.unwrap().batch_size_avg
+        })
+    });
+    assert!(!log.contains("skipped"), "{log}");
+    (size, log)
+}
+
+#[test]
+fn a_compression_level_applies_under_javas_and_librdkafkas_key() {
+    for (codec, key, [fastest, default, best]) in [
+        ("gzip", "compression.gzip.level", ["0", "6", "9"]),
+        #[cfg(feature = "libzstd")]
+        ("zstd", "compression.zstd.level", ["-131072", "3", "22"]),
+    ] {
+        let size = |key, level| compressed_size(codec, &[(key, level)]).0;
+        let (usual, _) = compressed_size(codec, &[]);
+        assert_eq!(size(key, default), usual, "{codec}");
+        assert!(size(key, fastest) > usual, "{codec}");
+        assert!(size(key, best) < size(key, "1"), "{codec}");
+        assert_eq!(size("compression.level", "-1"), usual, "{codec}");
+        assert_eq!(size("compression.level", "1"), size(key, "1"), "{codec}");
+        assert_ne!(size("compression.level", "12"), size(key, "1"), "{codec}");
+    }
+}
+
+#[test]
+fn a_level_for_a_codec_without_levels_is_reported() {
+    let (usual, _) = compressed_size("lz4", &[]);
+    let (size, log) = compressed_size("lz4", &[("compression.level", "9")]);
+    assert_eq!(size, usual);
+    assert!(log.contains("level is not applied to lz4"), "{log}");
+    let (_, log) = compressed_size("gzip", &[("compression.level", "9")]);
+    assert!(!log.contains("not applied"), "{log}");
 }
 
 #[test]

@@ -201,7 +201,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     alias("max.in.flight", "max.in.flight.requests.per.connection"),
     alias("message.timeout.ms", "delivery.timeout.ms"),
     alias("queue.buffering.max.ms", "linger.ms"),
-    skipped("compression.level", PRODUCER),
     skipped("delivery.report.only.error", PRODUCER),
     skipped("message.send.max.retries", PRODUCER),
     skipped("produce.offset.report", PRODUCER),

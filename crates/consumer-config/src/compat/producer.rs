@@ -24,9 +24,7 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     )
     .typed("password"),
     skipped("buffer.memory.allocation.strategy", PRODUCER),
-    skipped("compression.gzip.level", PRODUCER),
     skipped("compression.lz4.level", PRODUCER),
-    skipped("compression.zstd.level", PRODUCER),
     skipped("internal.auto.downgrade.txn.commit", PRODUCER),
     skipped("key.serializer", PRODUCER),
     skipped("metadata.max.idle.ms", PRODUCER),

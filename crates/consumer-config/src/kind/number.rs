@@ -69,9 +69,13 @@ pub(crate) struct Number<T> {
 
 impl Number<i32> {
     pub(crate) const fn int(least: i32) -> Self {
+        Self::int_between(least, i32::MAX)
+    }
+
+    pub(crate) const fn int_between(least: i32, most: i32) -> Self {
         Self {
             least,
-            most: i32::MAX,
+            most,
             type_name: "int",
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{parse, warnings};
 use crate::ConsumerConfig;
-use crate::internal::{ProducerSettings, use_for_producer};
+use crate::internal::{Codec, ProducerSettings, use_for_producer};
 
 #[test]
 fn only_a_producer_rejects_an_invalid_value() {
@@ -14,7 +14,7 @@ fn only_a_producer_rejects_an_invalid_value() {
         if key.canonical().name == "acks" {
             continue;
         }
-        for value in ["", "5s", "-1", "${env:NO_SUCH_VARIABLE}"] {
+        for value in ["", "5s", "-200000", "${env:NO_SUCH_VARIABLE}"] {
             let config = parse(&format!(
                 "config.providers=env\n\
                  config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
@@ -107,5 +107,29 @@ fn leader_acks_conflict_with_idempotence_and_transactions() {
         for alone in ["acks=1", "allow.leader.acks=true"] {
             assert!(!leader_acks(parse(&format!("{alone}\n{entry}"))).0);
         }
+    }
+}
+
+#[test]
+fn a_codecs_own_level_precedes_librdkafkas() {
+    for (text, gzip, zstd) in [
+        ("", None, None),
+        ("compression.level=-1", None, None),
+        ("topic.compression.level=12", Some(12), Some(12)),
+        ("compression.zstd.level=-1", None, Some(-1)),
+        (
+            "compression.gzip.level=1\ncompression.level=5",
+            Some(1),
+            Some(5),
+        ),
+        (
+            "compression.level=5\ncompression.zstd.level=22",
+            Some(5),
+            Some(22),
+        ),
+    ] {
+        let settings = ProducerSettings::read(&parse(text)).unwrap();
+        assert_eq!(settings.compression_level(Codec::Gzip), gzip, "{text}");
+        assert_eq!(settings.compression_level(Codec::Zstd), zstd, "{text}");
     }
 }

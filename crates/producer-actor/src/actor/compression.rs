@@ -24,8 +24,11 @@ const MAX_THREADS: usize = 4;
 static CORES: LazyLock<usize> =
     LazyLock::new(|| thread::available_parallelism().map_or(1, NonZero::get));
 
+/// A codec, and its level unless that is the default.
+type Codec = (Compression, Option<i32>);
+
 /// Returns the compressed records of each batch, in the order of `batches`.
-pub(super) fn compress(codec: Compression, batches: &[Vec<Bytes>]) -> Vec<Vec<u8>> {
+pub(super) fn compress(codec: Codec, batches: &[Vec<Bytes>]) -> Vec<Vec<u8>> {
     let bytes: usize = batches.iter().flatten().map(Bytes::len).sum();
     let useful_threads = batches.len().min(bytes / BYTES_PER_THREAD);
     if useful_threads <= 1 {
@@ -36,7 +39,7 @@ pub(super) fn compress(codec: Compression, batches: &[Vec<Bytes>]) -> Vec<Vec<u8
 }
 
 /// Like `compress`, on this many threads, which include the caller's.
-fn compress_on(threads: usize, codec: Compression, batches: &[Vec<Bytes>]) -> Vec<Vec<u8>> {
+fn compress_on(threads: usize, codec: Codec, batches: &[Vec<Bytes>]) -> Vec<Vec<u8>> {
     let results = Vec::from_iter(batches.iter().map(|_| OnceLock::new()));
     let next = AtomicUsize::new(0);
     let work = || {
@@ -62,9 +65,9 @@ fn compress_on(threads: usize, codec: Compression, batches: &[Vec<Bytes>]) -> Ve
 
 /// Compresses one batch. The result has no spare capacity, which would count against
 /// `buffer.memory`.
-fn compress_one(codec: Compression, batch: &[Bytes]) -> Vec<u8> {
+fn compress_one((codec, level): Codec, batch: &[Bytes]) -> Vec<u8> {
     let parts = Vec::from_iter(batch.iter().map(|part| &**part));
-    let mut bytes = compress_parts(codec, &parts);
+    let mut bytes = compress_parts(codec, level, &parts);
     bytes.shrink_to_fit();
     bytes
 }
@@ -75,12 +78,13 @@ mod tests {
 
     #[test]
     fn each_batch_gets_its_own_result_on_any_number_of_threads() {
+        let codec = (Compression::Lz4, None);
         let batch = |index: u8| vec![Bytes::from(vec![index; 1000 << (index % 8)]); 2];
         let batches = Vec::from_iter((0..20).map(batch));
-        let expected = Vec::from_iter(batches.iter().map(|it| compress_one(Compression::Lz4, it)));
+        let expected = Vec::from_iter(batches.iter().map(|it| compress_one(codec, it)));
         for threads in [1, 2, MAX_THREADS, 30] {
-            assert_eq!(compress_on(threads, Compression::Lz4, &batches), expected);
+            assert_eq!(compress_on(threads, codec, &batches), expected);
         }
-        assert_eq!(compress(Compression::Lz4, &batches), expected);
+        assert_eq!(compress(codec, &batches), expected);
     }
 }

@@ -93,7 +93,8 @@ impl Harness {
                         self.compressions += 1;
                         assert!(self.compressions < 1000, "the compressions do not end");
                         let writer = &mut self.machine.writer;
-                        let bytes = compress_parts(writer.config.compression, &[&parts.concat()]);
+                        let bytes =
+                            compress_parts(writer.config.compression, None, &[&parts.concat()]);
                         writer.compressed(job, bytes);
                     }
                     Effect::CompleteSend(CallId(call), result) => self.results.push((call, result)),

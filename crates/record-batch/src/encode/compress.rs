@@ -23,25 +23,41 @@ use crate::Compression;
 pub fn compress(codec: Compression, records: &[u8]) -> Cow<'_, [u8]> {
     match codec {
         Compression::None => Cow::Borrowed(records),
-        _ => Cow::Owned(compress_parts(codec, &[records])),
+        _ => Cow::Owned(compress_parts(codec, None, &[records])),
     }
 }
 
-/// Like [`compress`], for records that may be divided at any byte.
+/// Whether this build's encoder for `codec` has levels. Those of LZ4 and zstd in Rust have none.
 #[doc(hidden)]
-pub fn compress_parts(codec: Compression, parts: &[&[u8]]) -> Vec<u8> {
+pub const fn has_levels(codec: Compression) -> bool {
+    match codec {
+        Compression::Gzip => true,
+        Compression::Zstd => cfg!(feature = "libzstd"),
+        Compression::None | Compression::Snappy | Compression::Lz4 => false,
+    }
+}
+
+/// Like [`compress`], for records that may be divided at any byte. A `level` applies if the codec
+/// [has levels](has_levels), and one above the codec's range counts as its highest.
+#[doc(hidden)]
+pub fn compress_parts(codec: Compression, level: Option<i32>, parts: &[&[u8]]) -> Vec<u8> {
     let compressed = match codec {
         Compression::None => Ok(parts.concat()),
-        Compression::Gzip => gzip(parts),
+        Compression::Gzip => gzip(level, parts),
         Compression::Snappy => snappy(&parts.concat()),
         Compression::Lz4 => lz4(parts),
-        Compression::Zstd => zstd(&parts.concat()),
+        Compression::Zstd => zstd(level, &parts.concat()),
     };
     compressed.expect("compressing less than 2 GiB into memory")
 }
 
-fn gzip(parts: &[&[u8]]) -> io::Result<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::new(), flate2::Compression::default());
+fn gzip(level: Option<i32>, parts: &[&[u8]]) -> io::Result<Vec<u8>> {
+    let level = match level.map(u32::try_from) {
+        Some(Ok(level)) => flate2::Compression::new(level.min(flate2::Compression::best().level())),
+        // As in zlib, a negative level selects the default.
+        Some(Err(_)) | None => flate2::Compression::default(),
+    };
+    let mut encoder = GzEncoder::new(Vec::new(), level);
     parts.iter().try_for_each(|part| encoder.write_all(part))?;
     encoder.finish()
 }
@@ -59,10 +75,13 @@ fn lz4(parts: &[&[u8]]) -> io::Result<Vec<u8>> {
     Ok(encoder.finish()?)
 }
 
-fn zstd(records: &[u8]) -> io::Result<Vec<u8>> {
-    #[cfg(feature = "libzstd")]
-    return zstd::bulk::compress(records, zstd::DEFAULT_COMPRESSION_LEVEL);
-    #[cfg(not(feature = "libzstd"))]
+#[cfg(feature = "libzstd")]
+fn zstd(level: Option<i32>, records: &[u8]) -> io::Result<Vec<u8>> {
+    zstd::bulk::compress(records, level.unwrap_or(zstd::DEFAULT_COMPRESSION_LEVEL))
+}
+
+#[cfg(not(feature = "libzstd"))]
+fn zstd(_level: Option<i32>, records: &[u8]) -> io::Result<Vec<u8>> {
     Ok(zstd_in_rust(records))
 }
 

@@ -140,7 +140,7 @@ fn compress(batch: &mut Batch, choices: &mut Choices<'_>, pool: &mut BatchPool) 
     if let Some(codec) =
         Compression::from_id(choices.below(8) as u8).filter(|it| *it != Compression::None)
     {
-        let bytes = compress_parts(codec, &batch.chunks.parts());
+        let bytes = compress_parts(codec, None, &batch.chunks.parts());
         batch.set_compressed(pool, codec, bytes);
     }
 }

@@ -71,7 +71,10 @@ fn a_withdrawal_during_compression_leaves_the_other_outputs_unchanged() {
 
         let writer = &mut test.machine.writer;
         writer.withdraw(&withdrawn.clone().map(ticket).collect());
-        writer.compressed(job, compress_parts(Compression::Gzip, &[&parts.concat()]));
+        writer.compressed(
+            job,
+            compress_parts(Compression::Gzip, None, &[&parts.concat()]),
+        );
         let kept = Vec::from_iter((0..4).filter(|number| !withdrawn.contains(number)));
         assert_eq!(write_all(&mut test).concat(), kept);
     }
