@@ -10,6 +10,8 @@ mod clock;
 mod lines;
 mod measure;
 mod meter;
+mod metrics;
+mod producing;
 #[cfg(feature = "real-kafka")]
 mod racks;
 mod selection;
@@ -33,18 +35,22 @@ enum Part {
     /// Checks that no step blocks the actors' thread for more than 50 ms, on 10,000 partitions or
     /// 20,000 topics.
     Steps(Selection),
+    /// Checks that a producer keeps 97 % of its rate with the metrics of 1,000 topics. Needs
+    /// valgrind.
+    Metrics,
     #[cfg(feature = "real-kafka")]
     Racks(racks::Arguments),
 }
 
 pub(crate) fn run(arguments: Arguments) -> Result<bool> {
     ensure!(
-        !cfg!(debug_assertions),
-        "debug assertions visit every partition after each event; use `--profile dist`"
+        !cfg!(debug_assertions) || matches!(arguments.part, Part::Metrics),
+        "a consumer's debug assertions visit every partition after each event; use `--profile dist`"
     );
     match &arguments.part {
         Part::Verdict(arguments) => verdict::run(arguments),
         Part::Steps(only) => steps::run(only),
+        Part::Metrics => metrics::run(),
         #[cfg(feature = "real-kafka")]
         Part::Racks(arguments) => racks::run(arguments),
     }

@@ -5,13 +5,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use callgrind_profile::{Profile, Span};
+use callgrind_profile::Profile;
 use integration_tests::Program;
 use integration_tests::lab::Embedded;
 use test_broker::{BatchBuilder, ProducerRecord, ShareGroupConfig, ShareOffsetReset, TestBroker};
 
 use super::client::PATIENCE;
-use super::meter::Meter;
 use super::subject::{Message, Task};
 use super::workload::{Activity, Backlog, GROUP, Layout, OUTPUT, Spread, Workload, topic};
 use crate::Child;
@@ -23,18 +22,23 @@ const PROFILE_INTERVAL: Duration = Duration::from_secs(2);
 /// `limit`, because a quadratic algorithm could run for hours under valgrind.
 pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<u64> {
     let broker = match task.workload {
-        Workload::Consume(layout, _, activity) => Some(start_broker(layout, activity)?),
+        Workload::Consume(layout, _, activity) => {
+            let broker = start_broker(layout)?;
+            if let Activity::Drain(backlog) | Activity::Sample { backlog, .. } = activity {
+                append(&broker, layout, backlog)?;
+            }
+            Some(broker)
+        }
+        Workload::Produce(layout, _) => Some(start_broker(layout)?),
         Workload::Assign(_) | Workload::CreateTopics(_) => None,
     };
     let servers = broker.as_ref().map(|broker| broker.bootstrap_servers());
     let mut command = Child::ScaleSubject(task, servers.unwrap_or_default()).command()?;
-    let is_profiled = task.meter == Meter::Instructions;
-    let profiles = std::env::current_exe()?.with_file_name("scale-profiles");
-    let profile = is_profiled
-        .then(|| Profile::create(&profiles, name))
-        .transpose()?;
-    if let Some(profile) = &profile {
-        let mut profiled = profile.command(Span::FromStart, command.get_program());
+    let mut profile = None;
+    if let Some(span) = task.meter.span() {
+        let profiles = std::env::current_exe()?.with_file_name("scale-profiles");
+        let profile = profile.insert(Profile::create(&profiles, name)?);
+        let mut profiled = profile.command(span, command.get_program());
         profiled.args(command.get_args());
         command = profiled;
     }
@@ -74,7 +78,7 @@ pub(crate) fn measure(task: Task, name: &str, limit: u64) -> Result<u64> {
     }
 }
 
-fn start_broker(layout: Layout, activity: Activity) -> Result<Embedded> {
+fn start_broker(layout: Layout) -> Result<Embedded> {
     let builder = TestBroker::builder().nodes(layout.nodes).request_log(1);
     let broker = Embedded::start(builder.group_initial_rebalance_delay(Duration::ZERO))?;
     for topic in layout.topic_names() {
@@ -83,9 +87,6 @@ fn start_broker(layout: Layout, activity: Activity) -> Result<Embedded> {
     broker.create_topic(OUTPUT, 4)?;
     let share = ShareGroupConfig::default().offset_reset(ShareOffsetReset::Earliest);
     broker.configure_share_group(GROUP, share.session_timeout(PATIENCE));
-    if let Activity::Drain(backlog) | Activity::Sample { backlog, .. } = activity {
-        append(&broker, layout, backlog)?;
-    }
     Ok(broker)
 }
 

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::client::{self, HANDLED, Threads};
 use super::meter::Meter;
+use super::producing::Service;
 use super::workload::{Activity, Api, Call, Layout, Workload, topic};
 use super::{assignment, clock, steps};
 
@@ -76,6 +77,16 @@ pub(crate) async fn run(Task { workload, meter }: Task, servers: &str) -> Result
         Workload::Consume(layout, api, activity) => {
             let consuming = consume(servers, layout, api, activity, meter);
             LocalSet::new().run_until(consuming).await
+        }
+        Workload::Produce(layout, production) => {
+            let producing = async {
+                clock::exclude_computation();
+                let service = Service::start(servers, layout).await?;
+                let window = Window::open(meter, None).await?;
+                service.perform(production).await?;
+                window.close(None).await
+            };
+            LocalSet::new().run_until(producing).await
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Describes the work that `verdict` and `steps` measure.
+//! Describes the work that `verdict`, `steps` and `metrics` measure.
 
 use std::time::Duration;
 
@@ -22,6 +22,16 @@ pub(crate) enum Workload {
     CreateTopics(i32),
     /// One client works against the embedded broker.
     Consume(Layout, Api, Activity),
+    /// One producer works against the embedded broker, after it has written to every topic once.
+    Produce(Layout, Production),
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Production {
+    /// In each round, the producer writes one record to every topic, and flushes.
+    Rounds(u32),
+    /// The producer's inspector serves `/metrics` once.
+    Scrape,
 }
 
 impl Workload {
