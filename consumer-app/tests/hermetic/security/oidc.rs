@@ -324,6 +324,35 @@ async fn a_client_secret_rotates_although_the_endpoints_ca_file_is_gone() {
     }
 }
 
+#[tokio::test]
+async fn a_client_secret_rotates_although_the_endpoints_ca_text_is_invalid() {
+    let certificate = CA.issue(&["127.0.0.1"], Validity::Now).unwrap();
+    Setup::run(Some(certificate), async |setup| {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+        write("ca", &CA.pem());
+        write("secret", "first");
+        let properties = keys(
+            "config.providers=directory
+            ~client.id=app
+            ~client.secret=${directory:$DIR:secret}
+            https.ca.pem=${directory:$DIR:ca}
+            sasl.login.retry.backoff.ms=5
+            sasl.login.retry.backoff.max.ms=5",
+        );
+        // The endpoint denies every request, so the client keeps sending them.
+        let properties = properties.replace("$URL", "$URL/denied");
+        let properties = properties.replace("$DIR", directory.path().to_str().unwrap());
+        let consumer = setup.builder(&properties).spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        setup.await_request("[app:first]").await;
+        write("ca", &CA.pem()[..100]);
+        write("secret", "second");
+        setup.await_request("[app:second]").await;
+    })
+    .await;
+}
+
 #[test]
 fn a_secret_or_a_key_in_the_url_reaches_no_output() {
     let runtime = tokio::runtime::Builder::new_current_thread()

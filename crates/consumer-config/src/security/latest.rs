@@ -159,7 +159,7 @@ impl<T: Clone + Send + 'static> Latest<T> {
         initial: T,
         config: &ConsumerConfig,
         fields: &'static [&'static str],
-        mut build: impl FnMut(&ConsumerConfig) -> Result<T, ConfigError> + Send + 'static,
+        build: impl Fn(&ConsumerConfig) -> Result<T, ConfigError> + Send + 'static,
         warn: Warn,
     ) -> Self {
         let mut applied = config.clone();

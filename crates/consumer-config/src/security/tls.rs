@@ -1,5 +1,7 @@
 //! Builds the TLS connector from the `ssl.*` keys.
 
+#[cfg(feature = "oidc")]
+mod endpoint;
 mod reload;
 mod source;
 mod stores;
@@ -13,6 +15,8 @@ use kafka_wire::connect::tls::{
     TlsConnect, TlsConnectBuilder, TlsOptions, TlsOptionsError, TlsVersion,
 };
 
+#[cfg(feature = "oidc")]
+pub(super) use self::endpoint::EndpointStores;
 use self::reload::{Loader, Reloading};
 use self::source::Source;
 use self::stores::{KeyStore, TrustStore};
@@ -77,56 +81,6 @@ pub(super) fn latest_client_config(
     let settings = Settings::open(config)?;
     let initial = build(&settings)?;
     Ok(Loader::new(settings, build).into_latest(initial))
-}
-
-#[cfg(feature = "oidc")]
-type LoadClientConfig = Arc<dyn Fn() -> Result<ClientConfig, ConfigError> + Send + Sync>;
-
-/// The stores of a token endpoint. They outlast its provider, which is rebuilt when a secret
-/// rotates, because a pipe or a deleted file cannot be opened again.
-#[cfg(feature = "oidc")]
-#[derive(Default)]
-pub(super) struct EndpointStores(Option<(ConsumerConfig, LoadClientConfig)>);
-
-#[cfg(feature = "oidc")]
-impl EndpointStores {
-    /// Returns the previous loader, unless the TLS `settings` have changed.
-    pub(super) fn loader(&mut self, settings: ConsumerConfig) -> LoadClientConfig {
-        if let Some((previous, load)) = &self.0
-            && *previous == settings
-        {
-            return Arc::clone(load);
-        }
-        let load: LoadClientConfig = Arc::new(reloading_client_config(settings.clone()));
-        self.0 = Some((settings, Arc::clone(&load)));
-        load
-    }
-}
-
-/// The TLS settings of `config`, for an HTTPS client that is rebuilt for each request. Each call of
-/// the returned function reads the files again, and so blocks. Once a call has succeeded, none
-/// fails.
-#[cfg(feature = "oidc")]
-fn reloading_client_config(
-    config: ConsumerConfig,
-) -> impl Fn() -> Result<ClientConfig, ConfigError> {
-    let opened = std::sync::Mutex::new(None::<(Loader<ClientConfig>, ClientConfig)>);
-    move || {
-        let mut opened = opened
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner);
-        if let Some((loader, current)) = &mut *opened {
-            if let Err(error) = loader.reload(current) {
-                reload::warn_of_failure(&error.to_string());
-            }
-            return Ok(current.clone());
-        }
-        let settings = Settings::open(&config)?;
-        let initial = settings.client_config()?;
-        let loader = Loader::new(settings, Settings::client_config);
-        *opened = Some((loader, initial.clone()));
-        Ok(initial)
-    }
 }
 
 /// Everything that a connector is built from, with the files' contents as last read.

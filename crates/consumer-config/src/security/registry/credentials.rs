@@ -133,10 +133,16 @@ impl schema_registry::TokenSource for Latest<String> {
 
 #[cfg(feature = "oidc")]
 fn own_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
-    const FIELDS: &[&str] = &[CLIENT_ID, CLIENT_SECRET, "https.ca.pem"];
-    let mut stores = crate::security::tls::EndpointStores::default();
-    let initial = endpoint(config, &mut stores)?;
-    let rebuild = move |config: &ConsumerConfig| endpoint(config, &mut stores);
+    const FIELDS: &[&str] = &[CLIENT_ID, CLIENT_SECRET];
+    // This expands the placeholders, so a rebuild must not repeat it: an empty CA file would select
+    // the system trust store.
+    let mut tls = super::tls_settings(config).map_err(super::in_tls_settings)?;
+    if config.https_ca_location().is_some() || config.https_ca_pem().is_some() {
+        tls.reset_trust_store(None);
+    }
+    let stores = Arc::default();
+    let initial = endpoint(config, tls.clone(), &stores)?;
+    let rebuild = move |config: &ConsumerConfig| endpoint(config, tls.clone(), &stores);
     let provider = sasl::renewed::Renewed::new(initial, config, FIELDS, rebuild);
     let policy = sasl::options::refresh_policy(config);
     Ok(Arc::new(kafka_auth::TokenCache::new(provider, policy)))
@@ -147,7 +153,8 @@ fn own_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigErr
 #[cfg(feature = "oidc")]
 fn endpoint(
     config: &ConsumerConfig,
-    stores: &mut crate::security::tls::EndpointStores,
+    tls: ConsumerConfig,
+    stores: &Arc<crate::security::tls::EndpointStores>,
 ) -> sasl::renewed::Built {
     use kafka_auth::oidc::{ClientAuth, Grant, TokenRequest};
 
@@ -162,10 +169,6 @@ fn endpoint(
     let mut request = TokenRequest::new(Grant::ClientCredentials, client);
     if let Some(scope) = filled(config.registry_scope()) {
         request.set("scope", scope);
-    }
-    let mut tls = super::tls_settings(config).map_err(super::in_tls_settings)?;
-    if config.https_ca_location().is_some() || config.https_ca_pem().is_some() {
-        tls.reset_trust_store(None);
     }
     let endpoint = sasl::oidc::endpoint_with_tls(config, ENDPOINT, url, request, tls, stores)?;
     Ok(Arc::new(endpoint))

@@ -23,7 +23,7 @@ const LOG: &str = "consumer_app::security::sasl::oidc";
 pub(super) fn provider(
     config: &ConsumerConfig,
     options: &mut Options,
-    stores: &mut EndpointStores,
+    stores: &Arc<EndpointStores>,
 ) -> Built {
     let url = config
         .sasl_oauthbearer_token_endpoint_url()
@@ -142,14 +142,17 @@ pub(super) fn endpoint(
     url: &str,
     request: TokenRequest,
     ssl: Vec<(String, String)>,
-    stores: &mut EndpointStores,
+    stores: &Arc<EndpointStores>,
 ) -> Result<Endpoint, ConfigError> {
     let mut settings = tls::https_defaults(config);
-    for (name, value) in ssl {
+    let with_prefix = |(name, value)| (format!("ssl.{name}"), value);
+    let options = Vec::from_iter(ssl.into_iter().map(with_prefix));
+    for (key, value) in &options {
         settings
-            .set(&format!("ssl.{name}"), &value)
+            .set(key, value)
             .map_err(|error| unusable(JAAS, error.to_string()))?;
     }
+    stores.renew(options);
     endpoint_with_tls(config, url_key, url, request, settings, stores)
 }
 
@@ -160,7 +163,7 @@ pub(in crate::security) fn endpoint_with_tls(
     url: &str,
     request: TokenRequest,
     mut settings: ConsumerConfig,
-    stores: &mut EndpointStores,
+    stores: &Arc<EndpointStores>,
 ) -> Result<Endpoint, ConfigError> {
     for (key, value) in [
         ("ssl.ca.location", config.https_ca_location()),
@@ -170,9 +173,12 @@ pub(in crate::security) fn endpoint_with_tls(
             settings.set(key, value)?;
         }
     }
-    let load = stores.loader(settings);
+    if config.https_ca_pem().is_some() {
+        settings.adopt_files("ssl.ca.pem", config, "https.ca.pem");
+    }
+    let stores = Arc::clone(stores);
     let tls = Arc::new(move || {
-        load().map_err(|error| {
+        stores.load(&settings).map_err(|error| {
             format!("TLS settings of the token endpoint: {error}").replace("ssl.ca.", "https.ca.")
         })
     });

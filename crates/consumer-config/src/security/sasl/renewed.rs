@@ -19,7 +19,6 @@ const FIELDS: &[&str] = &[
     "sasl.oauthbearer.client.credentials.client.secret",
     "sasl.oauthbearer.assertion.private.key.pem",
     "sasl.oauthbearer.assertion.private.key.passphrase",
-    "https.ca.pem",
 ];
 
 pub(in crate::security) type Built = Result<Arc<dyn Provider>, ConfigError>;
@@ -27,14 +26,14 @@ pub(in crate::security) type Built = Result<Arc<dyn Provider>, ConfigError>;
 /// Caches the tokens of the provider that `build` creates from the keys and the JAAS options.
 pub(super) fn cache(
     config: &ConsumerConfig,
-    build: fn(&ConsumerConfig, &mut Options, &mut EndpointStores) -> Built,
+    build: fn(&ConsumerConfig, &mut Options, &Arc<EndpointStores>) -> Built,
 ) -> Result<TokenCache, ConfigError> {
     let mut options = Options::from(module(config)?);
-    let mut stores = EndpointStores::default();
-    let initial = build(config, &mut options, &mut stores)?;
+    let stores = Arc::default();
+    let initial = build(config, &mut options, &stores)?;
     let rebuild = move |config: &ConsumerConfig| {
         let mut options = Options::from(module(config)?);
-        build(config, &mut options, &mut stores)
+        build(config, &mut options, &stores)
     };
     options.into_cache(config, Renewed::new(initial, config, FIELDS, rebuild))
 }
@@ -50,7 +49,7 @@ impl Renewed {
         initial: Arc<dyn Provider>,
         config: &ConsumerConfig,
         fields: &'static [&'static str],
-        build: impl FnMut(&ConsumerConfig) -> Built + Send + 'static,
+        build: impl Fn(&ConsumerConfig) -> Built + Send + 'static,
     ) -> Self {
         Self {
             timeout: initial.timeout(),

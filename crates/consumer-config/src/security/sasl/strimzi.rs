@@ -46,7 +46,7 @@ const TLS: [&str; 6] = [
 pub(super) fn provider(
     config: &ConsumerConfig,
     options: &mut Options,
-    stores: &mut EndpointStores,
+    stores: &Arc<EndpointStores>,
 ) -> Built {
     let mut settings = Settings {
         options,

@@ -82,6 +82,16 @@ impl<T: Clone + Send + 'static> Loader<T> {
         Latest::blocking(initial, update, warn_of_failure)
     }
 
+    /// Replaces a password or PEM text, for the next `reload`.
+    #[cfg(feature = "oidc")]
+    pub(super) fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
+        let mut config = self.settings.config.clone();
+        config.set(key, value)?;
+        self.changed |= config != self.settings.config;
+        self.settings.config = config;
+        Ok(())
+    }
+
     /// Blocks on files and on key derivation.
     pub(super) fn reload(&mut self, current: &mut T) -> Result<(), ConfigError> {
         let mut config = self.settings.config.clone();
