@@ -1,11 +1,11 @@
 //! Decodes keys and values on demand, so that a record that cannot be decoded does not block its
 //! partition.
 
-use std::cell::Cell;
 use std::error::Error as StdError;
 use std::fmt;
 
 use kafka_types::TopicPartition;
+use record_batch::permanent;
 
 use crate::records::Record;
 
@@ -61,30 +61,8 @@ impl fmt::Display for NotDecodable {
 
 impl StdError for NotDecodable {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
-        WAS_VISITED.set(true);
+        permanent::note_visit();
         Some(&*self.source)
-    }
-}
-
-thread_local! {
-    /// Set by each call of [`NotDecodable::source`].
-    static WAS_VISITED: Cell<bool> = const { Cell::new(false) };
-}
-
-impl NotDecodable {
-    /// Whether `error` or one of its sources is a `NotDecodable`.
-    ///
-    /// A downcast cannot tell. A boxed `anyhow::Error`, an `Arc` and `#[error(transparent)]` hide
-    /// the type of the error that they wrap, and its source is the decoder's error, of any type.
-    /// But each of them forwards `source`, so this walks the chain and observes that call.
-    /// `Error::provide` can replace this once it is stable.
-    pub(crate) fn is_in_chain_of(error: &(dyn StdError + 'static)) -> bool {
-        WAS_VISITED.set(false);
-        let mut next = Some(error);
-        while let Some(error) = next {
-            next = error.source();
-        }
-        WAS_VISITED.get()
     }
 }
 

@@ -12,12 +12,15 @@
 //! | error | concerns | comes from | what to do |
 //! |---|---|---|---|
 //! | [`NotDecodable`](crate::NotDecodable) | one key or value | a record's [`decode`](crate::Record::decode), [`value_str`](crate::Record::value_str) and similar methods | Skip the record, or keep its bytes. A processor does not retry it |
+//! | [`FieldError`] | one key, value or header | the same methods of an [`OwnedRecord`](crate::OwnedRecord) or a [header](crate::RecordHeader), which have no partition | The same |
 //! | `schema::DecodeError` | one key or value | a `SchemaRegistry`, with the feature `schema-registry` | Retry the record if `is_retriable()`. A processor's handler can return the error with `?` |
 //! | [`BatchError`] | a batch | a poll or `recv`, within [`Error::CorruptBatch`] | To skip the batch, seek to [`step_over`](BatchError::step_over) |
 //! | [`DecodeFailed`] | a batch | [`PartitionBatches::decode`](crate::PartitionBatches::decode) | Process the valid records that it holds. Polls then report the batch until you seek |
 
 mod debug;
 mod decode_failed;
+#[cfg(feature = "json")]
+mod not_encodable;
 pub(crate) mod operation;
 pub(crate) mod unconfirmed;
 
@@ -33,9 +36,14 @@ pub use kafka_wire::WireError;
 /// A corrupt batch; one of the [decoding errors](crate::error#decoding-errors).
 ///
 pub use record_batch::BatchError;
+/// One of the [decoding errors](crate::error#decoding-errors).
+///
+pub use record_batch::FieldError;
 use share_actor::ShareError;
 
 pub use self::decode_failed::DecodeFailed;
+#[cfg(feature = "json")]
+pub use self::not_encodable::NotEncodable;
 use self::operation::Operation;
 use self::unconfirmed::Unconfirmed;
 use crate::config::{ConfigError, ConfigErrors};

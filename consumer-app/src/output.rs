@@ -5,8 +5,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use producer_actor::{Message, Partitioner, Placement, View};
+use record_batch::RecordHeader;
 
 use crate::topic_name::is_topic_name;
+#[cfg(feature = "json")]
+use crate::{decode::Field, error::NotEncodable};
+
+/// The headers in which Confluent's serializers can name the schemas of a record's key and value.
+const SCHEMA_HEADERS: [&[u8]; 2] = [b"__key_schema_id", b"__value_schema_id"];
 
 /// A record that a [`Producer`](crate::Producer) or
 /// [`run_transform`](crate::processor::Processor::run_transform) writes. Its key and value are null
@@ -116,9 +122,93 @@ impl Output {
         self.value(Bytes::copy_from_slice(value.as_ref()))
     }
 
-    /// Appends a header. Names may repeat.
+    /// Like [`key`](Self::key), but encodes `key` as JSON. A string gets quotes, so its record can
+    /// reach another partition than with `key` or `key_copied`.
+    ///
+    /// Requires the feature `json`.
+    ///
+    /// # Errors
+    /// As [`value_json`](Self::value_json).
+    #[cfg(feature = "json")]
+    pub fn key_json<T: serde::Serialize + ?Sized>(self, key: &T) -> Result<Self, NotEncodable> {
+        let json = self.encode(Field::Key, key)?;
+        Ok(self.key(json))
+    }
+
+    /// Like [`value`](Self::value), but encodes `value` as JSON. `None` becomes the text `null`,
+    /// and not a tombstone.
+    ///
+    /// Requires the feature `json`.
+    ///
+    /// ```
+    /// use consumer_app::processor::{BoxError, Delivery, Output};
+    ///
+    /// #[derive(serde::Serialize)]
+    /// struct Invoice {
+    ///     cents: u64,
+    /// }
+    ///
+    /// async fn invoice(order: Delivery) -> Result<Option<Output>, BoxError> {
+    ///     let Some(cents) = order.value_json()? else { return Ok(None) };
+    ///     Ok(Some(Output::to("invoices").value_json(&Invoice { cents })?))
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// `value` has no JSON form. A processor does not retry a handler that returns this error.
+    #[cfg(feature = "json")]
+    pub fn value_json<T: serde::Serialize + ?Sized>(self, value: &T) -> Result<Self, NotEncodable> {
+        let json = self.encode(Field::Value, value)?;
+        Ok(self.value(json))
+    }
+
+    #[cfg(feature = "json")]
+    fn encode<T>(&self, field: Field, data: &T) -> Result<Vec<u8>, NotEncodable>
+    where
+        T: serde::Serialize + ?Sized,
+    {
+        serde_json::to_vec(data).map_err(|cause| NotEncodable::new(&self.topic, field, &cause))
+    }
+
+    /// Appends a header. Names may repeat. For a borrowed value, use
+    /// [`header_copied`](Self::header_copied).
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
         self.headers.push((name.into().into(), Some(value.into())));
+        self
+    }
+
+    /// Like [`header`](Self::header), but copies a borrowed value.
+    pub fn header_copied(self, name: impl Into<String>, value: impl AsRef<[u8]>) -> Self {
+        self.header(name, Bytes::copy_from_slice(value.as_ref()))
+    }
+
+    /// Appends copies of a received record's headers, in their order and with their null values.
+    ///
+    /// It omits `__key_schema_id` and `__value_schema_id`, because readers would decode this
+    /// record with the received record's schemas. To forward such a record unchanged, add them with
+    /// [`header_copied`](Self::header_copied).
+    ///
+    /// ```
+    /// use consumer_app::processor::{Delivery, Output};
+    ///
+    /// fn audit(order: &Delivery) -> Output {
+    ///     Output::to("audit").value("seen").headers_from(order.headers())
+    /// }
+    ///
+    /// fn public_audit(order: &Delivery) -> Output {
+    ///     let public = order.headers().iter().filter(|header| header.key() != b"authorization");
+    ///     Output::to("audit").value("seen").headers_from(public)
+    /// }
+    /// ```
+    pub fn headers_from<'a>(mut self, headers: impl IntoIterator<Item = RecordHeader<'a>>) -> Self {
+        for header in headers {
+            if SCHEMA_HEADERS.contains(&header.key()) {
+                continue;
+            }
+            let name = Bytes::copy_from_slice(header.key());
+            let value = header.value().map(Bytes::copy_from_slice);
+            self.headers.push((name, value));
+        }
         self
     }
 
@@ -155,9 +245,10 @@ impl Output {
         self.value.as_ref()
     }
 
-    /// The name and the value of each header, in the order in which they were appended.
+    /// The name and the value of each header, in the order in which they were appended. A name
+    /// from [`headers_from`](Self::headers_from) that is not UTF-8 is empty here, but is written
+    /// unchanged.
     pub fn headers(&self) -> impl ExactSizeIterator<Item = (&str, Option<&Bytes>)> {
-        // Every name was a `String`.
         self.headers
             .iter()
             .map(|(name, value)| (str::from_utf8(name).unwrap_or_default(), value.as_ref()))

@@ -15,6 +15,7 @@ mod deadlines;
 mod decoding;
 mod dialects;
 mod distance;
+mod encoding;
 mod errors;
 mod fairness;
 mod fetch_pipeline;

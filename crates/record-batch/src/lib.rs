@@ -72,9 +72,12 @@ mod decoder;
 pub mod encode;
 mod entries;
 mod error;
+mod field_error;
 mod legacy;
 mod marks;
 mod packed;
+#[doc(hidden)]
+pub mod permanent;
 pub mod produced;
 mod reader;
 mod record;
@@ -91,6 +94,7 @@ pub use decoded_batch::{DecodedBatch, RecordCursor, Records};
 pub use decoder::{DecodeOptions, Decoder};
 pub use entries::{Entries, Entry, Tail, entries};
 pub use error::{BatchError, BatchErrorKind, RecordProblem};
+pub use field_error::FieldError;
 pub use kafka_types::TopicPartition;
 #[doc(hidden)]
 pub use packed::PackedRecord;

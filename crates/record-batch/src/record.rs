@@ -1,8 +1,10 @@
 //! A record that borrows from its batch.
 
+use std::fmt::Display;
+
 use bytes::Bytes;
 
-use crate::{Headers, TimestampType};
+use crate::{FieldError, Headers, TimestampType};
 
 /// A record that borrows from a decoded batch. It is `Copy`, and creating it does not allocate.
 ///
@@ -131,6 +133,54 @@ impl OwnedRecord {
     /// The value; `None` is null.
     pub fn value(&self) -> Option<&Bytes> {
         self.value.as_ref()
+    }
+
+    /// The key as text; `None` is null.
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub fn key_str(&self) -> Result<Option<&str>, FieldError> {
+        self.decode("key", self.key.as_deref(), std::str::from_utf8)
+    }
+
+    /// The value as text; `None` is null.
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub fn value_str(&self) -> Result<Option<&str>, FieldError> {
+        self.decode("value", self.value.as_deref(), std::str::from_utf8)
+    }
+
+    /// The key as JSON; `None` is null. `T` may borrow from the record.
+    ///
+    /// Requires the feature `json`.
+    ///
+    /// # Errors
+    /// It is not valid JSON for `T`.
+    #[cfg(feature = "json")]
+    pub fn key_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, FieldError> {
+        self.decode("key", self.key.as_deref(), serde_json::from_slice)
+    }
+
+    /// The value as JSON; `None` is null. `T` may borrow from the record.
+    ///
+    /// Requires the feature `json`.
+    ///
+    /// # Errors
+    /// It is not valid JSON for `T`.
+    #[cfg(feature = "json")]
+    pub fn value_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, FieldError> {
+        self.decode("value", self.value.as_deref(), serde_json::from_slice)
+    }
+
+    fn decode<'a, T, E: Display>(
+        &self,
+        field: &str,
+        bytes: Option<&'a [u8]>,
+        decoder: impl FnOnce(&'a [u8]) -> Result<T, E>,
+    ) -> Result<Option<T>, FieldError> {
+        let decoded = bytes.map(decoder).transpose();
+        decoded.map_err(|cause| FieldError::of_record(field, self.offset, cause))
     }
 
     /// The headers.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::Utf8Error;
 
 use crate::reader::Reader;
-use crate::v2;
+use crate::{FieldError, v2};
 
 /// The headers of a record (KIP-82), in the order in which they were added; names may repeat,
 /// values may be null.
@@ -129,5 +129,14 @@ impl<'a> RecordHeader<'a> {
     /// The value; `None` is null, as distinct from empty.
     pub fn value(&self) -> Option<&'a [u8]> {
         self.value
+    }
+
+    /// The value as text; `None` is null.
+    ///
+    /// # Errors
+    /// The value is not UTF-8; [`value`](Self::value) returns the bytes.
+    pub fn value_str(&self) -> Result<Option<&'a str>, FieldError> {
+        let decoded = self.value.map(std::str::from_utf8).transpose();
+        decoded.map_err(|cause| FieldError::of_header(self.key, cause))
     }
 }

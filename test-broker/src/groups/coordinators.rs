@@ -150,7 +150,7 @@ mod tests {
         assert_eq!(of_node(&coordinators, 2), 17);
         assert_eq!(coordinators.node_died(2, &[1, 3]).len(), 17);
         assert_eq!(of_node(&coordinators, 3), 16 + 17);
-        assert_eq!(coordinators.node_returned(2), []);
+        assert_eq!(coordinators.node_returned(2), Vec::<usize>::new());
         coordinators.node_died(3, &[]);
         assert_eq!(of_node(&coordinators, 3), 0);
         assert_eq!(coordinators.node_returned(3).len(), 33);

@@ -20,7 +20,7 @@ async fn assert_closed<S>(mut client: Client<S>)
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 {
-    assert_eq!(client.receive_to_end().await, []);
+    assert_eq!(client.receive_to_end().await, b"");
 }
 
 /// Builds a request frame with this API key, version and body.
@@ -171,7 +171,7 @@ async fn an_idle_connection_is_closed() {
     let broker = broker();
     let mut silent = client(&broker, 1);
     let start = tokio::time::Instant::now();
-    assert_eq!(silent.receive_to_end().await, []);
+    assert_eq!(silent.receive_to_end().await, b"");
     assert_eq!(start.elapsed(), idle, "connections.max.idle.ms of Kafka");
     assert_eq!(broker.counters().connections_open, 0);
 }

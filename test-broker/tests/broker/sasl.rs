@@ -75,7 +75,7 @@ async fn failed_authentication_returns_an_error_and_closes_the_connection() {
     let broker = broker();
     let mut wrong = client(&broker, 1);
     assert_eq!(handshake(&mut wrong, "SCRAM-SHA-512").await, 33);
-    assert_eq!(wrong.receive_to_end().await, []);
+    assert_eq!(wrong.receive_to_end().await, b"");
     for (mechanism, message) in [
         ("PLAIN", "\0alice\0guess"),
         ("PLAIN", "\0bob\0secret"),
@@ -90,7 +90,7 @@ async fn failed_authentication_returns_an_error_and_closes_the_connection() {
             58,
             "{message}"
         );
-        assert_eq!(wrong.receive_to_end().await, []);
+        assert_eq!(wrong.receive_to_end().await, b"");
     }
     // The broker first sends the error details, and fails only after the client acknowledges them
     // (RFC 7628, section 3.2.3).
@@ -102,7 +102,7 @@ async fn failed_authentication_returns_an_error_and_closes_the_connection() {
         (0, &b"{\"status\":"[..])
     );
     assert_eq!(authenticate(&mut wrong, "\u{1}").await.error_code, 58);
-    assert_eq!(wrong.receive_to_end().await, []);
+    assert_eq!(wrong.receive_to_end().await, b"");
 }
 
 #[tokio::test]

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use processor_machine::{Mark, OverloadSignal};
+use record_batch::permanent;
 
 use super::settings::FOREVER;
-use crate::decode::NotDecodable;
 use crate::{Error, TopicPartition};
 
 /// A server that keeps sending `Retry-After: 0` must not cause a busy loop.
@@ -137,25 +137,25 @@ impl Failure {
         Self::Panicked(text.unwrap_or("no message").to_owned())
     }
 
-    /// Whether the error or one of its sources is [`Permanent`], or a [`NotDecodable`] without
-    /// another mark.
+    /// Whether the error or one of its sources is [`Permanent`], or a failure to decode or encode a
+    /// record, such as [`NotDecodable`](crate::NotDecodable), without another mark.
     pub fn is_permanent(&self) -> bool {
         self.mark() == Some(Mark::Permanent)
     }
 
-    /// The outermost mark. A decoding error that the handler has not marked is permanent, because a
-    /// retry decodes the same bytes.
+    /// The outermost mark. A decoding or encoding error that the handler has not marked is
+    /// permanent, because a retry converts the same data.
     pub(crate) fn mark(&self) -> Option<Mark> {
         match self.find::<Marked>() {
             Some(marked) => Some(marked.mark),
             // With `RetryAfter`, the handler has requested a retry even of a decoding error.
             None if self.find::<Delayed>().is_some() => None,
-            None => self.is_undecodable().then_some(Mark::Permanent),
+            None => self.is_conversion_error().then_some(Mark::Permanent),
         }
     }
 
-    fn is_undecodable(&self) -> bool {
-        matches!(self, Self::Error(error) if NotDecodable::is_in_chain_of(&**error))
+    fn is_conversion_error(&self) -> bool {
+        matches!(self, Self::Error(error) if permanent::is_in_chain_of(&**error))
     }
 
     /// Whether the failure suggests that too many calls are running.
@@ -209,8 +209,8 @@ impl fmt::Display for Failure {
 }
 
 /// Marks an error that a retry cannot resolve, which makes this attempt the record's last. It is
-/// also recognised as the source of another error, and inside `anyhow::Error`. A [`NotDecodable`]
-/// is permanent without it.
+/// also recognised as the source of another error, and inside `anyhow::Error`. The errors of
+/// `value_str`, `value_json` and similar methods are permanent without it.
 ///
 /// [Report a failure](crate::processor#report-a-failure) compares it with the others.
 ///

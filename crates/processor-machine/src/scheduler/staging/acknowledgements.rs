@@ -247,7 +247,7 @@ impl<T> Scheduler<T> {
             .state_mut(ticket.sequence)?
         {
             (State::Writing(write), key)
-                if ticket.write == write.recalls.into() && write.unacknowledged > 0 =>
+                if ticket.write == u32::from(write.recalls) && write.unacknowledged > 0 =>
             {
                 Some((write, key))
             }
