@@ -33,6 +33,16 @@ use crate::group::{Callbacks, RebalanceListener};
 /// Begin with the [general settings](#general-settings), and secure the connections with
 /// [TLS](#tls) and [SASL](#sasl).
 ///
+/// Clone the builder to start several clients. The clones share its connector, credential sources,
+/// listener and assignors.
+///
+/// ```
+/// # async fn example(secured: consumer_app::ConsumerBuilder) -> consumer_app::Result<()> {
+/// let producer = secured.clone().build_producer().await?;
+/// let consumer = secured.group_id("billing").build().await?;
+/// # Ok(()) }
+/// ```
+///
 /// # Which method starts which client
 ///
 /// The same settings can start any client. Begin with the first column, which needs no actix in
@@ -49,7 +59,7 @@ use crate::group::{Callbacks, RebalanceListener};
 /// [`processor`](Self::processor), [`processor_matching`](Self::processor_matching) or
 /// [`router`](Self::router). It starts its consumer when you
 /// [run it](crate::processor#run-a-processor).
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct ConsumerBuilder {
     config: ConsumerConfig,
     errors: ConfigErrors,

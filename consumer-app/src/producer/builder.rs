@@ -29,7 +29,7 @@ use crate::{ArbiterHandle, ConsumerBuilder, ConsumerConfig, Error, Result};
 /// Producer::builder().config(config).set("compression.type", "lz4").build().await
 /// # }
 /// ```
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct ProducerBuilder(ConsumerBuilder);
 

@@ -36,7 +36,7 @@ use kafka_wire::sasl::{PasswordSource, TokenSource};
 use crate::{ConfigError, ConfigErrors, ConsumerConfig, MetadataRecoveryStrategy};
 
 /// The credentials that the application supplies in code.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Sources {
     /// For OAUTHBEARER.
     pub tokens: Option<Arc<dyn TokenSource>>,

@@ -106,6 +106,25 @@ fn a_missing_or_empty_file_keeps_the_last_password_which_is_not_logged() {
 }
 
 #[test]
+fn clones_of_one_builder_start_a_producer_and_a_consumer_with_its_password_source() {
+    struct Fixed;
+
+    impl PasswordSource for Fixed {
+        fn login(&self) -> LoginFuture<'_> {
+            Box::pin(async { Ok(Login::new("alice", "first-secret").unwrap()) })
+        }
+    }
+
+    run(async {
+        let broker = broker();
+        let builder = with_properties(&broker, "sasl.mechanism=PLAIN").password_source(Fixed);
+        let producer = builder.clone().spawn_producer_local().unwrap();
+        write_in_a_new_session(&producer).await;
+        super::credentials::assert_reads(builder).await;
+    });
+}
+
+#[test]
 fn a_password_that_overrides_a_file_is_not_replaced_by_it() {
     let overrides: [fn(ConsumerBuilder) -> ConsumerBuilder; 3] = [
         |builder| builder.set("sasl.password", "first-secret"),
