@@ -6,7 +6,7 @@
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use consumer_app::processor::{BoxError, Delivery, FullMetadata};
+//! use consumer_app::processor::{BoxError, Delivery};
 //! use consumer_app::{Consumer, OffsetReset};
 //!
 //! #[tokio::main]
@@ -19,7 +19,7 @@
 //!         .concurrency(64)
 //!         .handler_timeout(Duration::from_secs(10)) // A call that hangs is cancelled and retried.
 //!         .retry_for(Duration::from_secs(3600)) // Orders outlast an outage of up to an hour.
-//!         .on_full_commit_metadata(FullMetadata::Wait) // A graceful restart in an incident repeats nothing.
+//!         .wait_when_full() // A graceful restart in an incident repeats nothing.
 //!         .dead_letter_topic("orders.dlq")
 //!         .shutdown_on_signals()
 //!         .run(charge)

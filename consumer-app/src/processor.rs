@@ -68,7 +68,7 @@
 //! | setting | once the room is gone | a graceful restart |
 //! |---|---|---|
 //! | none | good records continue until the memory is full too, and then wait | repeats the finished records that the metadata cannot list |
-//! | [`on_full_commit_metadata`](Processor::on_full_commit_metadata) with [`FullMetadata::Wait`] | good records wait | repeats no finished record |
+//! | [`wait_when_full`](Processor::wait_when_full) | good records wait | repeats no finished record |
 //! | [`give_up_when_full`](Processor::give_up_when_full) | good records continue, and the oldest failed ones are given up early | repeats no finished record |
 //!
 //! [`max_commit_metadata`](Processor::max_commit_metadata) makes more room for any of these, if the
@@ -345,14 +345,16 @@ impl<S> Processor<S> {
     /// Chooses between repeating and waiting when a partition has too many unfinished records for a
     /// commit's metadata, as in a long partial outage. The default is [`FullMetadata::Continue`].
     /// Under [`exactly_once`](Self::exactly_once), outputs always wait.
+    /// [`wait_when_full`](Self::wait_when_full) is short for [`FullMetadata::Wait`].
     ///
     /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
     /// full partition.
     ///
     /// ```
     /// use consumer_app::processor::FullMetadata;
-    /// # fn example(builder: consumer_app::ConsumerBuilder) {
-    /// let processor = builder.processor(["payments"]).on_full_commit_metadata(FullMetadata::Wait);
+    /// # fn example(builder: consumer_app::ConsumerBuilder, may_repeat: bool) {
+    /// let action = if may_repeat { FullMetadata::Continue } else { FullMetadata::Wait };
+    /// let processor = builder.processor(["payments"]).on_full_commit_metadata(action);
     /// # }
     /// ```
     pub const fn on_full_commit_metadata(mut self, action: FullMetadata) -> Self {

@@ -21,6 +21,7 @@ pub(crate) use self::delivery::{Delivery, Input, Received};
 pub(crate) use self::error::{
     BadRecordList, BoxError, Failure, Outage, Permanent, ProcessorError, ReplyDropped, Unavailable,
 };
+pub(crate) use self::metadata::FullMetadata;
 pub(crate) use self::settings::{
     CLOSE_TIMEOUT, CONCURRENCY_RULE, EntryPoint, FOREVER, Guarantee, HandlerKind, LOCK_OVERHEAD,
     LastResort, NAMES_SHOWN, Order, RATE_RULE, RECORD_OVERHEAD, RouteSettings, Settings, Stopper,

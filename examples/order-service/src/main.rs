@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
 use consumer_app::config::GroupProtocol;
 use consumer_app::inspector::Inspector;
-use consumer_app::processor::{Delivery, FullMetadata, Output, Permanent, with_state};
+use consumer_app::processor::{Delivery, Output, Permanent, with_state};
 use consumer_app::{Consumer, ConsumerConfig, OffsetReset, Producer};
 use deadpool_postgres::{Manager, ManagerConfig, Pool, RecyclingMethod, tokio_postgres::NoTls};
 use serde::{Deserialize, Serialize};
@@ -77,7 +77,7 @@ async fn main() -> Result<()> {
         .concurrency(CONCURRENCY)
         .handler_timeout(Duration::from_secs(10))
         .retry_for(Duration::MAX) // A failed insert may have succeeded, and then only this record can write the invoice.
-        .on_full_commit_metadata(FullMetadata::Wait)
+        .wait_when_full()
         .dead_letter_topic("orders.dlq")
         .shutdown_on_signals();
 

@@ -97,7 +97,7 @@ pub(super) async fn commit_finally(
             let remedy = if shared.settings.waits_for_metadata() {
                 "set max_commit_metadata to the brokers' offset.metadata.max.bytes"
             } else {
-                "on_full_commit_metadata(FullMetadata::Wait) prevents this"
+                "wait_when_full() prevents this"
             };
             warn!(
                 %partition,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use processor_machine::WhenFull;
 
 use crate::processor::driver::start::Processor;
-use crate::processor::model::{FOREVER, rate};
+use crate::processor::model::{FOREVER, FullMetadata, rate};
 
 impl<S> Processor<S> {
     /// Starts at most `calls` handler calls in any `period`, retries included. A batch is one call.
@@ -93,8 +93,7 @@ impl<S> Processor<S> {
     /// In a consumer group, the commit stores the first failure of the record at the committed
     /// offset, so its deadline survives restarts and rebalances. Failed records take room
     /// meanwhile. With a long deadline, choose what happens when that is gone:
-    /// [`on_full_commit_metadata`](Self::on_full_commit_metadata) or
-    /// [`give_up_when_full`](Self::give_up_when_full).
+    /// [`wait_when_full`](Self::wait_when_full) or [`give_up_when_full`](Self::give_up_when_full).
     ///
     /// A partition that a rebalance returns to the same member keeps all its deadlines. One that
     /// moves more often than `duration` gives up only about one record in that time, so its other
@@ -112,6 +111,27 @@ impl<S> Processor<S> {
     pub fn retry_for(mut self, duration: Duration) -> Self {
         self.settings.policy.retry_for = Some(duration.min(FOREVER));
         self
+    }
+
+    /// Makes a partition wait when it has too many unfinished records for a commit's metadata, so
+    /// that a graceful restart repeats no finished record. It is short for
+    /// [`on_full_commit_metadata`](Self::on_full_commit_metadata) with [`FullMetadata::Wait`].
+    ///
+    /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
+    /// full partition.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder
+    ///     .processor(["orders"])
+    ///     .retry_for(Duration::from_secs(3600))
+    ///     .wait_when_full()
+    ///     .dead_letter_topic("orders.dlq");
+    /// # }
+    /// ```
+    pub const fn wait_when_full(self) -> Self {
+        self.on_full_commit_metadata(FullMetadata::Wait)
     }
 
     /// Gives failed records up before their deadline when they have nearly filled a partition, so
@@ -134,8 +154,8 @@ impl<S> Processor<S> {
     /// each member and route while no call succeeds. **While some calls succeed, its good records
     /// are given up like bad ones,** unless the handler returns `Outage` for them.
     ///
-    /// The setting implies [`FullMetadata::Wait`](crate::processor::FullMetadata::Wait). It needs a
-    /// consumer group, and [`dead_letter_topic`](Self::dead_letter_topic),
+    /// The setting implies [`wait_when_full`](Self::wait_when_full). It needs a consumer group, and
+    /// [`dead_letter_topic`](Self::dead_letter_topic),
     /// [`dead_letter_sink`](Self::dead_letter_sink) or [`skip_failed`](Self::skip_failed); a route
     /// that has none of them waits. Good records still wait in these cases:
     ///

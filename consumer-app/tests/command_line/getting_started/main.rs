@@ -1,5 +1,5 @@
 use std::time::Duration;
-use consumer_app::processor::{BoxError, Delivery, FullMetadata, Permanent};
+use consumer_app::processor::{BoxError, Delivery, Permanent};
 use consumer_app::testing::TestBroker;
 use consumer_app::{Consumer, OffsetReset};
 
@@ -15,7 +15,7 @@ async fn main() -> Result<(), BoxError> {
         .processor(["orders"])
         .handler_timeout(Duration::from_secs(10))
         .retry_for(Duration::from_secs(3600))
-        .on_full_commit_metadata(FullMetadata::Wait)
+        .wait_when_full()
         .dead_letter_topic("orders.dlq")
         .until_end()
         .run(charge)

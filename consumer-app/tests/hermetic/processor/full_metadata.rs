@@ -61,9 +61,7 @@ fn a_stop_logs_how_many_records_it_will_repeat_and_the_remedy() {
             finished + finish(&broker, 400).await.len() - 400
         })
     });
-    let expected = format!(
-        "up to {repeated} will be handled again; on_full_commit_metadata(FullMetadata::Wait)"
-    );
+    let expected = format!("up to {repeated} will be handled again; wait_when_full()");
     assert!(repeated > 0 && log.contains(&expected), "{repeated}: {log}");
 }
 
@@ -71,9 +69,7 @@ fn a_stop_logs_how_many_records_it_will_repeat_and_the_remedy() {
 fn without_any_metadata_a_partition_that_waits_takes_single_records() {
     run(async {
         let broker = cluster(0, 20, Compression::None);
-        let settings = processor(&broker)
-            .max_commit_metadata(0)
-            .on_full_commit_metadata(FullMetadata::Wait);
+        let settings = processor(&broker).max_commit_metadata(0).wait_when_full();
         let service = Service::start(settings, |record| down_if(record.offset() == 5));
         sleep(SECOND * 10).await;
         assert_eq!(service.stop().await.offsets(0), [0, 1, 2, 3, 4]);
@@ -136,7 +132,7 @@ fn waiting_at_full_metadata_repeats_nothing_after_a_restart() {
                 .group_id("g")
                 .processor(["t"])
                 .max_commit_metadata(256)
-                .on_full_commit_metadata(FullMetadata::Wait)
+                .wait_when_full()
                 .local()
                 .shutdown_on(sleep(SECOND * 50));
             let handle = processor.handle();

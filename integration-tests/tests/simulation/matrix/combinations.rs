@@ -50,7 +50,7 @@ fn features() -> Vec<(&'static str, Vec<Values>)> {
         ("`handler_timeout`", vec![of([Controls::HandlerTimeout])]),
         ("`adaptive_concurrency`", vec![of([Slots::Adaptive])]),
         ("`delay`", vec![of([Timing::Delayed])]),
-        ("`on_full_commit_metadata`", vec![of([Metadata::Wait])]),
+        ("`wait_when_full`", vec![of([Metadata::Wait])]),
         ("`give_up_when_full`", vec![of([WhenFull::GiveUp])]),
         ("`Order::Partition`", vec![of([Order::Partition, Order::NonNullKey])]),
         ("patterns", vec![of([Subscription::Pattern])]),

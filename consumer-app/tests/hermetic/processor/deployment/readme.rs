@@ -4,7 +4,6 @@
 use std::ops::Range;
 
 use actor_kit::{Sweep, sweep};
-use consumer_app::processor::FullMetadata;
 
 use super::super::undecodable::undecodable;
 use super::*;
@@ -30,7 +29,7 @@ fn example(broker: &TestBroker) -> Processor {
         .concurrency(64)
         .handler_timeout(Duration::from_secs(10))
         .retry_for(Duration::from_secs(3600))
-        .on_full_commit_metadata(FullMetadata::Wait)
+        .wait_when_full()
         .dead_letter_topic("orders.dlq")
     )
 }

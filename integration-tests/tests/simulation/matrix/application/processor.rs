@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use consumer_app::ConsumerBuilder;
 use consumer_app::processor::{
-    self, BoxError, Delivery, FullMetadata, Processor, ProcessorError, Route, UnwritableTopic,
+    self, BoxError, Delivery, Processor, ProcessorError, Route, UnwritableTopic,
 };
 use futures_util::StreamExt;
 use tokio::task::spawn_local;
@@ -190,7 +190,7 @@ fn configure(process: &Arc<Process>, processor: Processor) -> Processor {
     }
     processor = match (scenario.when_full, scenario.metadata) {
         (WhenFull::GiveUp, _) => processor.give_up_when_full(),
-        (WhenFull::Wait, Metadata::Wait) => processor.on_full_commit_metadata(FullMetadata::Wait),
+        (WhenFull::Wait, Metadata::Wait) => processor.wait_when_full(),
         (WhenFull::Wait, Metadata::Continue) => processor,
     };
     if scenario.slots == Slots::Adaptive {
