@@ -36,7 +36,6 @@ impl fmt::Display for Field {
 /// or the decoder marks it otherwise.
 ///
 /// [Decoding errors](crate::error#decoding-errors) compares it with the others.
-#[derive(Debug)]
 #[doc(alias("RecordDeserializationException", "DeserializationError"))]
 pub struct NotDecodable {
     /// The record's partition.
@@ -47,6 +46,13 @@ pub struct NotDecodable {
     pub field: Field,
     /// The decoder's error.
     pub source: Box<dyn StdError + Send + Sync>,
+}
+
+/// The message, because `main` and `unwrap` print this form.
+impl fmt::Debug for NotDecodable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl fmt::Display for NotDecodable {

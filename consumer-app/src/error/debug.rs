@@ -17,7 +17,8 @@ impl fmt::Debug for Error {
 /// Writes what a derived `Debug` would.
 fn write_variant(error: &Error, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     match error {
-        Error::Config(source) => f.debug_tuple("Config").field(source).finish(),
+        // The `Debug` form of these errors would repeat the message.
+        Error::Config(_) => f.write_str("Config"),
         Error::Unreachable { source } => f
             .debug_struct("Unreachable")
             .field("source", source)

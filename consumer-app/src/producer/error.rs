@@ -71,7 +71,7 @@ pub enum SendErrorKind {
 }
 
 /// Records have failed, and no receipt has returned their errors.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[error(
     "records not written: {not_written}; with an unknown outcome: {unknown}; first error: {first}"
 )]
@@ -83,6 +83,13 @@ pub struct FlushError {
     pub unknown: u64,
     /// The first failure since the previous flush.
     pub first: SendError,
+}
+
+/// The message, because `main` and `unwrap` print this form.
+impl fmt::Debug for FlushError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl SendError {

@@ -463,3 +463,47 @@ fn debug_form_of_an_error_begins_with_its_message() {
         assert!(printed.contains("check bootstrap.servers"), "{printed}");
     });
 }
+
+#[test]
+fn debug_form_of_the_other_errors_that_main_can_return_is_their_message() {
+    use consumer_app::ConsumerConfig;
+    use consumer_app::processor::{BoxError, ControlError, Delivery};
+    use consumer_app::producer::{AbortCause, Output, TransactionError};
+    use consumer_app::share::AcknowledgeError;
+
+    use crate::support::builder;
+
+    run(async {
+        let broker = broker_with(&[1]);
+        let processor = builder(&broker).group_id("g").processor(["t"]).local();
+        let failing = async |_: Delivery| Err::<(), BoxError>("no funds".into());
+        let stopped = processor.max_attempts(1).run(failing).await.unwrap_err();
+
+        broker.kill_node(1).await.unwrap();
+        let producer = builder(&broker).spawn_producer_local().unwrap();
+        drop(producer.try_enqueue(Output::to("t")).unwrap());
+        let unflushed = producer.close(Duration::from_secs(1)).await.unwrap_err();
+
+        let undecodable = Delivery::builder("t", vec![0xff_u8]).build();
+        let errors: [BoxError; 8] = [
+            stopped.into(),
+            unflushed.into(),
+            undecodable.value_str().unwrap_err().into(),
+            ConsumerConfig::default()
+                .set("typo", "")
+                .unwrap_err()
+                .into(),
+            ConsumerConfig::from_properties("typo=").unwrap_err().into(),
+            ControlError::Stopped.into(),
+            TransactionError::Aborted(AbortCause::Requested).into(),
+            AcknowledgeError::NotHeld.into(),
+        ];
+        for error in errors {
+            assert_eq!(format!("{error:?}"), error.to_string());
+        }
+
+        let unconfigured = Consumer::builder().group_id("g").processor(["t"]);
+        let error = unconfigured.run(failing).await.unwrap_err();
+        assert_eq!(format!("{error:?}"), format!("{error} (Config)"));
+    });
+}

@@ -8,7 +8,7 @@ use super::kind::ParseFailure;
 use super::secret::HIDDEN;
 
 /// A configuration error. Never contains the value of a secret or unknown key.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// No known client has the key.
@@ -99,6 +99,13 @@ pub enum ConfigError {
     },
 }
 
+/// The message, because `main` and `unwrap` print this form.
+impl fmt::Debug for ConfigError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
 impl ConfigError {
     /// The error for an invalid value of `key`.
     pub(super) fn invalid(key: &ConfigKey, value: &str, detail: ParseFailure) -> Self {
@@ -174,8 +181,15 @@ pub(super) const MOST_COLLECTED: usize = 1000;
 
 /// All errors of a configuration; the first 20 are displayed, one per line. Never empty when
 /// returned as an error.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Clone, PartialEq, Eq, Default)]
 pub struct ConfigErrors(Vec<ConfigError>);
+
+/// The message, because `main` and `unwrap` print this form.
+impl fmt::Debug for ConfigErrors {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
 
 impl ConfigErrors {
     /// Creates an empty list; [`extend`](Extend::extend) it, then call

@@ -131,7 +131,7 @@ impl InputOffset {
 }
 
 /// A transaction is not known to have committed.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransactionError {
     /// The transaction did not commit, and never will. The producer can begin the next one.
@@ -151,6 +151,13 @@ pub enum TransactionError {
     /// if EndTxn was sent.
     #[error(transparent)]
     Fatal(FatalError),
+}
+
+/// The message, because `main` and `unwrap` print this form.
+impl fmt::Debug for TransactionError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 impl TransactionError {

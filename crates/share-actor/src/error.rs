@@ -1,5 +1,6 @@
 //! Why a poll or an acknowledgement fails.
 
+use std::fmt;
 use std::sync::Arc;
 
 use kafka_types::{ErrorCode, TopicPartition};
@@ -154,7 +155,7 @@ const fn rejection_cause(error: ErrorCode) -> &'static str {
 }
 
 /// Why an acknowledgement was not confirmed. The records may be delivered again, to any member.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcknowledgeError {
     /// The acknowledgement was not sent, because this member no longer holds the lock.
@@ -176,4 +177,11 @@ pub enum AcknowledgeError {
     /// The broker cannot renew locks. The lock lasts until its original expiry.
     #[error("renewing a lock requires Kafka 4.2")]
     RenewalUnsupported,
+}
+
+/// The message, because `main` and `unwrap` print this form.
+impl fmt::Debug for AcknowledgeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }

@@ -5,6 +5,7 @@
 //! its outputs wait for a transaction, and the loop of transactions holds the *round lock* while it
 //! runs one. A *receipt* identifies a record, even if a rewind delivers its offset again.
 
+use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ use crate::producer_keys::transaction_timeout;
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a [`ProcessorHandle`] could not change its processor.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ControlError {
     /// The value breaks this rule.
@@ -90,6 +91,13 @@ pub enum ControlError {
         /// The offset.
         offset: i64,
     },
+}
+
+/// The message, because `main` and `unwrap` print this form.
+impl fmt::Debug for ControlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
 }
 
 /// The controls that were applied before the start, each with its route. The start holds the lock

@@ -22,7 +22,7 @@ const SHORTEST_DELAY: Duration = Duration::from_millis(10);
 pub type BoxError = Box<dyn StdError + Send + Sync>;
 
 /// Why a processor stopped. Unfinished records are delivered again after a restart.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ProcessorError {
     /// A setting of the processor is invalid.
@@ -87,6 +87,16 @@ pub enum ProcessorError {
     /// before its end. The finished records are committed, so another run continues it.
     #[error("a signal has stopped the job before the end of its topics; run it again to continue")]
     Interrupted,
+}
+
+/// Begins with the message, because `main` and `unwrap` print this form.
+impl fmt::Debug for ProcessorError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Consumer(error) => fmt::Debug::fmt(error, f),
+            _ => fmt::Display::fmt(self, f),
+        }
+    }
 }
 
 impl ProcessorError {
