@@ -29,6 +29,7 @@ mod known_end;
 mod leaders;
 mod links;
 mod liveness;
+mod log_crate;
 mod memory;
 mod memory_kept;
 mod metadata_actor;

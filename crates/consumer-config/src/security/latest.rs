@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
+use tracing::subscriber::NoSubscriber;
 use tracing::{Dispatch, Instrument, Span, dispatcher, info};
 
 use crate::{ConfigError, ConsumerConfig};
@@ -148,7 +149,13 @@ impl<T: Clone + Send + 'static> Latest<T> {
                 let result = catch_unwind(AssertUnwindSafe(&mut *read));
                 reader.finish(result.unwrap_or_else(|_| Read::panicked()));
             };
-            spawn_blocking(move || dispatcher::with_default(&subscriber, read_and_record));
+            if subscriber.is::<NoSubscriber>() {
+                // Once any subscriber has been set, even this empty one, tracing sends no further
+                // event of the process to a `log` logger.
+                spawn_blocking(read_and_record);
+            } else {
+                spawn_blocking(move || dispatcher::with_default(&subscriber, read_and_record));
+            }
         };
         Self::with_reads(Some(initial), Box::new(start_read), warn)
     }
