@@ -31,6 +31,7 @@ use producer_actor::{Message, ProduceError};
 use tokio::task::coop;
 use tracing::{Instrument, Span};
 
+use crate::processor::model::delivery::CallSpan;
 use crate::processor::model::{
     Assignment, BoxError, Delivery, Failure, Input, Outage, Received, Task,
 };
@@ -53,7 +54,8 @@ pub(crate) struct Attempt {
     pub(crate) meter: Option<Meter>,
     /// The call's first record, which is its only one unless the handler takes batches.
     pub(crate) first: Delivery,
-    pub(crate) span: Span,
+    /// Keeps the call's span open; `None` if no subscriber wants it.
+    span: Option<Arc<Span>>,
     /// Whether a handler or an operator acts on the record, which decides when a revocation ends
     /// the attempt.
     task: Task,
@@ -105,7 +107,7 @@ impl Attempt {
             first: first_delivery(state, &work),
             work: Some(work),
             meter: None,
-            span: Span::none(),
+            span: None,
             task: Task::Handling,
         }
     }
@@ -147,7 +149,10 @@ impl Attempt {
             shared: Arc::clone(&self.shared),
             route: work.route(),
         });
-        self.span = span::process(self);
+        self.span = span::process(self).map(Arc::new);
+        if let Some(span) = &self.span {
+            self.first.span = CallSpan::of(span);
+        }
     }
 
     /// The number of records in the call.
@@ -165,7 +170,9 @@ impl Attempt {
         let others = self.work.iter().flat_map(Work::jobs).skip(1);
         let others = others.filter_map(|pending: &PendingRecord<Input>| {
             let received = pending.record.clone()?;
-            Some(Delivery::after(pending.failures, received))
+            let mut delivery = Delivery::after(pending.failures, received);
+            delivery.span = self.first.span.clone();
+            Some(delivery)
         });
         once(self.first.clone()).chain(others)
     }
@@ -369,7 +376,7 @@ impl Attempt {
         if self.is_cancelled() {
             return Poll::Ready(None);
         }
-        let _span = self.span.enter();
+        let _span = self.span.as_deref().map(Span::enter);
         let caught = catch_unwind(AssertUnwindSafe(|| {
             call.set(Some(handler(self)));
             let poll = poll_call(call.as_mut(), task);
@@ -433,7 +440,7 @@ impl Attempt {
             call.set(None);
             result
         });
-        let caught = AssertUnwindSafe(raced.instrument(self.span.clone()))
+        let caught = AssertUnwindSafe(raced.instrument(self.first.span()))
             .catch_unwind()
             .await;
         caught.unwrap_or_else(|payload| Some(Err(Failure::panicked(&*payload))))

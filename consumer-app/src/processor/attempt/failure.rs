@@ -38,7 +38,7 @@ impl Attempt {
 
     /// Reports a failed call to the scheduler, and carries out its verdict.
     pub(crate) fn fail(mut self, mut failure: Failure) {
-        span::failed(&self.span, &failure);
+        span::failed(&self.first.span(), &failure);
         // The partition's next owner gets these records again, so the failure must not give them
         // up.
         if self.is_cancelled() && !self.outlasts_deletion() {

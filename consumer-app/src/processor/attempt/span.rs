@@ -8,13 +8,12 @@ use tracing::{Span, info_span};
 use super::Attempt;
 use crate::processor::model::Failure;
 
-/// Creates the `process` span of an attempt. With the feature `opentelemetry`, it links to the span
-/// that produced each record.
-pub(crate) fn process(attempt: &Attempt) -> Span {
+/// Creates the `process` span of an attempt, unless no subscriber wants it.
+pub(crate) fn process(attempt: &Attempt) -> Option<Span> {
     // Without a subscriber, `info_span!` evaluates its fields for the crate `log`, and a logger
     // would print a line for each record.
     if LevelFilter::current() < LevelFilter::INFO {
-        return Span::none();
+        return None;
     }
     let record = &attempt.first;
     let shared = &attempt.shared;
@@ -55,14 +54,23 @@ pub(crate) fn process(attempt: &Attempt) -> Span {
         messaging.kafka.offset = single().map(|record| record.offset()),
         messaging.kafka.message.tombstone = is_tombstone().then_some(true),
     );
-    #[cfg(feature = "opentelemetry")]
-    if !span.is_disabled() {
-        let records = attempt.deliveries();
-        for context in records.filter_map(|record| producer_context(&record)) {
-            tracing_opentelemetry::OpenTelemetrySpanExt::add_link(&span, context);
-        }
+    if span.is_disabled() {
+        return None;
     }
-    span
+    #[cfg(feature = "opentelemetry")]
+    link_to_producers(&span, attempt);
+    Some(span)
+}
+
+/// Links `span` to the span that produced each record.
+#[cfg(feature = "opentelemetry")]
+fn link_to_producers(span: &Span, attempt: &Attempt) {
+    use tracing_opentelemetry::OpenTelemetrySpanExt;
+
+    let records = attempt.deliveries();
+    for producer in records.filter_map(|record| producer_context(&record)) {
+        span.add_link(producer);
+    }
 }
 
 /// Marks the span as failed, with the kind of the failure.

@@ -78,7 +78,7 @@ impl<S: Future + Send + 'static> Processor<S> {
                     shared.is_stream_waiting.store(false, Ordering::Relaxed);
                     let pending = PendingDelivery {
                         record: attempt.first.clone(),
-                        span: attempt.span.clone(),
+                        span: attempt.first.span(),
                         attempt: Some(attempt),
                     };
                     Some((Ok(pending), Some((running, slice))))

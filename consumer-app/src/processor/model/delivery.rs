@@ -1,11 +1,13 @@
 //! The record that a handler receives.
 
-use std::sync::Arc;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use processor_machine::Keyed;
 use record_batch::PackedRecord;
+use tracing::Span;
 
 use super::assignment::Assignment;
 use super::dead_letter::Origin;
@@ -72,6 +74,25 @@ impl Keyed for Received {
 pub struct Delivery {
     pub(crate) received: Arc<Received>,
     pub(crate) attempt: u32,
+    pub(crate) span: CallSpan,
+}
+
+/// The span of a delivery's call. The reference is weak, so that a delivery which the application
+/// keeps, or an output that shares its value, does not delay the end of the span.
+#[derive(Clone)]
+pub(crate) struct CallSpan(Weak<Span>);
+
+// `Span` lacks these traits because of its subscriber, but a released `Delivery` has them. A panic
+// cannot leave the reference inconsistent, since it never changes.
+impl UnwindSafe for CallSpan {}
+impl RefUnwindSafe for CallSpan {}
+
+impl CallSpan {
+    pub(crate) const NONE: Self = Self(Weak::new());
+
+    pub(crate) fn of(span: &Arc<Span>) -> Self {
+        Self(Arc::downgrade(span))
+    }
 }
 
 impl Delivery {
@@ -79,7 +100,11 @@ impl Delivery {
     #[inline]
     pub(crate) const fn after(failures: u32, received: Arc<Received>) -> Self {
         let attempt = failures.saturating_add(1);
-        Self { received, attempt }
+        Self {
+            received,
+            attempt,
+            span: CallSpan::NONE,
+        }
     }
 
     fn origin(&self) -> Option<&Origin> {
@@ -95,6 +120,24 @@ impl Delivery {
     /// delivered the record, from 1. Retries do not increase it.
     pub fn delivery_count(&self) -> Option<u16> {
         self.received.delivery_count
+    }
+
+    /// The `process` span of this record's call, which the records of a batch share. A handler's
+    /// future already runs in it. Enter it for work that runs elsewhere, as in an actor. It is
+    /// disabled if no subscriber wants it, and after the call has ended.
+    ///
+    /// ```
+    /// # use consumer_app::processor::Delivery;
+    /// fn book(payment: &Delivery) {
+    ///     let _entered = payment.span().entered();
+    ///     tracing::info!("booking"); // The line has the topic, the partition and the offset.
+    /// }
+    /// ```
+    pub fn span(&self) -> Span {
+        match self.span.0.upgrade() {
+            Some(span) => Span::clone(&span),
+            None => Span::none(),
+        }
     }
 
     pub(crate) fn lookups(&self) -> &AtomicU32 {

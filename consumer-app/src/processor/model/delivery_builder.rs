@@ -4,7 +4,7 @@ use processor_machine::RouteId;
 use test_broker::ProducerRecord;
 
 use super::assignment::Assignment;
-use super::delivery::{Delivery, Received};
+use super::delivery::{CallSpan, Delivery, Received};
 use crate::message::{Message, MessageBuilder};
 
 /// Builds the record that a handler receives, without a consumer; see [`Delivery::builder`].
@@ -69,6 +69,7 @@ impl DeliveryBuilder {
         Delivery {
             received: Received::new(Assignment::new(partition, RouteId::ONLY), record).into(),
             attempt: self.attempt,
+            span: CallSpan::NONE,
         }
     }
 }

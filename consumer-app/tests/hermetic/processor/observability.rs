@@ -1,4 +1,4 @@
-use consumer_app::processor::Output;
+use consumer_app::processor::{Join, Output};
 use opentelemetry::trace::{SpanKind, Status, TraceContextExt, TracerProvider};
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
@@ -6,7 +6,7 @@ use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::layer::SubscriberExt;
 
 use super::*;
-use crate::support::log::{logged, subscribe};
+use crate::support::log::{logged, logged_from, subscribe};
 use crate::support::run;
 
 #[derive(Debug, Clone, Default)]
@@ -71,6 +71,67 @@ fn each_call_has_a_consumer_span_linked_to_a_valid_traceparent() {
             "{expected} in {attributes:?}"
         );
     }
+}
+
+#[test]
+fn an_actor_logs_in_the_span_of_its_record_which_ends_with_the_call() {
+    /// Keeps its records after it has replied.
+    struct Keeper(Arc<Mutex<Vec<Delivery>>>);
+
+    impl actix::Actor for Keeper {
+        type Context = actix::Context<Self>;
+    }
+
+    impl actix::Handler<Delivery> for Keeper {
+        type Result = Handled;
+
+        fn handle(&mut self, record: Delivery, _: &mut Self::Context) -> Handled {
+            record.span().in_scope(|| tracing::info!("charging"));
+            self.0.lock().unwrap().push(record);
+            Ok(())
+        }
+    }
+
+    let kept = Arc::default();
+    let (log, ()) = logged_from(tracing::Level::INFO, || {
+        run(async {
+            let keeper = actix::Actor::start(Keeper(Arc::clone(&kept)));
+            let broker = keyed(1, 2, 1);
+            let kafka = processor(&broker)
+                .until_end()
+                .start_actor(keeper.recipient());
+            kafka.send(Join).await.unwrap().unwrap();
+        })
+    });
+    let lines = Vec::from_iter(log.lines().filter(|line| line.ends_with("charging")));
+    assert_eq!(lines.len(), 2, "{log}");
+    for (offset, line) in lines.into_iter().enumerate() {
+        assert!(
+            line.contains(&format!("messaging.kafka.offset={offset}")),
+            "{line}"
+        );
+    }
+    let kept = kept.lock().unwrap();
+    assert!(kept.iter().all(|record| record.span().is_none()));
+}
+
+#[test]
+fn the_records_of_a_batch_share_the_span_of_their_call() {
+    logged_from(tracing::Level::INFO, || {
+        run(async {
+            let broker = keyed(1, 3, 3);
+            let check = async |records: Vec<Delivery>| {
+                assert_eq!(records.len(), 3);
+                let current = tracing::Span::current().id().unwrap();
+                for record in records {
+                    assert_eq!(record.span().id().unwrap(), current);
+                }
+                Handled::Ok(())
+            };
+            let job = processor(&broker).until_end();
+            job.run_batches(3, check).await.unwrap();
+        })
+    });
 }
 
 #[test]
