@@ -428,6 +428,24 @@ impl<S> Processor<S> {
         }
     }
 
+    /// Makes the `process` span of a call a child of the span in its record's `traceparent` header,
+    /// so that one trace covers the producer and the handler. By default, each call begins a trace,
+    /// which only links to the producer's. A call with several records always does. The guide has
+    /// [an example](crate::guide::operations#traces).
+    ///
+    /// Requires the feature `opentelemetry`.
+    ///
+    /// ```
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["orders"]).continue_traces();
+    /// # }
+    /// ```
+    #[cfg(feature = "opentelemetry")]
+    pub const fn continue_traces(mut self) -> Self {
+        self.settings.continues_traces = true;
+        self
+    }
+
     /// Starts no threads, and runs the consumer in the current tokio `LocalSet`, like
     /// [`ConsumerBuilder::spawn_local`]. For paused-clock tests and simulations.
     pub fn local(mut self) -> Self {

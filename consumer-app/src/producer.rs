@@ -266,7 +266,7 @@ impl Producer {
 
 /// Adds the current span's W3C trace context, unless the record has one.
 #[cfg(feature = "opentelemetry")]
-fn traced(output: Output) -> Output {
+pub(crate) fn traced(output: Output) -> Output {
     use opentelemetry::propagation::TextMapPropagator;
     use tracing_opentelemetry::OpenTelemetrySpanExt;
 
@@ -286,7 +286,7 @@ fn traced(output: Output) -> Output {
 }
 
 #[cfg(not(feature = "opentelemetry"))]
-const fn traced(output: Output) -> Output {
+pub(crate) const fn traced(output: Output) -> Output {
     output
 }
 

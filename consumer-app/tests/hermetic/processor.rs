@@ -68,6 +68,7 @@ mod sink;
 mod sink_order;
 mod stuck_keys;
 mod task_budget;
+mod traces;
 mod transform;
 mod undecodable;
 mod unwritable_topics;

@@ -62,11 +62,22 @@ pub(crate) fn process(attempt: &Attempt) -> Option<Span> {
     Some(span)
 }
 
-/// Links `span` to the span that produced each record.
+/// Links `span` to the span that produced each record, and continues that span's trace if the
+/// application has chosen so.
 #[cfg(feature = "opentelemetry")]
 fn link_to_producers(span: &Span, attempt: &Attempt) {
+    use opentelemetry::trace::TraceContextExt;
     use tracing_opentelemetry::OpenTelemetrySpanExt;
 
+    // A span has one parent, and the records of a batch can belong to different traces.
+    if attempt.shared.settings.continues_traces
+        && attempt.len() == 1
+        && let Some(producer) = producer_context(&attempt.first)
+    {
+        let parent = opentelemetry::Context::new().with_remote_span_context(producer);
+        // This fails only if the subscriber does not export the span to OpenTelemetry.
+        let _ = span.set_parent(parent);
+    }
     let records = attempt.deliveries();
     for producer in records.filter_map(|record| producer_context(&record)) {
         span.add_link(producer);

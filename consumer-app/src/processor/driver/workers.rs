@@ -23,6 +23,7 @@ use crate::processor::attempt::Attempt;
 use crate::processor::model::{BoxError, Delivery, HandlerKind, Permanent, ProcessorError};
 use crate::processor::shared::Shared;
 use crate::processor::shared::time_slice::TimeSlice;
+use crate::producer::traced;
 
 type WorkerTask = BoxFuture<'static, Infallible>;
 
@@ -117,6 +118,8 @@ impl Worker {
                 // room for four.
                 let mut messages = Vec::with_capacity(outputs.size_hint().0);
                 for output in outputs {
+                    // This closure is part of the call's future, so the call's span is current.
+                    let output = traced(output);
                     messages.push(output.into_message(partitioner).map_err(Permanent::new)?);
                 }
                 Ok::<_, BoxError>(messages)

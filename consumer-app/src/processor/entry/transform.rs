@@ -55,6 +55,9 @@ impl<S: Future> Processor<S> {
     /// that the broker rejects as too large, fails its input record like a
     /// [`Permanent`](crate::processor::Permanent) error.
     ///
+    /// With the feature `opentelemetry`, an output without a `traceparent` header gets that of its
+    /// call's [span](Delivery::span).
+    ///
     /// ```
     /// use consumer_app::processor::{BoxError, Delivery, Output};
     ///

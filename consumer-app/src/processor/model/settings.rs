@@ -351,6 +351,9 @@ pub(crate) struct Settings {
     pub(crate) is_bounded: bool,
     /// The topics have dead letters, which are delivered as their original records.
     pub(crate) is_redrive: bool,
+    /// The span of a call is a child of the span that produced its record (`continue_traces`).
+    #[cfg(feature = "opentelemetry")]
+    pub(crate) continues_traces: bool,
     /// The processor starts no threads, and runs in the caller's `LocalSet`.
     pub(crate) is_local: bool,
     /// The application has a rebalance listener, which may block and seek.
