@@ -1,6 +1,7 @@
 //! The builder, which turns a configuration into a running consumer.
 
 mod launch;
+mod paused_clock;
 mod sasl;
 mod share;
 mod thread;
@@ -55,7 +56,8 @@ use crate::group::{Callbacks, RebalanceListener};
 /// | [`Producer`](crate::Producer) | [`build_producer`](Self::build_producer), or [`ProducerBuilder::build_blocking`](crate::producer::ProducerBuilder::build_blocking) outside async code | [`spawn_producer_in`](Self::spawn_producer_in) | [`spawn_producer_local`](Self::spawn_producer_local) |
 /// | [`Admin`](crate::admin::Admin) | [`build_admin`](Self::build_admin), which is not `async` | no method | [`spawn_admin_local`](Self::spawn_admin_local) |
 ///
-/// A test on a paused clock needs the last column. For a processor, continue with
+/// A test on a paused clock needs the last column, which a builder from the module `testing`
+/// then uses for every method. For a processor, continue with
 /// [`processor`](Self::processor), [`processor_matching`](Self::processor_matching) or
 /// [`router`](Self::router). It starts its consumer when you
 /// [run it](crate::processor#run-a-processor).
@@ -414,6 +416,9 @@ impl ConsumerBuilder {
     /// # Errors
     /// [`Error::Config`] with every problem found; [`Error::Start`].
     pub async fn build(self) -> Result<Consumer> {
+        if self.must_start_locally()? {
+            return self.spawn_local();
+        }
         Ok(self.build_with_thread().await?.0)
     }
 
@@ -435,6 +440,9 @@ impl ConsumerBuilder {
     /// # Errors
     /// As [`build`](Self::build); [`Error::Start`] if the arbiter has stopped.
     pub async fn spawn_in(self, arbiter: &ArbiterHandle) -> Result<Consumer> {
+        if self.must_start_locally()? {
+            return self.spawn_local();
+        }
         let launch = Launch::new(self)?;
         let (started_sender, started) = oneshot::channel();
         let (end, ending) = watch::channel(());

@@ -47,15 +47,14 @@ pub fn broker(topic: &str, partitions: i32) -> TestBroker {
 }
 
 /// A builder that connects to `broker` in memory and reads from the earliest offset. Under [`run`],
-/// finish it with [`spawn_local`](ConsumerBuilder::spawn_local), so that the actors share the
-/// paused clock.
+/// every method that starts a client or a processor starts it in the test's `LocalSet`, so that its
+/// actors share the paused clock.
 pub fn builder(broker: &TestBroker) -> ConsumerBuilder {
     connected(broker).auto_offset_reset(OffsetReset::Earliest)
 }
 
 /// Like [`builder`], for a member of the share group `group`. It makes the group read from the
 /// earliest offset, replacing its settings: call [`TestBroker::configure_share_group`] afterwards.
-/// Finish it with [`spawn_share_local`](ConsumerBuilder::spawn_share_local).
 pub fn share_builder(broker: &TestBroker, group: &str) -> ConsumerBuilder {
     broker.configure_share_group(
         group,

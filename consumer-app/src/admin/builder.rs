@@ -30,6 +30,9 @@ impl ConsumerBuilder {
     /// # Errors
     /// The configuration is invalid, or the thread cannot be started.
     pub fn build_admin(self) -> Result<Admin> {
+        if self.must_start_locally()? {
+            return self.spawn_admin_local();
+        }
         let plan = self.admin_plan()?;
         let (calls, received) = mpsc::unbounded_channel();
         let (report, started) = std::sync::mpsc::channel();

@@ -46,6 +46,9 @@ impl ConsumerBuilder {
     /// # Errors
     /// As [`build`](Self::build).
     pub fn build_blocking(self) -> Result<Consumer> {
+        if self.must_start_locally()? {
+            return self.spawn_local();
+        }
         // Tokio's channels panic if they block inside a runtime.
         let (sender, started) = mpsc::channel();
         self.start_thread(move |consumer| drop(sender.send(consumer)))?;

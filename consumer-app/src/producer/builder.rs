@@ -74,6 +74,9 @@ impl ProducerBuilder {
     /// # Errors
     /// As [`build`](Self::build).
     pub fn build_blocking(self) -> Result<Producer> {
+        if self.0.must_start_locally()? {
+            return self.0.spawn_producer_local();
+        }
         // Tokio's channels panic if they block inside a runtime.
         let (launch, (sender, started)) = (self.0.launch()?, mpsc::channel());
         launch.start_thread(move |producer| drop(sender.send(producer)))?;
@@ -171,6 +174,9 @@ impl ConsumerBuilder {
     /// # Errors
     /// The configuration is invalid, or the thread cannot be started.
     pub async fn build_producer(self) -> Result<Producer> {
+        if self.must_start_locally()? {
+            return self.spawn_producer_local();
+        }
         let (launch, (sender, started)) = (self.launch()?, oneshot::channel());
         launch.start_thread(move |producer| drop(sender.send(producer)))?;
         started.await.map_err(|_| Error::ProducerClosed)?
@@ -181,6 +187,9 @@ impl ConsumerBuilder {
     /// # Errors
     /// The configuration is invalid, or the arbiter has stopped.
     pub async fn spawn_producer_in(self, arbiter: &ArbiterHandle) -> Result<Producer> {
+        if self.must_start_locally()? {
+            return self.spawn_producer_local();
+        }
         let (sender, started) = oneshot::channel();
         let on_start = |producer| drop(sender.send(producer));
         arbiter.spawn(self.launch()?.run(on_start));

@@ -2,13 +2,17 @@
 
 use std::convert::Infallible;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
-use actix::{Actor, Context, Supervised, SystemService};
-use consumer_app::processor::Delivery;
+use actix::{Actor, Arbiter, Context, Supervised, SystemService};
+use consumer_app::processor::{Delivery, Output};
+use consumer_app::producer::ProducerBuilder;
+use consumer_app::testing;
 use test_broker::{BatchBuilder, Compression, Error, ProducerRecord};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 
-use crate::support::{broker, builder, poll, produce, reader_of, run, settle};
+use crate::support::{broker, builder, poll, produce, reader_of, run, settle, tp};
 
 #[test]
 fn a_built_delivery_equals_a_received_one() {
@@ -133,4 +137,52 @@ fn each_run_has_an_actix_system_with_its_own_services() {
         });
         assert!(!service.connected());
     }
+}
+
+/// A client on another thread would miss this, because the paused clock does not wait for it.
+async fn in_time<T>(call: impl Future<Output = T>) -> T {
+    timeout(Duration::from_secs(30), call).await.unwrap()
+}
+
+#[test]
+fn every_ending_of_a_tests_builder_shares_the_paused_clock() {
+    run(async {
+        let broker = broker(1);
+        let arbiter = Arbiter::new();
+        let builder = || builder(&broker);
+        for producer in [
+            builder().build_producer().await,
+            builder().spawn_producer_in(&arbiter.handle()).await,
+            ProducerBuilder::from(builder()).build_blocking(),
+        ] {
+            in_time(producer.unwrap().send(Output::to("t")))
+                .await
+                .unwrap();
+        }
+        for consumer in [
+            builder().build().await,
+            builder().spawn_in(&arbiter.handle()).await,
+            builder().build_blocking(),
+        ] {
+            let mut consumer = consumer.unwrap();
+            consumer.assign([tp(0)]).await.unwrap();
+            assert_eq!(in_time(consumer.recv()).await.unwrap().offset(), 0);
+        }
+        let member = testing::share_builder(&broker, "s").build_share().await;
+        let mut member = member.unwrap();
+        member.subscribe(["t"]).await.unwrap();
+        let records = member.poll(Duration::from_secs(30)).await.unwrap();
+        assert!(!records.is_empty());
+        let admin = builder().build_admin().unwrap();
+        assert_eq!(in_time(admin.list_topics()).await.unwrap().len(), 1);
+        arbiter.stop();
+    });
+}
+
+#[test]
+fn a_paused_clock_without_a_local_set_is_reported_with_the_remedy() {
+    testing::paused_runtime().block_on(async {
+        let error = builder(&broker(1)).build().await.unwrap_err();
+        assert!(error.to_string().contains("testing::run"), "{error}");
+    });
 }

@@ -106,11 +106,8 @@ impl<S> Processor<S> {
         if let Some(rule) = self.settings.violation(self.workers.len()) {
             return Err(ProcessorError::InvalidSetting(rule));
         }
-        #[cfg(feature = "test-util")]
-        if self.builder.is_for_test && !self.settings.is_local && is_clock_paused() {
-            return Err(ProcessorError::InvalidSetting(
-                "the consumer's thread cannot share a paused clock; call local() on the processor, and run the test with testing::run",
-            ));
+        if !self.settings.is_local {
+            self.settings.is_local = self.builder.must_start_locally()?;
         }
         // `Writes::DeadLetters` means that no handler returns outputs.
         if self.settings.writes() != Writes::DeadLetters {
@@ -256,16 +253,4 @@ fn delayed_topics(settings: &Settings) -> WaitingTopics {
 
 fn cannot_start(error: impl ToString) -> ProcessorError {
     Error::Start(error.to_string()).into()
-}
-
-/// Whether Tokio's clock stands still while the real one advances.
-#[cfg(feature = "test-util")]
-#[expect(clippy::disallowed_methods, reason = "compares the two clocks")]
-fn is_clock_paused() -> bool {
-    let before = actor_kit::now();
-    let real = std::time::Instant::now();
-    while real.elapsed().is_zero() {
-        std::hint::spin_loop();
-    }
-    actor_kit::now() == before
 }

@@ -44,7 +44,7 @@ impl<S: Future + 'static> Processor<S> {
         let outcome = Arc::new(SetOnce::new());
         // The guard blocks the arbiter's thread until the last commit. A local processor runs on
         // that thread, so it could not commit meanwhile.
-        if !self.settings.is_local {
+        if !self.settings.is_local && !self.builder.is_on_paused_clock() {
             let outcome = Arc::clone(&outcome);
             exit_guard::spawn(self.handle(), async move {
                 outcome.wait().await;

@@ -201,10 +201,14 @@ fn commits_continue_while_a_handler_blocks_the_runtime() {
 }
 
 #[test]
-fn a_test_on_the_paused_clock_is_advised_to_call_local() {
+fn a_tests_processor_shares_the_paused_clock_without_local() {
     run(async {
-        let builder = consumer_app::testing::builder(&broker(1)).group_id("g");
-        let error = builder.processor(["t"]).run(succeed).await.unwrap_err();
-        assert!(error.to_string().contains("call local()"), "{error}");
+        let broker = keyed(1, 3, 1);
+        let job = member(&broker).processor(["t"]).until_end();
+        timeout(SECOND * 30, job.run(succeed))
+            .await
+            .unwrap()
+            .unwrap();
+        assert_eq!(committed(&broker, 0), 3);
     });
 }
