@@ -316,6 +316,28 @@ impl Output {
     }
 }
 
+/// Lets a test pass an output to `TestBroker::produce` or `Delivery::builder`. Their arguments
+/// choose the topic and the partition, whatever the output names.
+#[cfg(feature = "test-util")]
+impl From<Output> for test_broker::ProducerRecord {
+    fn from(output: Output) -> Self {
+        let mut record = output.value.map(Self::new).unwrap_or_default();
+        if let Some(key) = output.key {
+            record = record.key(key);
+        }
+        if let Some(timestamp) = output.timestamp {
+            record = record.timestamp(timestamp);
+        }
+        for (name, value) in output.headers {
+            record = match value {
+                Some(value) => record.header(name, value),
+                None => record.null_header(name),
+            };
+        }
+        record
+    }
+}
+
 impl fmt::Debug for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Output")

@@ -13,7 +13,7 @@ pub struct MessageBuilder {
     topic: String,
     pub(crate) partition: i32,
     pub(crate) offset: i64,
-    record: ProducerRecord,
+    pub(crate) record: ProducerRecord,
 }
 
 impl Message {

@@ -35,7 +35,7 @@ pub struct Harness<A: Actor> {
     /// The second copy of each message that it has sent to two neighbours.
     pub copies: Probe,
     pub(crate) wiring: Wiring<Probes>,
-    /// Counts the buffer's takes or the session's fetches.
+    /// Counts the buffer's takes, or the grants that the planner or the session has received.
     requests: Cell<u64>,
 }
 
@@ -89,6 +89,34 @@ impl<A: Actor<Context = Context<A>>> Harness<A> {
         A: Handler<M>,
     {
         self.actor.send(message).await.expect("the actor stopped")
+    }
+
+    /// The buffer's grant of every offered partition at `offset`.
+    fn granted(&self, reserve: Reserve, offset: i64) -> Granted {
+        let config = &self.wiring.plan.config;
+        let max_bytes = config.max_partition_fetch_bytes();
+        let ask = |candidate: &Candidate| Ask {
+            partition: candidate.partition,
+            epoch: FetchEpoch(0),
+            offset,
+            leader_epoch: candidate.leader_epoch,
+            max_bytes,
+            parked: false,
+            served: 0,
+        };
+        let grant = Grant {
+            ticket: TicketId(self.requests.replace(self.requests.get() + 1)),
+            node: reserve.node,
+            lane: reserve.lane,
+            plan: reserve.plan,
+            max_wait: MaxWait::Full,
+            max_bytes: max_bytes.unsigned_abs(),
+            reserved: config.buffer_memory(),
+            asks: Arc::new(reserve.candidates.iter().map(ask).collect()),
+            changes: Derived(None),
+        };
+        let ticket = Ticket::new(grant.ticket, self.sent.recipient());
+        Granted { grant, ticket }
     }
 }
 
@@ -188,6 +216,12 @@ impl Harness<FetchActor> {
         wiring.start_fetch(contexts.fetch, Box::new(open));
         Self::new(wiring.ports.fetch.clone(), wiring)
     }
+
+    /// Acts as the buffer: grants every partition of `reserve` at `offset`. The fetch actor passes
+    /// the grant to a session, in a [`StartJob`].
+    pub fn grant(&self, reserve: Reserve, offset: i64) {
+        self.actor.do_send(self.granted(reserve, offset));
+    }
 }
 
 impl Harness<SessionActor> {
@@ -220,28 +254,18 @@ impl Harness<SessionActor> {
             topic,
             index,
         });
-        let max_bytes = self.wiring.plan.config.max_partition_fetch_bytes();
-        let ask = Ask {
+        let candidate = Candidate {
             partition,
-            epoch: FetchEpoch(0),
-            offset,
             leader_epoch,
-            max_bytes,
-            parked: false,
-            served: 0,
         };
-        let grant = Grant {
-            ticket: TicketId(self.requests.replace(self.requests.get() + 1)),
+        let reserve = Reserve {
             node: NODE,
             lane: Lane::Session,
             plan: 1,
-            max_wait: MaxWait::Full,
-            max_bytes: max_bytes.unsigned_abs(),
-            reserved: self.wiring.plan.config.buffer_memory(),
-            asks: Arc::new(vec![ask]),
-            changes: Derived(None),
+            candidates: [candidate].into(),
+            refused: false,
         };
-        let ticket = Ticket::new(grant.ticket, self.sent.recipient());
+        let Granted { grant, ticket } = self.granted(reserve, offset);
         let job = LaneJob::Fetch { grant, ticket };
         let table = Arc::new(table);
         self.actor.do_send(StartJob { job, table });

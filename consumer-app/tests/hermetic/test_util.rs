@@ -186,3 +186,60 @@ fn a_paused_clock_without_a_local_set_is_reported_with_the_remedy() {
         assert!(error.to_string().contains("testing::run"), "{error}");
     });
 }
+
+#[test]
+fn an_output_a_producer_record_and_the_builders_calls_describe_the_same_record() {
+    let record = ProducerRecord::new("v").key("k").header("h", "1");
+    let expected = Delivery::builder("t", record.clone()).build().to_owned();
+    let built = Delivery::builder("t", "v").key("k").header("h", "1");
+    assert_eq!(built.build().to_owned(), expected);
+
+    let output = Output::to("t").value("v").key("k").header("h", "1");
+    assert_eq!(
+        ProducerRecord::from(output.null_header("n").timestamp(7)),
+        record.null_header("n").timestamp(7)
+    );
+    run(async {
+        let broker = broker(1);
+        broker.produce("t", 0, [Output::to("t")]).unwrap();
+        let records = broker.records("t").unwrap();
+        assert_eq!((records[0].key(), records[0].value()), (None, None));
+    });
+}
+
+#[test]
+fn cancelling_a_built_delivery_wakes_the_task_that_waits_for_it() {
+    run(async {
+        let (delivery, cancel) = Delivery::builder("t", "v").build_cancellable();
+        let waiting = tokio::task::spawn_local(async move { delivery.cancelled().await });
+        settle().await;
+        assert!(!waiting.is_finished());
+        cancel();
+        in_time(waiting).await.unwrap();
+    });
+}
+
+#[test]
+fn the_planner_starts_a_fetch_for_the_grant_of_its_harness() {
+    use testing::messages::{AssignmentChanged, LaneJob, PartitionId, StartJob};
+
+    run(async {
+        let broker = broker(2);
+        let fetch = testing::Harness::fetch(builder(&broker));
+        let added = vec![
+            (PartitionId::new(0, 1), tp(0)),
+            (PartitionId::new(1, 1), tp(1)),
+        ];
+        let removed = Vec::new();
+        fetch.send(AssignmentChanged { added, removed }).await;
+        fetch.send(testing::snapshot(&broker).await).await;
+        fetch.grant(fetch.sent.next().await, 7);
+        let LaneJob::Fetch { grant, .. } = fetch.sent.next::<StartJob>().await.job else {
+            panic!("expected a fetch")
+        };
+        assert_eq!(
+            Vec::from_iter(grant.asks.iter().map(|ask| ask.offset)),
+            [7, 7]
+        );
+    });
+}

@@ -1,7 +1,9 @@
 //! Constructs a [`Delivery`] for a handler's test.
 
+use std::sync::Arc;
+
 use processor_machine::RouteId;
-use test_broker::ProducerRecord;
+use test_broker::{IntoBytes, ProducerRecord};
 
 use super::assignment::Assignment;
 use super::delivery::{CallSpan, Delivery, Received};
@@ -17,18 +19,17 @@ pub struct DeliveryBuilder {
 }
 
 impl Delivery {
-    /// Starts a delivery of `record`: a value, a pair of key and value, or a [`ProducerRecord`]
-    /// with headers and a timestamp. It defaults to the first attempt, at offset 0 of partition 0,
-    /// with timestamp 0. It is never cancelled.
+    /// Starts a delivery of `record`: a value, a pair of key and value, a [`ProducerRecord`] or an
+    /// [`Output`](crate::processor::Output). It defaults to the first attempt, at offset 0 of
+    /// partition 0, with timestamp 0.
     ///
     /// Requires the feature `test-util`.
     ///
     /// ```
     /// use consumer_app::processor::Delivery;
-    /// use consumer_app::testing::ProducerRecord;
     ///
-    /// let record = ProducerRecord::new("a chair").key("alice").header("source", "web");
-    /// let delivery = Delivery::builder("orders", record).partition(3).offset(17).attempt(2).build();
+    /// let order = Delivery::builder("orders", "a chair").key("alice").header("source", "web");
+    /// let delivery = order.partition(3).offset(17).attempt(2).build();
     /// assert_eq!((delivery.key_str().unwrap(), delivery.offset()), (Some("alice"), 17));
     /// ```
     pub fn builder(topic: &str, record: impl Into<ProducerRecord>) -> DeliveryBuilder {
@@ -40,6 +41,18 @@ impl Delivery {
 }
 
 impl DeliveryBuilder {
+    /// Sets the key.
+    pub fn key(mut self, key: impl IntoBytes) -> Self {
+        self.message.record = self.message.record.key(key);
+        self
+    }
+
+    /// Appends a header.
+    pub fn header(mut self, name: impl IntoBytes, value: impl IntoBytes) -> Self {
+        self.message.record = self.message.record.header(name, value);
+        self
+    }
+
     /// Sets the partition index.
     pub const fn partition(mut self, partition: i32) -> Self {
         self.message.partition = partition;
@@ -58,7 +71,7 @@ impl DeliveryBuilder {
         self
     }
 
-    /// Returns the delivery.
+    /// Returns the delivery, which is never cancelled.
     ///
     /// # Panics
     /// If no processor could deliver it: the attempt is 0, the partition or the offset is negative,
@@ -71,5 +84,23 @@ impl DeliveryBuilder {
             attempt: self.attempt,
             span: CallSpan::NONE,
         }
+    }
+
+    /// Returns the delivery, and a function that [cancels](Delivery::cancelled) it as a revocation
+    /// would.
+    ///
+    /// ```
+    /// # use consumer_app::processor::Delivery;
+    /// let (delivery, cancel) = Delivery::builder("orders", "a chair").build_cancellable();
+    /// cancel();
+    /// assert!(delivery.is_cancelled());
+    /// ```
+    ///
+    /// # Panics
+    /// As [`build`](Self::build).
+    pub fn build_cancellable(self) -> (Delivery, impl Fn() + Send + Sync + 'static) {
+        let delivery = self.build();
+        let assignment = Arc::clone(&delivery.received.assignment);
+        (delivery, move || assignment.cancel())
     }
 }
