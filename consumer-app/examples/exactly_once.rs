@@ -46,7 +46,7 @@ async fn main() -> Result<()> {
     }
     let mut total = 0;
     for receipt in broker.records("receipts")? {
-        total += str::from_utf8(receipt.value().map_or(b"", |value| value))?.parse::<i64>()?;
+        total += receipt.value_json::<i64>()?.unwrap_or(0);
     }
     println!("the receipts add up to {total} cents");
     assert_eq!((total, demo::committed(&broker)), (demo::TOTAL, 100));

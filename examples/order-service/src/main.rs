@@ -12,7 +12,6 @@ use consumer_app::processor::{Delivery, Output, Permanent, with_state};
 use consumer_app::{Consumer, ConsumerConfig, OffsetReset, Producer};
 use deadpool_postgres::{Manager, ManagerConfig, Pool, RecyclingMethod, tokio_postgres::NoTls};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::{net::TcpListener, sync::oneshot, time::timeout};
 use tracing::warn;
 
@@ -47,6 +46,13 @@ impl Order {
         order.validate()?;
         Ok(order)
     }
+}
+
+#[derive(Serialize)]
+struct Invoice<'a> {
+    order: &'a str,
+    customer: &'a str,
+    cents: i64,
 }
 
 #[tokio::main]
@@ -113,13 +119,18 @@ async fn publish(
     if let Err(error) = order.validate() {
         return (StatusCode::UNPROCESSABLE_ENTITY, error.to_string());
     }
-    let record = Output::to("orders").value(json!(order).to_string());
-    if let Err(error) = producer.send(record.key(order.id)).await {
+    if let Err(error) = send(&producer, order).await {
         warn!(%error, "cannot publish an order");
         let advice = "the order is not confirmed; send it again with the same id";
         return (StatusCode::SERVICE_UNAVAILABLE, advice.into());
     }
     (StatusCode::ACCEPTED, String::new())
+}
+
+async fn send(producer: &Producer, order: Order) -> Result<()> {
+    let record = Output::to("orders").value_json(&order)?;
+    producer.send(record.key(order.id)).await?;
+    Ok(())
 }
 
 /// A `Permanent` error makes the record a dead letter at once. Any other error is retried.
@@ -131,9 +142,15 @@ async fn invoice(pool: Pool, record: Delivery) -> Result<Option<Output>> {
     let first = first.ok_or_else(|| Permanent::new("a different order already has this id"))?;
     // Only the record that inserted the row has an invoice. If a crash redelivers that record, its
     // invoice was not committed.
-    let invoice = json!({ "order": order.id, "customer": order.customer, "cents": order.cents });
-    let output = Output::to("invoices").key(order.id);
-    Ok((first == position).then(|| output.value(invoice.to_string())))
+    if first != position {
+        return Ok(None);
+    }
+    let output = Output::to("invoices").value_json(&Invoice {
+        order: &order.id,
+        customer: &order.customer,
+        cents: order.cents,
+    })?;
+    Ok(Some(output.key(order.id)))
 }
 
 /// Returns the position of the record that inserted the order's row, or `None` if a different order

@@ -41,7 +41,7 @@ async fn repeated_order_has_one_row_and_one_invoice(service: &Service, broker: &
     until("both commits", || committed(broker) == 2).await;
     assert_eq!(count(broker, "invoices"), 1);
     for invoice in broker.records("invoices").unwrap() {
-        let value: Value = serde_json::from_slice(invoice.value().unwrap()).unwrap();
+        let value: Value = invoice.value_json().unwrap().unwrap();
         assert_eq!(
             value,
             json!({"order": "a", "customer": "alice", "cents": 250})
