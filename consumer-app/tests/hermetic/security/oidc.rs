@@ -353,6 +353,45 @@ async fn a_client_secret_rotates_although_the_endpoints_ca_text_is_invalid() {
     .await;
 }
 
+#[tokio::test]
+async fn a_jaas_line_with_another_store_is_not_applied_in_part() {
+    let certificate = CA.issue(&["127.0.0.1"], Validity::Now).unwrap();
+    Setup::run(Some(certificate), async |setup| {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+        let write_line = |secret, store| {
+            let store = directory.path().join(store);
+            let options = format!("clientSecret={secret} ssl.truststore.location='{}'", store.display());
+            write("jaas", &format!("OAuthBearerLoginModule required clientId=app {options};"));
+        };
+        write("ca", &CA.pem());
+        write_line("first", "ca");
+        let properties = keys(
+            "config.providers=directory
+            sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler
+            sasl.jaas.config=${directory:$DIR:jaas}
+            sasl.login.retry.backoff.ms=5
+            sasl.login.retry.backoff.max.ms=5",
+        );
+        // The endpoint denies every request, so the client keeps sending them.
+        let properties = properties.replace("$URL", "$URL/denied");
+        let properties = properties.replace("$DIR", directory.path().to_str().unwrap());
+        let consumer = setup.builder(&properties).spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        setup.await_request("[app:first]").await;
+
+        // A request may have been prepared before the change, but not two.
+        write_line("second", "other");
+        for _ in 0..2 {
+            setup.requests.lock().unwrap().clear();
+            setup.await_request("[app:first]").await;
+        }
+        write_line("third", "ca");
+        setup.await_request("[app:third]").await;
+    })
+    .await;
+}
+
 #[test]
 fn a_secret_or_a_key_in_the_url_reaches_no_output() {
     let runtime = tokio::runtime::Builder::new_current_thread()

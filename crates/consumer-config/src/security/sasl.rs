@@ -32,7 +32,7 @@ use crate::{ConfigError, ConsumerConfig, SaslMechanism, Secret};
 const LOG: &str = "consumer_app::security::sasl";
 
 const MECHANISM: &str = "sasl.mechanism";
-const JAAS: &str = "sasl.jaas.config";
+pub(super) const JAAS: &str = "sasl.jaas.config";
 
 pub(super) fn authenticated(
     below: Arc<dyn Connect>,

@@ -1,7 +1,9 @@
 //! OIDC from the `sasl.oauthbearer.*` keys and the JAAS options of Apache Kafka's login handler.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kafka_auth::oidc::{
     ClientAuth, Endpoint, Grant, Loader, SuppliedToken, TokenRequest, file_path,
@@ -146,13 +148,17 @@ pub(super) fn endpoint(
 ) -> Result<Endpoint, ConfigError> {
     let mut settings = tls::https_defaults(config);
     let with_prefix = |(name, value)| (format!("ssl.{name}"), value);
-    let options = Vec::from_iter(ssl.into_iter().map(with_prefix));
+    let mut options = BTreeMap::from_iter(ssl.into_iter().map(with_prefix));
     for (key, value) in &options {
         settings
             .set(key, value)
             .map_err(|error| unusable(JAAS, error.to_string()))?;
     }
-    stores.renew(options);
+    // `https.ca.pem` takes precedence, also after a rotation.
+    if config.https_ca_pem().is_some() {
+        options.remove("ssl.ca.pem");
+    }
+    stores.renew(options)?;
     endpoint_with_tls(config, url_key, url, request, settings, stores)
 }
 
@@ -177,7 +183,15 @@ pub(in crate::security) fn endpoint_with_tls(
         settings.adopt_files("ssl.ca.pem", config, "https.ca.pem");
     }
     let stores = Arc::clone(stores);
+    let is_first_call = AtomicBool::new(true);
     let tls = Arc::new(move || {
+        // `Endpoint::new` makes the first call, to validate the stores. Open ones need no read for
+        // that, and a stalled file would hold back a rotated secret.
+        if is_first_call.swap(false, Ordering::Relaxed)
+            && let Some(current) = stores.current()
+        {
+            return Ok(current);
+        }
         stores.load(&settings).map_err(|error| {
             format!("TLS settings of the token endpoint: {error}").replace("ssl.ca.", "https.ca.")
         })

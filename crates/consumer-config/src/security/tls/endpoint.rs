@@ -3,12 +3,15 @@
 //! They are opened once, and outlast the endpoint's provider, which is rebuilt when a secret
 //! rotates. A pipe cannot be opened again, and a file may be missing or empty at that moment.
 
-use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 
 use kafka_wire::connect::tls::ClientConfig;
 
 use super::reload::{Loader, warn_of_failure};
 use super::{SECRETS, Settings};
+use crate::security::sasl::JAAS;
+use crate::security::unusable;
 use crate::{ConfigError, ConsumerConfig};
 
 #[derive(Default)]
@@ -17,16 +20,37 @@ pub(in crate::security) struct EndpointStores {
     loader: Mutex<Option<Loader<ClientConfig>>>,
     /// The result of the latest successful read.
     current: Mutex<Option<ClientConfig>>,
-    /// The keys and values that the next read takes over.
-    renewed: Mutex<Vec<(String, String)>>,
+    /// The first JAAS line's `ssl.*` options that are no secrets, such as the paths of the stores.
+    fixed: OnceLock<SslOptions>,
+    /// The secrets that the next read takes over.
+    renewed: Mutex<SslOptions>,
 }
+
+/// The values by their keys, which begin with `ssl.`.
+type SslOptions = BTreeMap<String, String>;
 
 impl EndpointStores {
     /// Passes on the passwords and PEM text among the `ssl.*` options of a JAAS line. The line is
     /// read again as a whole, so the stores cannot read these values themselves.
-    pub(in crate::security) fn renew(&self, mut options: Vec<(String, String)>) {
-        options.retain(|(key, value)| SECRETS.contains(&key.as_str()) && !value.trim().is_empty());
-        *lock(&self.renewed) = options;
+    ///
+    /// It rejects a line whose other options have changed. Its passwords may belong to other
+    /// stores, and its endpoint may need another CA.
+    pub(in crate::security) fn renew(&self, options: SslOptions) -> Result<(), ConfigError> {
+        let is_secret = |(key, _): &(String, String)| SECRETS.contains(&key.as_str());
+        let (mut secrets, others): (SslOptions, SslOptions) =
+            options.into_iter().partition(is_secret);
+        if *self.fixed.get_or_init(|| others.clone()) != others {
+            let reason = "an ssl.* option other than a password or PEM text has changed; restart the client to apply this line";
+            return Err(unusable(JAAS, reason));
+        }
+        secrets.retain(|_, value| !value.trim().is_empty());
+        *lock(&self.renewed) = secrets;
+        Ok(())
+    }
+
+    /// The result of the latest successful read; `None` until the stores are open.
+    pub(in crate::security) fn current(&self) -> Option<ClientConfig> {
+        lock(&self.current).clone()
     }
 
     /// Reads the files again, and so blocks. Only the first successful call uses `config`, and no
@@ -35,15 +59,19 @@ impl EndpointStores {
         &self,
         config: &ConsumerConfig,
     ) -> Result<ClientConfig, ConfigError> {
-        let last = lock(&self.current).clone();
-        let Some(mut current) = last else {
+        let attempt = self.loader.try_lock();
+        let Some(mut current) = self.current() else {
+            drop(attempt);
             return self.open(config);
         };
-        let mut loader = match self.loader.try_lock() {
+        let mut loader = match attempt {
             Ok(loader) => loader,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            // An earlier read has stalled. Waiting for it would cost a thread for each request.
-            Err(TryLockError::WouldBlock) => return Ok(current),
+            // Waiting for that read would cost a thread for each request.
+            Err(TryLockError::WouldBlock) => {
+                warn_of_failure("an earlier read of the token endpoint's files has not ended");
+                return Ok(current);
+            }
         };
         if let Some(loader) = &mut *loader
             && let Err(error) = self.reload(loader, &mut current)
