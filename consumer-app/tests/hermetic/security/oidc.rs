@@ -359,13 +359,14 @@ async fn a_jaas_line_with_another_store_is_not_applied_in_part() {
     Setup::run(Some(certificate), async |setup| {
         let directory = tempfile::tempdir().unwrap();
         let write = |name, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
-        let write_line = |secret, store| {
+        let write_line = |secret, store, other| {
             let store = directory.path().join(store);
-            let options = format!("clientSecret={secret} ssl.truststore.location='{}'", store.display());
-            write("jaas", &format!("OAuthBearerLoginModule required clientId=app {options};"));
+            let store = format!("ssl.truststore.location='{}'", store.display());
+            let options = format!("clientId=app clientSecret={secret} {store} {other}");
+            write("jaas", &format!("OAuthBearerLoginModule required {options};"));
         };
         write("ca", &CA.pem());
-        write_line("first", "ca");
+        write_line("first", "ca", "");
         let properties = keys(
             "config.providers=directory
             sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler
@@ -380,13 +381,15 @@ async fn a_jaas_line_with_another_store_is_not_applied_in_part() {
         consumer.assign([tp(0)]).await.unwrap();
         setup.await_request("[app:first]").await;
 
-        // A request may have been prepared before the change, but not two.
-        write_line("second", "other");
-        for _ in 0..2 {
-            setup.requests.lock().unwrap().clear();
-            setup.await_request("[app:first]").await;
+        for (store, other) in [("other", ""), ("ca", "ssl.truststore.password=new")] {
+            write_line("second", store, other);
+            // A request may have been prepared before the change, but not two.
+            for _ in 0..2 {
+                setup.requests.lock().unwrap().clear();
+                setup.await_request("[app:first]").await;
+            }
         }
-        write_line("third", "ca");
+        write_line("third", "ca", "");
         setup.await_request("[app:third]").await;
     })
     .await;

@@ -20,7 +20,7 @@ pub(in crate::security) struct EndpointStores {
     loader: Mutex<Option<Loader<ClientConfig>>>,
     /// The result of the latest successful read.
     current: Mutex<Option<ClientConfig>>,
-    /// The first JAAS line's `ssl.*` options that are no secrets, such as the paths of the stores.
+    /// The first JAAS line's `ssl.*` options, without the values of its secrets.
     fixed: OnceLock<SslOptions>,
     /// The secrets that the next read takes over.
     renewed: Mutex<SslOptions>,
@@ -33,14 +33,18 @@ impl EndpointStores {
     /// Passes on the passwords and PEM text among the `ssl.*` options of a JAAS line. The line is
     /// read again as a whole, so the stores cannot read these values themselves.
     ///
-    /// It rejects a line whose other options have changed. Its passwords may belong to other
+    /// It rejects a line whose options differ in anything else. Its passwords may belong to other
     /// stores, and its endpoint may need another CA.
     pub(in crate::security) fn renew(&self, options: SslOptions) -> Result<(), ConfigError> {
-        let is_secret = |(key, _): &(String, String)| SECRETS.contains(&key.as_str());
-        let (mut secrets, others): (SslOptions, SslOptions) =
-            options.into_iter().partition(is_secret);
-        if *self.fixed.get_or_init(|| others.clone()) != others {
-            let reason = "an ssl.* option other than a password or PEM text has changed; restart the client to apply this line";
+        let mut fixed = options;
+        let mut secrets = SslOptions::new();
+        for (key, value) in &mut fixed {
+            if SECRETS.contains(&key.as_str()) {
+                secrets.insert(key.clone(), std::mem::take(value));
+            }
+        }
+        if *self.fixed.get_or_init(|| fixed.clone()) != fixed {
+            let reason = "its ssl.* options have changed in more than their passwords and PEM text; load the configuration again, and restart the client";
             return Err(unusable(JAAS, reason));
         }
         secrets.retain(|_, value| !value.trim().is_empty());
@@ -87,8 +91,6 @@ impl EndpointStores {
         let initial = settings.client_config()?;
         *lock(&self.loader) = Some(Loader::new(settings, Settings::client_config));
         *lock(&self.current) = Some(initial.clone());
-        // `config` has these values already.
-        lock(&self.renewed).clear();
         Ok(initial)
     }
 
