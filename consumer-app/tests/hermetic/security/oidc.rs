@@ -395,6 +395,35 @@ async fn a_jaas_line_with_another_store_is_not_applied_in_part() {
     .await;
 }
 
+#[tokio::test]
+async fn a_client_starts_with_the_jaas_line_that_is_current_when_it_is_built() {
+    let certificate = CA.issue(&["127.0.0.1"], Validity::Now).unwrap();
+    Setup::run(Some(certificate), async |setup| {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |name, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
+        let write_line = |store| {
+            let store = directory.path().join(store);
+            let store = format!("ssl.truststore.location='{}'", store.display());
+            let options = format!("clientId=app clientSecret=hunter2 {store}");
+            write("jaas", &format!("OAuthBearerLoginModule required {options};"));
+        };
+        write_line("old");
+        let properties = keys(
+            "config.providers=directory
+            sasl.login.callback.handler.class=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler
+            sasl.jaas.config=${directory:$DIR:jaas}",
+        );
+        let properties = properties.replace("$DIR", directory.path().to_str().unwrap());
+        let builder = setup.builder(&properties);
+        write("new", &CA.pem());
+        write_line("new");
+        let consumer = builder.spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        setup.await_request("[app:hunter2]").await;
+    })
+    .await;
+}
+
 #[test]
 fn a_secret_or_a_key_in_the_url_reaches_no_output() {
     let runtime = tokio::runtime::Builder::new_current_thread()

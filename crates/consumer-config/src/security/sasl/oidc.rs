@@ -158,10 +158,8 @@ pub(super) fn endpoint(
     if config.https_ca_pem().is_some() {
         options.remove("ssl.ca.pem");
     }
-    let endpoint = endpoint_with_tls(config, url_key, url, request, settings, stores)?;
-    // This comes last, so that a line with an invalid URL leaves the stores unchanged.
-    stores.renew(options)?;
-    Ok(endpoint)
+    let build = || endpoint_with_tls(config, url_key, url, request, settings, stores);
+    stores.with_line(options, build)
 }
 
 /// `settings` holds the endpoint's `ssl.*` keys.

@@ -28,6 +28,11 @@ pub(super) fn cache(
     config: &ConsumerConfig,
     build: fn(&ConsumerConfig, &mut Options, &Arc<EndpointStores>) -> Built,
 ) -> Result<TokenCache, ConfigError> {
+    // The files may have changed since the configuration was loaded, and the stores must get their
+    // current passwords. The first token request warns of a file that cannot be read.
+    let mut current = config.clone();
+    let _ = current.read_again(FIELDS);
+    let config = &current;
     let mut options = Options::from(module(config)?);
     let stores = Arc::default();
     let initial = build(config, &mut options, &stores)?;

@@ -30,12 +30,16 @@ pub(in crate::security) struct EndpointStores {
 type SslOptions = BTreeMap<String, String>;
 
 impl EndpointStores {
-    /// Passes on the passwords and PEM text among the `ssl.*` options of a JAAS line. The line is
-    /// read again as a whole, so the stores cannot read these values themselves.
+    /// Calls `build` for a JAAS line with these `ssl.*` options. If that succeeds, the stores take
+    /// over the line's passwords and PEM text, which they cannot read again themselves.
     ///
-    /// It rejects a line whose options differ in anything else. Its passwords may belong to other
-    /// stores, and its endpoint may need another CA.
-    pub(in crate::security) fn renew(&self, options: SslOptions) -> Result<(), ConfigError> {
+    /// A line whose options differ in anything else is rejected first. Its passwords may belong to
+    /// other stores, and its endpoint may need another CA.
+    pub(in crate::security) fn with_line<T>(
+        &self,
+        options: SslOptions,
+        build: impl FnOnce() -> Result<T, ConfigError>,
+    ) -> Result<T, ConfigError> {
         let mut fixed = options;
         let mut secrets = SslOptions::new();
         for (key, value) in &mut fixed {
@@ -43,13 +47,15 @@ impl EndpointStores {
                 secrets.insert(key.clone(), std::mem::take(value));
             }
         }
-        if *self.fixed.get_or_init(|| fixed.clone()) != fixed {
-            let reason = "its ssl.* options have changed in more than their passwords and PEM text; load the configuration again, and restart the client";
+        if self.fixed.get().is_some_and(|first| *first != fixed) {
+            let reason = "its ssl.* options have changed in more than their passwords and PEM text; restart the client to apply it";
             return Err(unusable(JAAS, reason));
         }
+        let built = build()?;
+        self.fixed.get_or_init(|| fixed);
         secrets.retain(|_, value| !value.trim().is_empty());
         *lock(&self.renewed) = secrets;
-        Ok(())
+        Ok(built)
     }
 
     /// The result of the latest successful read; `None` until the stores are open.
