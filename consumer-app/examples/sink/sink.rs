@@ -8,7 +8,6 @@ pub(crate) async fn run(builder: ConsumerBuilder) -> Result<(), ProcessorError> 
     let sink = builder.processor(["payments"]).shutdown_on_signals();
     sink.handler_timeout(Duration::from_secs(10))
         .retry_for(Duration::from_secs(3600))
-        .wait_when_full()
         .dead_letter_topic("payments.dlq")
         .run_sink(10_000, Duration::from_secs(2), crate::insert)
         .await
