@@ -8,6 +8,7 @@ use consumer_app::processor::ProcessorError;
 
 use super::causes::{Cause, is_of_actor_restart};
 use super::isolation::{exception, lacks_evidence, needs_the_same_thing};
+use super::no_loss::has_spent_its_deliveries;
 use super::{Breach, Findings, is_owed};
 use crate::matrix::axes::{
     Api, Broker, Cluster, Group, Handler, Identity, LastResort, Life, Link, Metadata, Order, Topic,
@@ -134,6 +135,7 @@ fn judge(
     error: &ProcessorError,
 ) -> Option<(Breach, Option<Limit>)> {
     let (scenario, text) = (history.scenario, error.to_string());
+    let ended_at = process.end.as_ref().map_or(history.settled, |(at, _)| *at);
     let is_disturbed = !scenario.member.is_graceful()
         || scenario.broker.loses_requests()
         || scenario.broker == Broker::SlowAssignment
@@ -196,7 +198,7 @@ fn judge(
         _ if is_commit && is_throttled_shutdown(history, process, &text) => {
             (Breach::Ended, Some(Limit::LostCommit))
         }
-        _ if is_chosen_stop(history, error) => return None,
+        _ if is_chosen_stop(history, error, ended_at) => return None,
         ProcessorError::CannotWrite(_)
             if scenario.topic.blocks_outputs() || scenario.topic.blocks_letters() =>
         {
@@ -231,7 +233,7 @@ fn is_throttled_shutdown(history: &History, process: &Process, error: &str) -> b
 
 /// Whether the application has chosen to stop for the unwritable topic, and the error names it, its
 /// cause and a record that needs it.
-pub(super) fn is_chosen_stop(history: &History, error: &ProcessorError) -> bool {
+pub(super) fn is_chosen_stop(history: &History, error: &ProcessorError, at: Duration) -> bool {
     let (scenario, text) = (history.scenario, error.to_string());
     let is_output = scenario.topic.blocks_outputs();
     let topic = if is_output { TROUBLED_OUTPUTS } else { LETTERS };
@@ -245,7 +247,11 @@ pub(super) fn is_chosen_stop(history: &History, error: &ProcessorError) -> bool 
             true => record.input == Input::Troubled && record.calls > 0,
             false => {
                 let mut dismissed = history.dismissals.iter();
-                record.is_bad || record.failures > 0 || dismissed.any(|it| it.record == record.id)
+                let is_dismissed = dismissed.any(|it| it.record == record.id);
+                // A stop gives up a last delivery even during an outage, which uses no attempt.
+                let is_last_delivery =
+                    scenario.api.is_share() && has_spent_its_deliveries(history, record, at);
+                record.is_bad || record.failures > 0 || is_dismissed || is_last_delivery
             }
         };
         let (input, offset) = (record.input, record.offset);

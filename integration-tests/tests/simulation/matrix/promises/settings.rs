@@ -214,13 +214,13 @@ fn ignores_unwritable_topic(history: &History) -> bool {
         == (Handler::None, Broker::None, Member::None)
         && scenario.life != Life::Restarts;
     let mut errors = (history.processes.iter()).filter_map(|process| match &process.end {
-        Some((_, End::Failed(error))) => Some(error),
+        Some((at, End::Failed(error))) => Some((error, *at)),
         _ => None,
     });
     let has_effect = match scenario.unwritable {
-        Unwritable::Stop => errors.any(|error| is_chosen_stop(history, error)),
+        Unwritable::Stop => errors.any(|(error, at)| is_chosen_stop(history, error, at)),
         _ if scenario.fails_unwritable_outputs() => {
-            errors.any(|error| matches!(error, ProcessorError::RecordFailed { .. }))
+            errors.any(|(error, _)| matches!(error, ProcessorError::RecordFailed { .. }))
                 || (history.records_of(Input::Troubled))
                     .any(|record| matches!(record.finish, Some((_, Finish::GivenUp))))
         }
