@@ -33,6 +33,8 @@ const ABORTED_STEP: Duration = Duration::from_millis(3);
 const FIRST_BYTE_LIMIT: usize = 1 << 20;
 /// A turn takes a request for all partitions, one for some of them, and its acknowledgements.
 const ROUND_TRIPS_PER_TURN: u32 = 3;
+/// The longest time for which a request that has no response reserves its slots.
+const LONGEST_RESERVATION: Duration = Duration::from_millis(500);
 /// `share.partition.max.record.locks`.
 const WINDOW: usize = 2_000;
 
@@ -268,9 +270,15 @@ async fn judge_rates(world: &World, plan: &Plan, load: &Load, node: i32) -> Resu
     (recovery.check(&of_others, end)).context("in the other partitions")?;
     // The other entry points wait for all leaders together.
     if plan.entry == Entry::Run {
+        // A record of an idle leader can wait for a request that has reserved all slots, which the
+        // usual latency covers. A slow leader's next request can still reserve most of them.
+        let next_reservation = match load.trouble {
+            Trouble::SlowLeader(delay) => delay.min(LONGEST_RESERVATION),
+            _ => Duration::ZERO,
+        };
         let beside = Recovery {
             due: start,
-            ..recovery
+            latency: recovery.latency + next_reservation,
         };
         (beside.check(&of_others, start + time)).context("beside the trouble")?;
     }
