@@ -51,7 +51,7 @@ impl From<Order> for processor::Order {
 pub(super) struct Input {
     pub(super) partition: i32,
     pub(super) offset: i64,
-    leader_epoch: i32,
+    pub(super) leader_epoch: i32,
     /// The records with the same partition and lane are ordered.
     pub(super) lane: usize,
     previous: Option<InputId>,

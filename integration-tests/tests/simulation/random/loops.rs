@@ -2,9 +2,9 @@
 //! other tasks seek, pause and commit. Besides the rules of [`inputs`](super::inputs), no error
 //! needs an operator, and graceful rebalances repeat no record.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -61,6 +61,13 @@ impl Style {
             Self::PollAndStore | Self::RecvAndStore | Self::StreamsAndStore
         )
     }
+}
+
+/// The call with which a loop returns to a failed record.
+#[derive(Clone, Copy, Debug)]
+enum Retry {
+    Seek,
+    SeekWithEpoch,
 }
 
 #[derive(Debug)]
@@ -182,12 +189,23 @@ impl Run {
     }
 
     /// Seeks back to a record that was delivered but not handled. Returns false if the seek fails.
-    async fn seek_back(&self, consumer: &ConsumerHandle, id: InputId) -> Result<bool> {
+    async fn seek_back(
+        &self,
+        consumer: &ConsumerHandle,
+        id: InputId,
+        retry: Retry,
+    ) -> Result<bool> {
         let input = self.inputs.all()[id].clone();
         let offset = input.offset;
         let partition = TopicPartition::new(TOPIC, input.partition);
         let position = consumer.position(&partition);
-        let result = consumer.seek(&partition, offset).await;
+        let result = match retry {
+            Retry::Seek => consumer.seek(&partition, offset).await,
+            Retry::SeekWithEpoch => {
+                let epoch = input.leader_epoch;
+                consumer.seek_with_epoch(&partition, offset, epoch).await
+            }
+        };
         self.world.note(format_args!(
             "retry of {partition}@{offset} from {position:?}: {result:?}"
         ));
@@ -213,14 +231,15 @@ impl Run {
         consumer: &ConsumerHandle,
         records: &Records,
         handled: usize,
+        retry: Retry,
     ) -> Result<bool> {
-        self.back_off().await;
         let mut partitions = BTreeSet::new();
         let mut have_succeeded = true;
         for record in records.iter().skip(handled) {
             let is_first = partitions.insert(record.partition());
             if is_first {
-                have_succeeded &= self.seek_back(consumer, id_of(record.value())).await?;
+                let id = id_of(record.value());
+                have_succeeded &= self.seek_back(consumer, id, retry).await?;
             }
         }
         Ok(have_succeeded)
@@ -232,7 +251,8 @@ impl Run {
             return Ok(false);
         }
         self.back_off().await;
-        self.seek_back(consumer, id_of(message.value())).await?;
+        let id = id_of(message.value());
+        self.seek_back(consumer, id, Retry::Seek).await?;
         Ok(true)
     }
 
@@ -256,7 +276,8 @@ impl Run {
             };
             for (handled, record) in records.iter().enumerate() {
                 if self.plan.failures.occurs() {
-                    self.retry_rest(&consumer.handle(), &records, handled)
+                    self.back_off().await;
+                    self.retry_rest(&consumer.handle(), &records, handled, Retry::Seek)
                         .await?;
                     break;
                 }
@@ -338,12 +359,19 @@ impl Run {
         };
         let mut streams = consumer.into_partition_streams(2 * self.world.scale.time);
         let read = async {
+            let mut latest = BTreeMap::<i32, Arc<AtomicBool>>::new();
             while let Some(stream) = streams.next().await {
                 if let Some(stream) = tolerate(stream)? {
+                    let partition = stream.topic_partition().partition();
+                    let is_replaced = Arc::new(AtomicBool::new(false));
+                    if let Some(former) = latest.insert(partition, Arc::clone(&is_replaced)) {
+                        former.store(true, Ordering::Relaxed);
+                    }
                     let run = Arc::clone(self);
                     let consumer = handle.clone();
                     (self.world).spawn(async move {
-                        run.world.check(run.read(stream, &consumer, style).await);
+                        let result = run.read(stream, &consumer, style, &is_replaced).await;
+                        run.world.check(result);
                     });
                 }
             }
@@ -357,11 +385,20 @@ impl Run {
         mut stream: PartitionStream,
         consumer: &ConsumerHandle,
         style: Style,
+        is_replaced: &AtomicBool,
     ) -> Result<()> {
         while let Some(records) = stream.next().await {
             for (handled, record) in records.iter().enumerate() {
                 if self.plan.failures.occurs() {
-                    match self.retry_rest(consumer, &records, handled).await? {
+                    self.back_off().await;
+                    // In a later assignment, a plain seek to this record is a forward seek, which
+                    // no client can validate. The guide requires the epoch there.
+                    let retry = if is_replaced.load(Ordering::Relaxed) {
+                        Retry::SeekWithEpoch
+                    } else {
+                        Retry::Seek
+                    };
+                    match self.retry_rest(consumer, &records, handled, retry).await? {
                         true => break,
                         // A request for the next item would mark this one as processed.
                         false => return Ok(()),
