@@ -28,6 +28,14 @@ const PARTITIONER: OneOf<Partitioner> = OneOf::exactly();
 const REQUEST_SIZE: Number<usize> = Number::size(1);
 const TRANSACTION_TIMEOUT: Span = Span::int_ms(1);
 
+const GZIP_LEVEL: &str = "compression.gzip.level";
+const ANY_LEVEL: &str = "compression.level";
+const ZSTD_LEVEL: &str = "compression.zstd.level";
+
+/// Releases up to 0.1.6 skipped these keys with any value. A producer still skips an invalid one,
+/// with a warning, so that their configurations keep working.
+const SKIPPED_IF_INVALID: [&str; 4] = [acks::KEY, GZIP_LEVEL, ANY_LEVEL, ZSTD_LEVEL];
+
 section! {
     /// Outputs.
     Producer in producer, None;
@@ -75,7 +83,9 @@ macro_rules! deferred {
             fn parse(config: &ConsumerConfig, errors: &mut ConfigErrors) -> Self {
                 Self {
                     $($field: deferred(config, $key, &$kind).unwrap_or_else(|error| {
-                        errors.push(error);
+                        if !SKIPPED_IF_INVALID.contains(&$key) {
+                            errors.push(error);
+                        }
                         None
                     }),)+
                 }
@@ -240,12 +250,15 @@ impl ProducerSettings {
 
 /// Whether a producer applies the deferred key `name`, with the value that it has in `config`.
 pub(super) fn applies(config: &ConsumerConfig, name: &str) -> bool {
-    if name != acks::KEY {
-        return true;
-    }
     // `ProducerSettings::read` reports the errors.
     let settings = ProducerSettings::parse(config, &mut ConfigErrors::new());
-    settings.acks == Some(AcksRequest::All) || settings.has_leader_acks()
+    match name {
+        acks::KEY => settings.acks == Some(AcksRequest::All) || settings.has_leader_acks(),
+        GZIP_LEVEL => settings.gzip_level.is_some(),
+        ANY_LEVEL => settings.any_level.is_some(),
+        ZSTD_LEVEL => settings.zstd_level.is_some(),
+        _ => true,
+    }
 }
 
 /// `compression.type`.
@@ -297,11 +310,7 @@ fn deferred<K: Kind>(
     };
     let key = key::find(given_as)?;
     let template = template.expose();
-    let text = match config.expanded(key.name, template) {
-        // No value of `acks` stops a producer, so this one is skipped like any unsupported text.
-        Err(_) if name == acks::KEY => template.to_owned(),
-        expanded => expanded?,
-    };
+    let text = config.expanded(key.name, template)?;
     let value = kind.parse(&dialect::values::decimal(
         config.source.dialect,
         trim(&text),

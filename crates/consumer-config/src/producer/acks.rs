@@ -1,4 +1,4 @@
-//! The values of `acks`. None is an error, because earlier releases accepted any text.
+//! The values of `acks` that a producer can apply.
 
 use crate::key::ConfigKey;
 use crate::kind::{Kind, ParseFailure};
@@ -13,24 +13,22 @@ pub enum AcksRequest {
     All,
     /// `1`.
     Leader,
-    /// Any other value, such as `0`.
-    Unsupported,
 }
 
 impl AcksRequest {
-    fn of(text: &str) -> Self {
+    fn of(text: &str) -> Option<Self> {
         match text {
-            "1" => Self::Leader,
-            "-1" => Self::All,
-            _ if text.eq_ignore_ascii_case("all") => Self::All,
-            _ => Self::Unsupported,
+            "1" => Some(Self::Leader),
+            "-1" => Some(Self::All),
+            _ if text.eq_ignore_ascii_case("all") => Some(Self::All),
+            _ => None,
         }
     }
 }
 
 /// Whether the entry is `acks=all`. Every client writes that way, so none reports it as skipped.
 pub(crate) fn asks_for_all_acks(key: &ConfigKey, text: &str) -> bool {
-    key.canonical().name == KEY && AcksRequest::of(text) == AcksRequest::All
+    key.canonical().name == KEY && AcksRequest::of(text) == Some(AcksRequest::All)
 }
 
 /// The kind of `acks`.
@@ -48,14 +46,13 @@ impl Kind for Acks {
     }
 
     fn parse(&self, text: &str) -> Result<AcksRequest, ParseFailure> {
-        Ok(AcksRequest::of(text))
+        AcksRequest::of(text).ok_or(None)
     }
 
     fn write(&self, value: &AcksRequest) -> Option<String> {
         match value {
             AcksRequest::All => Some("all".to_owned()),
             AcksRequest::Leader => Some("1".to_owned()),
-            AcksRequest::Unsupported => None,
         }
     }
 }

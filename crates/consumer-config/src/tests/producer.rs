@@ -10,8 +10,8 @@ use crate::internal::{Codec, ProducerSettings, use_for_producer};
 fn only_a_producer_rejects_an_invalid_value() {
     for key in ConsumerConfig::keys().filter(|key| key.is_deferred()) {
         let name = key.name();
-        // No value of `acks` is an error.
-        if key.canonical().name == "acks" {
+        // The tests below show that a producer skips these instead.
+        if key.canonical().name == "acks" || name.ends_with(".level") {
             continue;
         }
         for value in ["", "5s", "-200000", "${env:NO_SUCH_VARIABLE}"] {
@@ -106,6 +106,24 @@ fn leader_acks_conflict_with_idempotence_and_transactions() {
         assert!(error.contains(key) && error.contains("acks=all"), "{error}");
         for alone in ["acks=1", "allow.leader.acks=true"] {
             assert!(!leader_acks(parse(&format!("{alone}\n{entry}"))).0);
+        }
+    }
+}
+
+#[test]
+fn an_invalid_compression_level_is_skipped_with_a_warning() {
+    for (name, too_high) in [
+        ("compression.gzip.level", "10"),
+        ("compression.zstd.level", "23"),
+        ("compression.level", "13"),
+    ] {
+        for value in [too_high, "", "best"] {
+            let mut config = parse(&format!("{name}={value}"));
+            use_for_producer(&mut config);
+            let settings = ProducerSettings::read(&config).unwrap();
+            assert_eq!(settings.compression_level(Codec::Gzip), None);
+            assert_eq!(settings.compression_level(Codec::Zstd), None);
+            assert!(warnings(&config).concat().ends_with(name), "{name}={value}");
         }
     }
 }
