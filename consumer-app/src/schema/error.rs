@@ -14,7 +14,7 @@ use crate::{Field, TopicPartition};
 /// record's normal attempts.
 ///
 /// [Decoding errors](crate::error#decoding-errors) compares it with the others.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[error("{partition} at offset {offset}: cannot decode the {field}: {source}")]
 #[non_exhaustive]
 pub struct DecodeError {
@@ -49,6 +49,13 @@ impl DecodeError {
     /// Whether the registry is unavailable. Retry such a record; do not skip it.
     pub fn is_retriable(&self) -> bool {
         self.kind == ErrorKind::Unavailable
+    }
+}
+
+/// Prints the `Display` text, because `main` and `unwrap` print this form.
+impl fmt::Debug for DecodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
     }
 }
 

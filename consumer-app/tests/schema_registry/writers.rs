@@ -60,6 +60,17 @@ fn a_producer_sends_only_a_matching_value_of_a_registered_schema() {
     });
 }
 
+/// `main` prints the `Debug` form of the error that it returns.
+#[test]
+fn debug_form_of_a_decoding_error_is_its_message() {
+    testing::run(async {
+        let record = Delivery::builder("invoices", "not framed").build();
+        let client = TestRegistry::new().client();
+        let error = client.value::<Invoice>(&record).await.unwrap_err();
+        assert_eq!(format!("{error:?}"), error.to_string());
+    });
+}
+
 #[test]
 fn a_transform_that_cannot_encode_its_output_gets_one_attempt() {
     testing::run(async {
