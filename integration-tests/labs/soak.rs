@@ -1,10 +1,10 @@
 //! Checks that long-running members lose no record, repeat no exactly-once output, and do not grow.
 //!
-//! Five groups read one steady stream from three Apache Kafka brokers over TLS: consumers that seek
-//! and pause, a processor, a sink, partition streams, and an exactly-once pipeline. Brokers
-//! restart, leaders and coordinators move, and guests join each group and then leave or are killed.
-//! The lasting members are sampled at intervals. At the end, the groups' results are compared with
-//! the topic as the Java consumer reads it.
+//! Six groups read one steady stream from three Apache Kafka brokers over TLS: consumers that seek
+//! and pause, a processor, a sink, partition streams, an exactly-once pipeline, and a share group.
+//! Brokers restart, leaders and coordinators move, and guests join each group and then leave or are
+//! killed. The lasting members are sampled at intervals. At the end, the groups' results are
+//! compared with the topic as the Java consumer reads it.
 //!
 //! The groups read about 250 records/s. The processor and the streams use the other group protocol
 //! than `--protocol`. A broker is stopped or killed every three minutes, and a leader or a
@@ -13,15 +13,15 @@
 //!
 //! | check | rule |
 //! |---|---|
-//! | records | each group but the pipeline handles every record that Java reads, each for the first time in the order of its key |
+//! | records | each group but the pipeline handles every record that Java reads; outside the share group, each for the first time in the order of its key |
 //! | outputs | Java reads each output and dead letter of the pipeline once, in key order |
-//! | stops | no member stops by itself or fails to close, and each group commits the whole topic at the end |
+//! | stops | no member stops by itself or fails to close, and each group commits or acknowledges the whole topic at the end |
 //! | telemetry | the brokers receive a lasting member's metrics in three of four push intervals, and after the last fault |
 //! | growth | after the first third, a lasting member's memory grows by at most 16 MiB per hour. Its live allocations, lag, descriptors, threads, tasks and actor response time stay flat |
 //! | limit | its heap never exceeds `buffer.memory` by more than 2 MiB |
 //!
 //! `.ci/soak` adds the example [`service`] and its database, at a round trip of 20 ms from the same
-//! brokers. With `--service-only`, the five groups do not run, and the controller restarts too.
+//! brokers. With `--service-only`, the six groups do not run, and the controller restarts too.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -41,7 +41,7 @@ mod service;
 mod telemetry;
 mod verdict;
 
-/// Runs members of five kinds on Apache Kafka under faults, and checks their results and resource
+/// Runs members of six kinds on Apache Kafka under faults, and checks their results and resource
 /// use.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -62,7 +62,7 @@ pub(crate) struct Arguments {
     /// PostgreSQL.
     #[arg(long, value_name = "PROGRAM")]
     service: Option<PathBuf>,
-    /// Omits the five groups, which need the most CPU time.
+    /// Omits the six groups, which need the most CPU time.
     #[arg(long, requires = "service")]
     service_only: bool,
     /// The most orders that the service receives per second.

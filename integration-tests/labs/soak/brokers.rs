@@ -12,7 +12,7 @@ use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS};
 use test_broker::tls::{Authority, Validity};
 
 use super::clock::Clock;
-use super::member::TOPIC;
+use super::member::{Group, TOPIC};
 use super::run::Plan;
 use super::{service, telemetry};
 
@@ -42,15 +42,21 @@ pub(crate) fn start(folder: &Path) -> Result<World> {
         .property("replica.lag.time.max.ms", "30000")
         .property("group.consumer.session.timeout.ms", "10000")
         .property("group.consumer.heartbeat.interval.ms", "1000")
+        .short_share_timeouts()
+        .property("group.share.heartbeat.interval.ms", "1000")
+        .property("group.share.session.timeout.ms", "10000")
         // Small segments shorten the recovery of a killed broker.
         .property("log.segment.bytes", "4194304")
         .property("metric.reporters", "TelemetryReceiver");
     World::start(brokers, "SSL", Network::Lines(ROUND_TRIP))
 }
 
-/// Creates the topics and the metrics subscription of the five groups.
+/// Creates the groups' topics, settings and metrics subscription.
 pub(crate) fn prepare_groups(world: &World) -> Result<()> {
     telemetry::subscribe(&world.kafka)?;
+    let start = [("share.auto.offset.reset", Some("earliest"))];
+    let share_group = Group::Share.to_string();
+    world.kafka.alter_group_configs(&share_group, &start)?;
     let topics = [
         (TOPIC, 12),
         (OUTPUTS[0], 5),
@@ -91,10 +97,15 @@ impl Faults {
 
 /// Moves leaders and restarts brokers until the run is over.
 pub(crate) fn disturb(world: &World, plan: &Plan, clock: Clock) -> Result<Faults> {
-    // The leaders of the internal topics are the group and transaction coordinators.
+    // The leaders of the internal topics are the group, transaction and share coordinators.
     let mut topics = vec![OFFSETS];
     if plan.has_groups {
-        topics.extend([TOPIC, OUTPUTS[0], "__transaction_state"]);
+        topics.extend([
+            TOPIC,
+            OUTPUTS[0],
+            "__transaction_state",
+            "__share_group_state",
+        ]);
     }
     if plan.service.is_some() {
         topics.extend([service::ORDERS, service::INVOICES]);

@@ -52,8 +52,8 @@ pub(crate) fn read(folder: &Path, group: Group) -> Result<Vec<Entry>> {
     entries.collect()
 }
 
-/// Requires that each input was processed, and for the first time in the order of its key. Kills
-/// and seeks repeat records, so repeats are only counted.
+/// Requires that each input was processed, and outside a share group for the first time in the
+/// order of its key. Kills and seeks repeat records, so repeats are only counted.
 pub(crate) fn judge(group: Group, entries: &[Entry], inputs: &[JavaText]) -> Target {
     let keys: HashMap<Entry, &str> = inputs
         .iter()
@@ -76,8 +76,9 @@ pub(crate) fn judge(group: Group, entries: &[Entry], inputs: &[JavaText]) -> Tar
         }
     }
     let lost = inputs.len() - processed.len();
+    let keeps_order = reordered == 0 || group == Group::Share;
     Target {
-        is_met: !inputs.is_empty() && (lost, reordered, unknown) == (0, 0, 0),
+        is_met: !inputs.is_empty() && lost == 0 && unknown == 0 && keeps_order,
         description: format!(
             "{group}: {lost} lost, {reordered} out of key order, {unknown} unknown, {repeated} repeated"
         ),
@@ -96,13 +97,16 @@ mod tests {
             key: key.into(),
             value: String::new(),
         });
-        let passes = |offsets: &[i64]| {
+        let passes_in = |group, offsets: &[i64]| {
             let entries: Vec<Entry> = offsets.iter().map(|&offset| (0, offset)).collect();
-            judge(Group::Processor, &entries, &inputs).is_met
+            judge(group, &entries, &inputs).is_met
         };
+        let passes = |offsets: &[i64]| passes_in(Group::Processor, offsets);
         assert!(passes(&[1, 0, 2, 0, 2]));
         assert!(!passes(&[0, 2, 2]), "lost");
         assert!(!passes(&[2, 0, 1]), "out of key order");
         assert!(!passes(&[0, 1, 2, 3]), "unknown");
+        assert!(passes_in(Group::Share, &[2, 0, 1]));
+        assert!(!passes_in(Group::Share, &[2, 0]), "lost");
     }
 }

@@ -46,15 +46,18 @@ pub(crate) enum Group {
     Sink,
     Streams,
     Pipeline,
+    /// Processors in a share group.
+    Share,
 }
 
 impl Group {
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 6] = [
         Self::Consumers,
         Self::Processor,
         Self::Sink,
         Self::Streams,
         Self::Pipeline,
+        Self::Share,
     ];
 }
 
@@ -66,6 +69,7 @@ impl fmt::Display for Group {
             Self::Sink => "sink",
             Self::Streams => "streams",
             Self::Pipeline => "pipeline",
+            Self::Share => "share",
         })
     }
 }
@@ -143,24 +147,31 @@ pub(crate) fn run(task: &Task) -> Result<()> {
             Group::Sink => write_batches(task, commands).await,
             Group::Streams => split(task, commands).await,
             Group::Pipeline => transform(task, commands).await,
+            Group::Share => take_from_queue(task, commands).await,
         }
     })
 }
 
-fn builder(task: &Task) -> ConsumerBuilder {
-    let builder = Consumer::builder()
+/// The settings of every member.
+fn client(task: &Task) -> ConsumerBuilder {
+    Consumer::builder()
         .bootstrap_servers(&task.servers)
         .group_id(&task.group.to_string())
-        .auto_offset_reset(OffsetReset::Earliest)
         .set("client.id", &task.name)
         .set("security.protocol", "SSL")
         .set(
             "ssl.ca.location",
             &task.folder.join(CA_FILE).to_string_lossy(),
         )
-        .set("group.protocol", task.protocol.name())
         .set("buffer.memory", "8388608")
-        .set("request.timeout.ms", "5000");
+        .set("request.timeout.ms", "5000")
+}
+
+/// The settings of a consumer group's member.
+fn builder(task: &Task) -> ConsumerBuilder {
+    let builder = client(task)
+        .auto_offset_reset(OffsetReset::Earliest)
+        .set("group.protocol", task.protocol.name());
     match task.protocol {
         Protocol::Classic => builder
             .set("session.timeout.ms", "10000")
@@ -173,6 +184,18 @@ async fn process(task: &Task, commands: UnboundedReceiver<Command>) -> Result<()
     let journal = Arc::new(Journal::open(&task.folder, task.group)?);
     let processor = builder(task)
         .processor([TOPIC])
+        .concurrency(64)
+        .retry_backoff(Duration::from_millis(100), Duration::from_secs(1));
+    let closed = serve_samples(processor.handle(), commands);
+    let handler = move |record| handle(Arc::clone(&journal), record);
+    Ok(processor.shutdown_on(closed).run(handler).await?)
+}
+
+async fn take_from_queue(task: &Task, commands: UnboundedReceiver<Command>) -> Result<()> {
+    let journal = Arc::new(Journal::open(&task.folder, task.group)?);
+    let processor = client(task)
+        .processor([TOPIC])
+        .share_group()
         .concurrency(64)
         .retry_backoff(Duration::from_millis(100), Duration::from_secs(1));
     let closed = serve_samples(processor.handle(), commands);

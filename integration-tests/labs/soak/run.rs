@@ -36,13 +36,14 @@ const CLOSE: Duration = Duration::from_secs(60);
 const LOCAL: &str = "local";
 
 /// The members that run from start to end. The first two are the consumers.
-const LASTING: [(&str, Group); 6] = [
+const LASTING: [(&str, Group); 7] = [
     ("threads", Group::Consumers),
     (LOCAL, Group::Consumers),
     ("processor", Group::Processor),
     ("sink", Group::Sink),
     ("streams", Group::Streams),
     ("pipeline", Group::Pipeline),
+    ("share", Group::Share),
 ];
 
 pub(crate) struct Plan {
@@ -50,7 +51,7 @@ pub(crate) struct Plan {
     pub(crate) interval: Duration,
     pub(crate) restart: Duration,
     pub(crate) protocol: Protocol,
-    /// Whether the five groups run.
+    /// Whether the six groups run.
     pub(crate) has_groups: bool,
     pub(crate) service: Option<service::Plan>,
 }
@@ -150,6 +151,7 @@ fn judge_groups(
         Group::Processor,
         Group::Sink,
         Group::Streams,
+        Group::Share,
     ] {
         records.push(journal::judge(
             group,
@@ -278,7 +280,10 @@ impl Members {
             send(consumer, Command::Settle)?;
         }
         for group in Group::ALL {
-            await_commits(kafka, &group.to_string(), TOPIC)?;
+            match group {
+                Group::Share => await_acknowledgements(kafka)?,
+                _ => await_commits(kafka, &group.to_string(), TOPIC)?,
+            }
         }
         let judged = self.lasting.into_iter().map(|(name, mut member, samples)| {
             member
@@ -292,7 +297,7 @@ impl Members {
 fn launch(common: &Task, name: &str, group: Group) -> Result<Program> {
     let protocol = match group {
         Group::Processor | Group::Streams => common.protocol.other(),
-        Group::Consumers | Group::Sink | Group::Pipeline => common.protocol,
+        Group::Consumers | Group::Sink | Group::Pipeline | Group::Share => common.protocol,
     };
     let task = Task {
         name: client_id(name, group),
@@ -329,6 +334,24 @@ pub(crate) fn await_commits(kafka: &Cluster, group: &str, topic: &str) -> Result
         ensure!(
             begin.elapsed() < CATCH_UP,
             "{group} has committed {committed:?} of {ends:?}"
+        );
+        thread::sleep(Duration::from_millis(500));
+    }
+}
+
+/// Waits until the share group has finished every partition of the topic.
+fn await_acknowledgements(kafka: &Cluster) -> Result<()> {
+    let begin = Instant::now();
+    let partitions = kafka.end_offsets(TOPIC)?.len();
+    loop {
+        let lags = kafka.share_lag(&Group::Share.to_string())?;
+        let finished = lags.values().filter(|lag| **lag == Some(0));
+        if finished.count() == partitions {
+            return Ok(());
+        }
+        ensure!(
+            begin.elapsed() < CATCH_UP,
+            "the share group lags by {lags:?}"
         );
         thread::sleep(Duration::from_millis(500));
     }
