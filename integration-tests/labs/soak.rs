@@ -9,7 +9,8 @@
 //! The groups read about 250 records/s. The processor and the streams use the other group protocol
 //! than `--protocol`. A broker is stopped or killed every three minutes, and a leader or a
 //! coordinator moves every 10 s. Every 8 s a guest joins one of the groups, leaves it or is killed.
-//! The controller keeps running.
+//! The controller keeps running. The lasting members' [password](passwords) rotates about as often
+//! as a broker restarts.
 //!
 //! | check | rule |
 //! |---|---|
@@ -35,6 +36,7 @@ mod brokers;
 mod clock;
 mod journal;
 pub(crate) mod member;
+mod passwords;
 mod run;
 mod sample;
 mod service;

@@ -14,12 +14,13 @@ use test_broker::tls::{Authority, Validity};
 use super::clock::Clock;
 use super::member::{Group, TOPIC};
 use super::run::Plan;
-use super::{service, telemetry};
+use super::{passwords, service, telemetry};
 
 /// The file of the CA certificate, in the run's directory.
 pub(crate) const CA_FILE: &str = "ca.pem";
-/// The TLS listener without a proxy.
+/// The groups' listener, with TLS and SCRAM, and without a proxy.
 const LISTENER: &str = "SECURE";
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required;";
 /// What the proxies add.
 pub(crate) const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// The interval between two leader moves.
@@ -31,8 +32,17 @@ pub(crate) fn start(folder: &Path) -> Result<World> {
     let ca = Authority::new("soak")?;
     let broker = ca.issue(&["127.0.0.1"], Validity::Now)?;
     fs::write(folder.join(CA_FILE), ca.pem())?;
+    let of_listener = |key: &str| format!("listener.name.{LISTENER}.{key}").to_lowercase();
+    let of_mechanism = |key: &str| of_listener(&format!("{}.{key}", passwords::MECHANISM));
+    let session = passwords::SESSION.as_millis().to_string();
     let brokers = World::brokers()
-        .listener(LISTENER, "SSL")
+        .listener(LISTENER, "SASL_SSL")
+        .property(
+            &of_listener("sasl.enabled.mechanisms"),
+            passwords::MECHANISM,
+        )
+        .property(&of_mechanism("sasl.jaas.config"), SCRAM_MODULE)
+        .property(&of_mechanism("connections.max.reauth.ms"), &session)
         .property("ssl.keystore.type", "PEM")
         .property("ssl.keystore.key", &broker.key)
         .property("ssl.keystore.certificate.chain", &broker.certificate)

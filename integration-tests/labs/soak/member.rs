@@ -24,6 +24,7 @@ use tracing_subscriber::EnvFilter;
 
 use super::brokers::CA_FILE;
 use super::journal::Journal;
+use super::passwords::{MECHANISM, User};
 use super::sample::Sample;
 
 pub(crate) const TOPIC: &str = "events";
@@ -114,7 +115,8 @@ pub(crate) struct Task {
     pub(crate) name: String,
     pub(crate) group: Group,
     pub(crate) protocol: Protocol,
-    /// The directory of the CA certificate and the journals.
+    pub(crate) user: User,
+    /// The directory of the CA certificate, the passwords and the journals.
     pub(crate) folder: PathBuf,
     /// Whether a consumer's actors run in the application's runtime, so that their tasks are
     /// counted.
@@ -154,11 +156,17 @@ pub(crate) fn run(task: &Task) -> Result<()> {
 
 /// The settings of every member.
 fn client(task: &Task) -> ConsumerBuilder {
+    let user = task.user.name();
+    let password = format!("${{directory:{}:{user}}}", task.folder.display());
     Consumer::builder()
         .bootstrap_servers(&task.servers)
         .group_id(&task.group.to_string())
         .set("client.id", &task.name)
-        .set("security.protocol", "SSL")
+        .set("config.providers", "directory")
+        .set("security.protocol", "SASL_SSL")
+        .set("sasl.mechanism", MECHANISM)
+        .set("sasl.username", user)
+        .set("sasl.password", &password)
         .set(
             "ssl.ca.location",
             &task.folder.join(CA_FILE).to_string_lossy(),

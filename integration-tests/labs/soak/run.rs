@@ -17,6 +17,7 @@ use integration_tests::pipeline::check_outputs;
 
 use super::clock::Clock;
 use super::member::{Command, Group, Protocol, TOPIC, Task};
+use super::passwords::{self, User};
 use super::sample::Sample;
 use super::service::{self, Service};
 use super::{brokers, journal, telemetry, verdict};
@@ -34,6 +35,9 @@ const CLOSE: Duration = Duration::from_secs(60);
 
 /// The name of the consumer whose actors run on the application's thread.
 const LOCAL: &str = "local";
+
+/// The name of each member that joins for a short time.
+const GUEST: &str = "guest";
 
 /// The members that run from start to end. The first two are the consumers.
 const LASTING: [(&str, Group); 7] = [
@@ -74,7 +78,9 @@ pub(crate) fn run(plan: &Plan) -> Result<Results> {
         begin: Instant::now(),
         is_over: &AtomicBool::new(false),
     };
-    let faults = thread::scope(|scope| {
+    let rotate = || clock.end_on_error(passwords::rotate(kafka, &folder, plan.restart, clock));
+    let targets = thread::scope(|scope| {
+        let rotations = plan.has_groups.then(|| scope.spawn(rotate));
         let faults = scope.spawn(|| clock.end_on_error(brokers::disturb(&world, plan, clock)));
         let service = service
             .as_mut()
@@ -87,9 +93,13 @@ pub(crate) fn run(plan: &Plan) -> Result<Results> {
             }
         };
         clock.end();
-        outcome.and(service.map_or(Ok(()), join)).and(join(faults))
+        outcome?;
+        service.map_or(Ok(()), join)?;
+        let mut targets = vec![join(faults)?.target()];
+        targets.extend(rotations.map(join).transpose()?);
+        anyhow::Ok(targets)
     })?;
-    let mut results = vec![("brokers", vec![faults.target()])];
+    let mut results = vec![("brokers", targets)];
     if let Some((production, members)) = groups {
         results.extend(judge_groups(kafka, plan, production, members)?);
     }
@@ -109,10 +119,12 @@ pub(crate) fn join<T>(thread: thread::ScopedJoinHandle<T>) -> T {
 fn start_groups(world: &World, plan: &Plan, folder: &Path) -> Result<(Production, Members)> {
     let kafka = &world.kafka;
     brokers::prepare_groups(world)?;
+    passwords::create(kafka, folder)?;
     let production = Production::start(Arc::clone(kafka), records(), Duration::from_millis(700));
     let members = Members::start(Task {
         servers: brokers::tls_servers(kafka)?,
         name: String::new(),
+        user: User::Lasting,
         protocol: plan.protocol,
         folder: folder.to_owned(),
         group: Group::Consumers,
@@ -247,7 +259,7 @@ impl Members {
         match self.guests.remove(&group) {
             None => {
                 self.guests
-                    .insert(group, launch(&self.common, "guest", group)?);
+                    .insert(group, launch(&self.common, GUEST, group)?);
                 Ok("joins")
             }
             Some(mut guest) if fastrand::bool() => {
@@ -299,7 +311,12 @@ fn launch(common: &Task, name: &str, group: Group) -> Result<Program> {
         Group::Processor | Group::Streams => common.protocol.other(),
         Group::Consumers | Group::Sink | Group::Pipeline | Group::Share => common.protocol,
     };
+    let user = match name {
+        GUEST => User::Guest,
+        _ => User::Lasting,
+    };
     let task = Task {
+        user,
         name: client_id(name, group),
         group,
         protocol,
