@@ -133,7 +133,6 @@ async fn an_untagged_enum_selects_its_branch_by_type() {
         Text(String),
         List(Vec<bool>),
         Card(Card),
-        Map(BTreeMap<String, i32>),
     }
     let card = record("pay.Card", json!([{"name": "digits", "type": "string"}]));
     let list = json!({"type": "array", "items": "boolean"});
@@ -142,8 +141,72 @@ async fn an_untagged_enum_selects_its_branch_by_type() {
     round_trip(&schema, Any::Number(-1)).await;
     round_trip(&schema, Any::Text(digits.clone())).await;
     round_trip(&schema, Any::List(vec![true])).await;
-    round_trip(&schema, Any::Map([(digits.clone(), 1)].into())).await;
     round_trip(&schema, Any::Card(Card { digits })).await;
+}
+
+/// Presents its value as bytes, as the crate `serde_bytes` does.
+struct RawBytes(&'static [u8]);
+
+impl Serialize for RawBytes {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+#[tokio::test]
+async fn a_value_that_fits_several_branches_is_rejected() {
+    const AMBIGUOUS: &str = "cannot tell which branch";
+    let date = json!({"type": "int", "logicalType": "date"});
+    let instant = json!({"type": "long", "logicalType": "timestamp-millis"});
+    assert_rejected(&json!([date, instant]), 20_000, AMBIGUOUS).await;
+    assert_rejected(&json!(["string", decimal(5, 2)]), "1.5", AMBIGUOUS).await;
+
+    let map = json!({"type": "map", "values": "string"});
+    let tagged = json!({"string": "x"});
+    assert_rejected(&json!(["null", "string", map]), tagged, AMBIGUOUS).await;
+
+    let fixed = json!({"type": "fixed", "name": "F", "size": 1});
+    assert_rejected(&json!(["bytes", fixed]), RawBytes(b"a"), AMBIGUOUS).await;
+    let numbers = json!({"type": "array", "items": "int"});
+    assert_rejected(&json!(["bytes", numbers]), [1_u8], AMBIGUOUS).await;
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    enum Kind {
+        #[serde(rename = "NULL")]
+        Null,
+        #[serde(rename = "REFUND")]
+        Refund,
+    }
+    let kind = json!({"type": "enum", "name": "Kind", "symbols": ["NULL", "REFUND"]});
+    assert_rejected(&json!(["null", kind]), Kind::Null, AMBIGUOUS).await;
+    round_trip(&json!(["null", kind]), Some(Kind::Null)).await;
+    let refund = record("Refund", json!([{"name": "id", "type": "int"}]));
+    assert_eq!(datum(&json!([refund, kind]), Kind::Refund).await, [2, 2]);
+}
+
+#[tokio::test]
+async fn a_nullable_union_takes_a_value_without_an_option() {
+    let map = json!({"type": "map", "values": "int"});
+    let entries = BTreeMap::from([("id".to_owned(), 1)]);
+    round_trip(&json!(["null", map]), entries).await;
+    let fields = json!([
+        {"name": "note", "type": ["null", "string"], "default": null},
+        {"name": "id", "type": "int"}
+    ]);
+    let nullable = json!(["null", record("R", fields)]);
+    assert_eq!(datum(&nullable, json!({"id": 1})).await, [2, 0, 2]);
+    round_trip(&json!(["null", "bytes"]), vec![1_u8, 255]).await;
+    round_trip(&json!(["null", "int"]), 7_u64).await;
+}
+
+#[tokio::test]
+async fn a_decimal_and_a_uuid_are_checked_inside_a_union() {
+    let nullable = json!(["null", decimal(5, 2)]);
+    assert_rejected(&nullable, RawBytes(b"12.50"), "instead of its text").await;
+    let uuid = json!({"type": "string", "logicalType": "uuid"});
+    assert_rejected(&json!(["null", uuid, "long"]), "secret", "UUID").await;
+    let amount_or_id = json!(["long", decimal(5, 2)]);
+    assert_eq!(datum(&amount_or_id, "0.01").await, [2, 2, 1]);
 }
 
 #[tokio::test]
@@ -289,6 +352,13 @@ async fn a_mismatch_names_the_field_and_quotes_no_data() {
     assert_rejected(&schema, &text, "'digits'").await;
     assert_rejected(&schema, &text, "expected long, found a string").await;
     assert_rejected(&schema, json!({"card": null}), "field \"card\"").await;
+    assert_rejected(
+        &json!("string"),
+        None::<&str>,
+        "expected string, found null",
+    )
+    .await;
+    assert_rejected(&decimal(5, 2), 1.5, "scale 2), found an f64").await;
     assert_rejected(&schema, json!({"secret": 1}), "no field of record R").await;
     assert_rejected(&schema, Extra { pin: 1 }, "no field \"pin\"").await;
     let without_fee = json!({"card": {"digits": 1}});

@@ -8,6 +8,9 @@
 //! | bytes, fixed | a sequence of `u8` | needs `serialize_bytes` |
 //! | int, long | any integer that holds the value | needs the same width |
 //! | any | a newtype struct around the type | needs a record of one field |
+//!
+//! A value that names no branch of a union goes into the only branch that can hold it. If several
+//! can, that is an error, because the wrong one could change the value's meaning.
 
 use serde::ser::{Error, Impossible, SerializeStructVariant};
 use serde::{Serialize, Serializer};
@@ -99,13 +102,31 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// The first branch that `is_wanted`, or else this type.
+    /// The only branch that can hold a value that names none. `found` describes the value.
     #[inline]
-    fn narrow(self, is_wanted: impl Fn(&Type) -> bool) -> Self {
-        let mut branches = self.branches().map(|(_, branch)| branch);
-        branches.find(|branch| is_wanted(branch.of)).unwrap_or(self)
+    fn fitting_branch<E: Error>(
+        self,
+        found: &str,
+        fits: impl Fn(&Type) -> bool,
+    ) -> Result<Branch<'a>, E> {
+        let mut fitting = self.branches().filter(|(_, branch)| fits(branch.of));
+        match (fitting.next(), fitting.next()) {
+            (Some(only), None) => Ok(only),
+            (Some(_), Some(_)) => Err(ambiguous(found)),
+            (None, _) => Err(self.mismatch(found)),
+        }
     }
 
+    /// The [fitting branch](Self::fitting_branch) of a union, or else this type.
+    #[inline]
+    fn narrow<E: Error>(self, found: &str, fits: impl Fn(&Type) -> bool) -> Result<Self, E> {
+        match self.of {
+            Type::Union(_) => Ok(self.fitting_branch(found, fits)?.1),
+            _ => Ok(self),
+        }
+    }
+
+    #[cold]
     fn mismatch<E: Error>(self, found: &str) -> E {
         E::custom(format_args!("expected {}, found {found}", self.of))
     }
@@ -116,6 +137,36 @@ impl<'a> Place<'a> {
             Type::Record { fields, .. } => Ok(fields),
             _ => Err(self.mismatch("a struct")),
         }
+    }
+}
+
+#[cold]
+fn ambiguous<E: Error>(found: &str) -> E {
+    E::custom(format_args!(
+        "cannot tell which branch of the union is meant by {found}; use an enum whose variants are named after the branches"
+    ))
+}
+
+/// Whether a type is written from text.
+fn takes_text(of: &Type) -> bool {
+    matches!(of, Type::String(_))
+        || matches!(of.logical(), Some(Logical::Decimal { .. } | Logical::Uuid))
+}
+
+const fn takes_bytes(of: &Type) -> bool {
+    matches!(of, Type::Bytes(_) | Type::Fixed { .. })
+}
+
+/// A unit variant of a Rust enum, which is written as the symbol with its name.
+struct Symbol {
+    enum_name: &'static str,
+    position: u32,
+    name: &'static str,
+}
+
+impl Serialize for Symbol {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_unit_variant(self.enum_name, self.position, self.name)
     }
 }
 
@@ -151,29 +202,56 @@ impl<S: Serializer> Mapper<'_, S> {
 
     #[inline]
     fn integer(self, number: impl TryInto<i64>) -> Result<S::Ok, S::Error> {
-        let place = self.place.narrow(|of| matches!(of, Type::Long(_)));
-        let too_large = || {
-            self.place
-                .mismatch::<S::Error>("a number outside its range")
-        };
+        let place = self.place;
+        let too_large = || place.mismatch::<S::Error>("a number outside its range");
         let long = number.try_into().map_err(|_| too_large())?;
         match place.of {
             Type::Long(_) => self.inner.serialize_i64(long),
-            // A union without a long may have an int.
-            Type::Int(_) | Type::Union(_) => {
+            Type::Int(_) => {
                 let int = i32::try_from(long).map_err(|_| too_large())?;
                 self.inner.serialize_i32(int)
             }
-            _ => Err(place.mismatch("an integer")),
+            _ => {
+                let is_integer = |of: &Type| matches!(of, Type::Int(_) | Type::Long(_));
+                let branch = place.fitting_branch("an integer", is_integer)?;
+                self.select(branch, &long)
+            }
         }
+    }
+
+    /// Writes a unit variant into a union: as a symbol of one of its enums, or as the branch with
+    /// the variant's name.
+    fn select_for_unit(self, symbol: &Symbol) -> Result<S::Ok, S::Error> {
+        let place = self.place;
+        let has_symbol = |of: &Type| match of {
+            Type::Enum { symbols, .. } => symbols.iter().any(|it| it == symbol.name),
+            _ => false,
+        };
+        let found = format!("the variant {}", symbol.name);
+        let named = place.named_branch(symbol.name);
+        // A unit variant has no data, so it can only name a branch that needs none.
+        let needs_no_data = |of: &Type| match of {
+            Type::Record { fields, .. } => fields.is_empty(),
+            _ => matches!(of, Type::Null),
+        };
+        if place.branches().any(|(_, branch)| has_symbol(branch.of)) {
+            if named.is_ok_and(|(_, branch)| needs_no_data(branch.of)) {
+                return Err(ambiguous(&found));
+            }
+            let branch = place.fitting_branch(&found, has_symbol)?;
+            return self.select(branch, symbol);
+        }
+        let (_, branch) = named.map_err(S::Error::custom)?;
+        if matches!(branch.of, Type::Null) {
+            return self.inner.serialize_unit();
+        }
+        let fields = self.serialize_struct_variant(symbol.enum_name, 0, symbol.name, 0)?;
+        fields.end()
     }
 
     /// Writes text for any type but a plain string.
     fn convert(self, text: &str) -> Result<S::Ok, S::Error> {
         let Self { place, .. } = self;
-        if let Some(branch) = place.only_branch() {
-            return self.select(branch, text);
-        }
         match (place.of, place.of.logical()) {
             (of, Some(Logical::Decimal { precision, scale })) => {
                 let size = match of {
@@ -195,8 +273,10 @@ impl<S: Serializer> Mapper<'_, S> {
                     _ => self.inner.serialize_bytes(uuid.as_bytes()),
                 }
             }
-            (Type::Union(_), _) => self.inner.serialize_str(text),
-            _ => Err(place.mismatch("a string")),
+            _ => {
+                let branch = place.fitting_branch("a string", takes_text)?;
+                self.select(branch, text)
+            }
         }
     }
 }
@@ -210,11 +290,14 @@ macro_rules! integers {
     )*};
 }
 
+/// A union has at most one branch of each of these types, so `apache-avro` can select it. Its own
+/// error would name the value's type as the expected one.
 macro_rules! unchanged {
-    ($($method:ident($type:ty))*) => {$(
+    ($($method:ident($type:ty) $found:literal)*) => {$(
         #[inline]
         fn $method(self, value: $type) -> Result<S::Ok, S::Error> {
-            self.inner.$method(value)
+            let written = self.inner.$method(value);
+            written.map_err(|_| self.place.mismatch($found))
         }
     )*};
 }
@@ -237,7 +320,13 @@ impl<'a, S: Serializer> Serializer for Mapper<'a, S> {
     }
 
     unchanged! {
-        serialize_bool(bool) serialize_f32(f32) serialize_f64(f64) serialize_char(char)
+        serialize_bool(bool) "a boolean"
+        serialize_f32(f32) "an f32"
+        serialize_f64(f64) "an f64"
+    }
+
+    fn serialize_char(self, character: char) -> Result<S::Ok, S::Error> {
+        self.serialize_str(character.encode_utf8(&mut [0; 4]))
     }
 
     #[inline]
@@ -249,16 +338,20 @@ impl<'a, S: Serializer> Serializer for Mapper<'a, S> {
     }
 
     fn serialize_bytes(self, bytes: &[u8]) -> Result<S::Ok, S::Error> {
+        let place = self.place.narrow::<S::Error>("bytes", takes_bytes)?;
+        if !takes_bytes(place.of) {
+            return Err(place.mismatch("bytes"));
+        }
         // Raw bytes would bypass the checks of a decimal's scale and precision.
-        if let Some(Logical::Decimal { .. }) = self.place.of.logical() {
-            return Err(self.place.mismatch("bytes instead of its text"));
+        if let Some(Logical::Decimal { .. } | Logical::BigDecimal) = place.of.logical() {
+            return Err(place.mismatch("bytes instead of its text"));
         }
         self.inner.serialize_bytes(bytes)
     }
 
     #[inline]
     fn serialize_none(self) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_unit()
+        self.serialize_unit()
     }
 
     #[inline]
@@ -269,8 +362,10 @@ impl<'a, S: Serializer> Serializer for Mapper<'a, S> {
         }
     }
 
+    #[inline]
     fn serialize_unit(self) -> Result<S::Ok, S::Error> {
-        self.inner.serialize_unit()
+        let written = self.inner.serialize_unit();
+        written.map_err(|_| self.place.mismatch("null"))
     }
 
     fn serialize_unit_struct(self, name: &'static str) -> Result<S::Ok, S::Error> {
@@ -285,18 +380,13 @@ impl<'a, S: Serializer> Serializer for Mapper<'a, S> {
         variant: &'static str,
     ) -> Result<S::Ok, S::Error> {
         match self.place.of {
-            Type::Enum { .. } => return self.inner.serialize_unit_variant(name, position, variant),
-            Type::Union(_) => {}
-            _ => return self.serialize_str(variant),
-        }
-        match self.place.named_branch(variant) {
-            Ok((_, branch)) if matches!(branch.of, Type::Null) => self.inner.serialize_unit(),
-            Ok(_) => self
-                .serialize_struct_variant(name, position, variant, 0)?
-                .end(),
-            // The variant is a symbol of an enum in the union. `apache-avro` would write `null` if
-            // that were the branch at the variant's position, so it gets a position out of range.
-            Err(_) => self.inner.serialize_unit_variant(name, u32::MAX, variant),
+            Type::Enum { .. } => self.inner.serialize_unit_variant(name, position, variant),
+            Type::Union(_) => self.select_for_unit(&Symbol {
+                enum_name: name,
+                position,
+                name: variant,
+            }),
+            _ => self.serialize_str(variant),
         }
     }
 
@@ -322,7 +412,8 @@ impl<'a, S: Serializer> Serializer for Mapper<'a, S> {
 
     #[inline]
     fn serialize_seq(self, length: Option<usize>) -> Result<Items<'a, S>, S::Error> {
-        let place = self.place.narrow(|of| matches!(of, Type::Array(_)));
+        let takes_items = |of: &Type| matches!(of, Type::Array(_)) || takes_bytes(of);
+        let place = self.place.narrow::<S::Error>("a sequence", takes_items)?;
         match (place.of, place.of.logical()) {
             (Type::Array(item), _) => {
                 let inner = self.inner.serialize_seq(length)?;
@@ -358,13 +449,20 @@ impl<'a, S: Serializer> Serializer for Mapper<'a, S> {
     }
 
     fn serialize_map(self, length: Option<usize>) -> Result<Self::SerializeMap, S::Error> {
-        let place = self.place.narrow(|of| matches!(of, Type::Map(_)));
-        let inner = match (self.place.of, place.of) {
-            // Given a length, `apache-avro` may select a record with that many fields instead.
-            (Type::Union(_), Type::Map(_)) => self.inner.serialize_map(None)?,
-            (Type::Map(_) | Type::Record { .. }, _) => self.inner.serialize_map(length)?,
-            _ => return Err(place.mismatch("a map")),
+        let (place, length) = match (self.place.of, self.place.only_branch()) {
+            // `apache-avro` selects a union's record by its number of fields.
+            (_, Some((_, branch))) => match branch.of {
+                Type::Record { fields, .. } => (branch, Some(fields.len())),
+                _ => (branch, length),
+            },
+            // A map may be a flattened record, or the decoder's `{"branch": value}`.
+            (Type::Union(_), None) => return Err(ambiguous("a map")),
+            _ => (self.place, length),
         };
+        if !matches!(place.of, Type::Map(_) | Type::Record { .. }) {
+            return Err(place.mismatch("a map"));
+        }
+        let inner = self.inner.serialize_map(length)?;
         Ok(Entries::new(inner, place))
     }
 
