@@ -56,7 +56,7 @@ fn compile_datum(text: &str, references: &[&str]) -> Result<Datum, Error> {
     let mut fields = Vec::new();
     for (index, text) in references.iter().chain([&text]).enumerate() {
         let mut schema = parse::document(text)?;
-        keep_null_defaults(&mut schema);
+        simplify(&mut schema);
         fields.push(json!({"name": format!("schema{index}"), "type": schema}));
     }
     let all = json!({"type": "record", "name": "_SchemaAndReferences", "fields": fields});
@@ -72,16 +72,31 @@ fn compile_datum(text: &str, references: &[&str]) -> Result<Datum, Error> {
     .map_err(Error::unusable)
 }
 
-/// Removes all defaults but `null`, so that a value must have those fields. `apache-avro` would
-/// write a default of bytes as UTF-8, which turns a decimal into another number.
-fn keep_null_defaults(schema: &mut Value) {
+/// Removes the attributes that a writer does not need, and with which `apache-avro` goes wrong.
+fn simplify(schema: &mut Value) {
     match schema {
-        Value::Array(items) => items.iter_mut().for_each(keep_null_defaults),
+        Value::Array(items) => items.iter_mut().for_each(simplify),
         Value::Object(attributes) => {
-            attributes.retain(|name, value| name != "default" || value.is_null());
-            attributes.values_mut().for_each(keep_null_defaults);
+            // That crate would write a value into the field that has its name as an alias.
+            attributes.remove("aliases");
+            // Without its default, a field must be in the value. That crate would write a default
+            // of bytes as UTF-8, which turns a decimal into another number. It also rejects a
+            // default of `null` for another type, which registries accept.
+            let has_null_default = attributes.get("default").is_some_and(Value::is_null);
+            if !has_null_default || !attributes.get("type").is_some_and(is_nullable) {
+                attributes.remove("default");
+            }
+            attributes.values_mut().for_each(simplify);
         }
         _ => {}
+    }
+}
+
+fn is_nullable(schema: &Value) -> bool {
+    match schema {
+        Value::Array(branches) => branches.iter().any(is_nullable),
+        Value::Object(attributes) => attributes.get("type").is_some_and(is_nullable),
+        name => name == "null",
     }
 }
 

@@ -339,6 +339,25 @@ async fn flattened_and_recursive_structs_make_the_round_trip() {
 }
 
 #[tokio::test]
+async fn an_alias_never_takes_the_value_of_another_field() {
+    let text = json!(["null", "string"]);
+    let fields = json!([
+        {"name": "title", "type": text, "default": null},
+        {"name": "name", "type": text, "default": null, "aliases": ["title"]}
+    ]);
+    let written = datum(&record("R", fields), json!({"title": "T"})).await;
+    assert_eq!(written, [2, 2, b'T', 0]);
+}
+
+#[tokio::test]
+async fn a_default_of_null_applies_only_to_a_nullable_field() {
+    let schema = |of: Value| record("R", json!([{"name": "id", "type": of, "default": null}]));
+    assert_eq!(datum(&schema(json!("int")), json!({"id": 1})).await, [2]);
+    assert_rejected(&schema(json!("int")), json!({}), "lacks the field").await;
+    assert_eq!(datum(&schema(json!(["int", "null"])), json!({})).await, [2]);
+}
+
+#[tokio::test]
 async fn a_mismatch_names_the_field_and_quotes_no_data() {
     #[derive(Serialize)]
     struct Extra {
