@@ -416,7 +416,7 @@ impl ConsumerBuilder {
     /// # Errors
     /// [`Error::Config`] with every problem found; [`Error::Start`].
     pub async fn build(self) -> Result<Consumer> {
-        if self.must_start_locally()? {
+        if self.starts_locally() {
             return self.spawn_local();
         }
         Ok(self.build_with_thread().await?.0)
@@ -440,7 +440,7 @@ impl ConsumerBuilder {
     /// # Errors
     /// As [`build`](Self::build); [`Error::Start`] if the arbiter has stopped.
     pub async fn spawn_in(self, arbiter: &ArbiterHandle) -> Result<Consumer> {
-        if self.must_start_locally()? {
+        if self.starts_locally() {
             return self.spawn_local();
         }
         let launch = Launch::new(self)?;

@@ -30,7 +30,7 @@ impl ConsumerBuilder {
     /// # Errors
     /// The configuration is invalid, or the thread cannot be started.
     pub fn build_admin(self) -> Result<Admin> {
-        if self.must_start_locally()? {
+        if self.starts_locally() {
             return self.spawn_admin_local();
         }
         let plan = self.admin_plan()?;

@@ -5,6 +5,8 @@
 
 use std::panic::catch_unwind;
 
+use tracing::warn;
+
 use super::ConsumerBuilder;
 use crate::error::{Error, Result};
 
@@ -12,6 +14,15 @@ const NO_LOCAL_SET: &str = "a test's client needs a LocalSet to share the paused
     run the test with testing::run, and start the client outside tokio::spawn";
 
 impl ConsumerBuilder {
+    /// Like [`must_start_locally`](Self::must_start_locally), but without a `LocalSet` the client
+    /// gets its thread and a warning. That works for a test without timeouts, as it did in 0.1.6.
+    pub(crate) fn starts_locally(&self) -> bool {
+        self.must_start_locally().unwrap_or_else(|_| {
+            warn!("{NO_LOCAL_SET}");
+            false
+        })
+    }
+
     /// Whether the client must start in the current `LocalSet`, and not on another thread.
     ///
     /// # Errors

@@ -46,7 +46,7 @@ impl ConsumerBuilder {
     /// # Errors
     /// As [`build`](Self::build).
     pub fn build_blocking(self) -> Result<Consumer> {
-        if self.must_start_locally()? {
+        if self.starts_locally() {
             return self.spawn_local();
         }
         // Tokio's channels panic if they block inside a runtime.

@@ -74,7 +74,7 @@ impl ProducerBuilder {
     /// # Errors
     /// As [`build`](Self::build).
     pub fn build_blocking(self) -> Result<Producer> {
-        if self.0.must_start_locally()? {
+        if self.0.starts_locally() {
             return self.0.spawn_producer_local();
         }
         // Tokio's channels panic if they block inside a runtime.
@@ -174,7 +174,7 @@ impl ConsumerBuilder {
     /// # Errors
     /// The configuration is invalid, or the thread cannot be started.
     pub async fn build_producer(self) -> Result<Producer> {
-        if self.must_start_locally()? {
+        if self.starts_locally() {
             return self.spawn_producer_local();
         }
         let (launch, (sender, started)) = (self.launch()?, oneshot::channel());
@@ -187,7 +187,7 @@ impl ConsumerBuilder {
     /// # Errors
     /// The configuration is invalid, or the arbiter has stopped.
     pub async fn spawn_producer_in(self, arbiter: &ArbiterHandle) -> Result<Producer> {
-        if self.must_start_locally()? {
+        if self.starts_locally() {
             return self.spawn_producer_local();
         }
         let (sender, started) = oneshot::channel();

@@ -12,6 +12,7 @@ use test_broker::{BatchBuilder, Compression, Error, ProducerRecord};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use crate::support::log::logged;
 use crate::support::{broker, builder, poll, produce, reader_of, run, settle, tp};
 
 #[test]
@@ -180,11 +181,18 @@ fn every_ending_of_a_tests_builder_shares_the_paused_clock() {
 }
 
 #[test]
-fn a_paused_clock_without_a_local_set_is_reported_with_the_remedy() {
-    testing::paused_runtime().block_on(async {
-        let error = builder(&broker(1)).build().await.unwrap_err();
-        assert!(error.to_string().contains("testing::run"), "{error}");
-    });
+fn without_a_local_set_a_client_gets_its_thread_and_a_processor_fails() {
+    let test = async {
+        let broker = broker(1);
+        let producer = builder(&broker).build_producer().await.unwrap();
+        producer.close(Duration::ZERO).await.unwrap();
+        let processor = builder(&broker).group_id("g").processor(["t"]);
+        let succeed = async |_: Delivery| anyhow::Ok(());
+        processor.run(succeed).await.unwrap_err()
+    };
+    let (log, error) = logged(|| testing::paused_runtime().block_on(test));
+    assert!(log.contains("run the test with testing::run"), "{log}");
+    assert!(error.to_string().contains("testing::run"), "{error}");
 }
 
 #[test]
