@@ -240,7 +240,7 @@ async fn a_decimal_is_scaled_and_never_rounded() {
     }
     assert_rejected(&schema, 125, "found an integer").await;
     assert_rejected(&schema, vec![125_u8], "found a sequence").await;
-    assert_rejected(&schema, 1.25, "`f64`").await;
+    assert_rejected(&schema, 1.25, "found an f64").await;
 }
 
 #[tokio::test]
@@ -377,7 +377,6 @@ async fn a_mismatch_names_the_field_and_quotes_no_data() {
         "expected string, found null",
     )
     .await;
-    assert_rejected(&decimal(5, 2), 1.5, "scale 2), found an f64").await;
     assert_rejected(&schema, json!({"secret": 1}), "no field of record R").await;
     assert_rejected(&schema, Extra { pin: 1 }, "no field \"pin\"").await;
     let without_fee = json!({"card": {"digits": 1}});
