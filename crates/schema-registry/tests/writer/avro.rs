@@ -185,6 +185,24 @@ async fn a_value_that_fits_several_branches_is_rejected() {
 }
 
 #[tokio::test]
+async fn the_name_of_a_struct_never_selects_among_records() {
+    #[derive(Serialize)]
+    #[serde(untagged)]
+    enum Order {
+        Cancel { id: i32 },
+    }
+    #[derive(Serialize)]
+    struct Ping;
+    let fields = json!([{"name": "id", "type": "int"}]);
+    let orders = json!([record("Order", fields.clone()), record("Cancel", fields)]);
+    assert_rejected(&orders, Order::Cancel { id: 7 }, "cannot tell").await;
+    let ping = |name| record(name, json!([]));
+    let pings = json!([ping("v1.Ping"), ping("v2.Ping")]);
+    assert_rejected(&pings, Ping, "cannot tell").await;
+    assert_eq!(datum(&json!(["null", ping("v1.Ping")]), Ping).await, [2]);
+}
+
+#[tokio::test]
 async fn a_nullable_union_takes_a_value_without_an_option() {
     let map = json!({"type": "map", "values": "int"});
     let entries = BTreeMap::from([("id".to_owned(), 1)]);

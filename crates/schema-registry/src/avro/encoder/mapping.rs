@@ -157,6 +157,10 @@ const fn takes_bytes(of: &Type) -> bool {
     matches!(of, Type::Bytes(_) | Type::Fixed { .. })
 }
 
+const fn is_record(of: &Type) -> bool {
+    matches!(of, Type::Record { .. })
+}
+
 /// A unit variant of a Rust enum, which is written as the symbol with its name.
 struct Symbol {
     enum_name: &'static str,
@@ -369,6 +373,7 @@ impl<'a, S: Serializer> Serializer for Mapper<'a, S> {
     }
 
     fn serialize_unit_struct(self, name: &'static str) -> Result<S::Ok, S::Error> {
+        self.place.narrow::<S::Error>("a struct", is_record)?;
         self.inner.serialize_unit_struct(name)
     }
 
@@ -472,11 +477,9 @@ impl<'a, S: Serializer> Serializer for Mapper<'a, S> {
         name: &'static str,
         length: usize,
     ) -> Result<Self::SerializeStruct, S::Error> {
-        // In a union, `apache-avro` selects the branch with the struct's name.
-        let place = match self.place.of {
-            Type::Union(_) => self.place.similar_branch(name).map_err(S::Error::custom)?.1,
-            _ => self.place,
-        };
+        // The name cannot select among records, because serde passes the enum's for a variant of an
+        // untagged enum, and the inner struct's for a newtype.
+        let place = self.place.narrow::<S::Error>("a struct", is_record)?;
         let fields = place.fields::<S::Error>()?;
         let inner = self.inner.serialize_struct(name, length)?;
         Ok(Fields::new(inner, place, fields))
