@@ -51,7 +51,7 @@ impl<T: ?Sized> fmt::Debug for Writer<T> {
 /// | `UnknownSchema` | the subject does not have the schema |
 /// | `UnusableSchema` | the schema is invalid or incompatible, or lacks a reference |
 /// | `Unavailable` | the registry rejects the credentials, or still fails after three retries |
-/// | `Config` | the subject's name is invalid |
+/// | `Config` | a subject's name is invalid, or a reference's version is below 1 |
 #[derive(Debug)]
 #[must_use]
 pub struct WriterBuilder(pub(super) schema_registry::WriterBuilder);

@@ -12,8 +12,6 @@ use serde_json::{Value, json};
 const SUBJECT_NOT_FOUND: (u32, &str) = (40401, "Subject not found");
 const VERSION_NOT_FOUND: (u32, &str) = (40402, "Version not found");
 const SCHEMA_NOT_FOUND: (u32, &str) = (40403, "Schema not found");
-/// The version that stands for a subject's latest.
-const LATEST: &str = "-1";
 
 /// A body, or an error code with its message.
 type Response = Result<Value, (u32, &'static str)>;
@@ -76,11 +74,7 @@ impl State {
 
     fn version(&self, subject: &str, version: &str) -> Response {
         let versions = self.subjects.get(subject).ok_or(SUBJECT_NOT_FOUND)?;
-        let index = match version {
-            LATEST => versions.last(),
-            number => numbered(versions, number),
-        };
-        let index = index.ok_or(VERSION_NOT_FOUND)?;
+        let index = numbered(versions, version).ok_or(VERSION_NOT_FOUND)?;
         Ok(self.schemas[*index].clone())
     }
 

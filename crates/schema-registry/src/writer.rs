@@ -78,7 +78,7 @@ impl<T: ?Sized> fmt::Debug for Writer<T> {
 /// - [`ErrorKind::UnusableSchema`], if the schema is invalid or incompatible, or lacks a reference;
 /// - [`ErrorKind::Unavailable`], if the registry rejects the credentials, or still fails after
 ///   three retries;
-/// - [`ErrorKind::Config`], if the subject's name is invalid.
+/// - [`ErrorKind::Config`], if a subject's name is invalid, or a reference's version is below 1.
 #[derive(Debug)]
 #[must_use]
 pub struct WriterBuilder {
@@ -173,6 +173,7 @@ impl WriterBuilder {
             ))
         };
         self.check_subjects().map_err(in_context)?;
+        self.check_versions().map_err(in_context)?;
         let root = Document::new(subject, format, schema, &self.references);
         let references = with_retries(|| self.client.references(&root)).await;
         let references = references.map_err(in_context)?;
@@ -198,6 +199,19 @@ impl WriterBuilder {
             }
         }
         Ok(())
+    }
+
+    /// A registry takes -1 for the latest version. That can change between the request for the
+    /// reference and the one for the id, which would then describe other data than the encoder's.
+    fn check_versions(&self) -> Result<(), Error> {
+        match self.references.iter().find(|it| it.version < 1) {
+            Some(Reference {
+                subject, version, ..
+            }) => Err(ErrorKind::Config.error(format_args!(
+                "the reference to {subject:?} has version {version}; name a version from 1 on"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Looks up or registers the schema, and returns its id.

@@ -25,7 +25,7 @@ async fn a_schema_has_one_id_and_is_found_only_under_its_subjects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reference_selects_a_version_or_the_latest() {
+async fn a_reference_selects_a_numbered_version() {
     let client = in_memory();
     for schema in [r#"{"type": "string"}"#, r#"{"type": "number"}"#] {
         let writer = client.writer("part").register();
@@ -35,13 +35,17 @@ async fn a_reference_selects_a_version_or_the_latest() {
         let writer = client.writer("s").reference("part.json", "part", version);
         writer.register().json(r#"{"$ref": "part.json"}"#)
     };
-    for (version, takes_numbers) in [(1, false), (2, true), (-1, true)] {
+    for (version, takes_numbers) in [(1, false), (2, true)] {
         let encoded = writer(version).await.unwrap().encode(&1);
         assert_eq!(encoded.is_ok(), takes_numbers, "{version}");
     }
-    for version in [0, 3] {
+    for (version, kind) in [
+        (-1, ErrorKind::Config),
+        (0, ErrorKind::Config),
+        (3, ErrorKind::UnusableSchema),
+    ] {
         let error = writer(version).await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::UnusableSchema, "{error}");
+        assert_eq!(error.kind(), kind, "{error}");
     }
 }
 
