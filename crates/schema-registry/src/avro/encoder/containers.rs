@@ -29,18 +29,22 @@ impl<'a, C> Fields<'a, C> {
         }
     }
 
-    #[inline]
+    /// Inlining makes `name` a constant, which is compared without a call.
+    #[inline(always)]
     fn place_of<E: Error>(&mut self, name: &str) -> Result<Place<'a>, E> {
         let index = match self.fields.get(self.next) {
-            Some(field) if field.name == name => Some(self.next),
-            _ => self.fields.iter().position(|field| field.name == name),
-        };
-        let Some(index) = index else {
-            let record = self.record.of;
-            return Err(E::custom(format_args!("{record} has no field {name:?}")));
+            Some(field) if name == field.name => self.next,
+            _ => self.search::<E>(name)?,
         };
         self.next = index + 1;
         Ok(self.record.at(self.fields[index].of))
+    }
+
+    #[inline(never)]
+    fn search<E: Error>(&self, name: &str) -> Result<usize, E> {
+        let index = self.fields.iter().position(|field| field.name == name);
+        let record = self.record.of;
+        index.ok_or_else(|| E::custom(format_args!("{record} has no field {name:?}")))
     }
 }
 
@@ -50,7 +54,7 @@ macro_rules! fields {
             type Ok = C::Ok;
             type Error = C::Error;
 
-            #[inline]
+            #[inline(always)]
             fn serialize_field<T>(&mut self, name: &'static str, value: &T) -> Result<(), C::Error>
             where
                 T: Serialize + ?Sized,

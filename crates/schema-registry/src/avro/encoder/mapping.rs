@@ -181,7 +181,7 @@ pub(super) struct Mapped<'a, T: ?Sized> {
 }
 
 impl<T: Serialize + ?Sized> Serialize for Mapped<'_, T> {
-    #[inline]
+    #[inline(always)]
     fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
         let place = self.place;
         self.value.serialize(Mapper { place, inner })
@@ -204,7 +204,7 @@ impl<S: Serializer> Mapper<'_, S> {
         self.inner.serialize_newtype_variant("", index, "", &value)
     }
 
-    #[inline]
+    #[inline(always)]
     fn integer(self, number: impl TryInto<i64>) -> Result<S::Ok, S::Error> {
         let place = self.place;
         let too_large = || place.mismatch::<S::Error>("a number outside its range");
@@ -333,7 +333,7 @@ impl<'a, S: Serializer> Serializer for Mapper<'a, S> {
         self.serialize_str(character.encode_utf8(&mut [0; 4]))
     }
 
-    #[inline]
+    #[inline(always)]
     fn serialize_str(self, text: &str) -> Result<S::Ok, S::Error> {
         match self.place.of {
             Type::String(None) => self.inner.serialize_str(text),
