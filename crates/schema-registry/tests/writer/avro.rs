@@ -181,7 +181,8 @@ async fn a_value_that_fits_several_branches_is_rejected() {
     assert_rejected(&json!(["null", kind]), Kind::Null, AMBIGUOUS).await;
     round_trip(&json!(["null", kind]), Some(Kind::Null)).await;
     let refund = record("Refund", json!([{"name": "id", "type": "int"}]));
-    assert_eq!(datum(&json!([refund, kind]), Kind::Refund).await, [2, 2]);
+    assert_rejected(&json!([refund, kind]), Kind::Refund, AMBIGUOUS).await;
+    assert_eq!(datum(&json!(["long", kind]), Kind::Refund).await, [2, 2]);
 }
 
 #[tokio::test]

@@ -79,26 +79,25 @@ impl<'a> Place<'a> {
         }
     }
 
+    /// Whether `variant` is this type's full name, or its simple name in any case.
+    fn is_named_like(self, variant: &str) -> bool {
+        let label = self.of.label();
+        label == variant || simple_name(label).eq_ignore_ascii_case(variant)
+    }
+
     /// As in the decoder, a variant has a branch's full name, or else its simple name in any case.
     fn named_branch(self, variant: &str) -> Result<Branch<'a>, String> {
         let mut all = self.branches();
         if let Some(exact) = all.find(|(_, branch)| branch.of.label() == variant) {
             return Ok(exact);
         }
-        self.similar_branch(variant)
-    }
-
-    /// The only branch whose simple name is `name`, in any case.
-    fn similar_branch(self, name: &str) -> Result<Branch<'a>, String> {
-        let mut similar = self
-            .branches()
-            .filter(|(_, branch)| simple_name(branch.of.label()).eq_ignore_ascii_case(name));
+        let mut similar = self.branches().filter(|(_, it)| it.is_named_like(variant));
         match (similar.next(), similar.next()) {
             (Some(only), None) => Ok(only),
             (Some(_), Some(_)) => Err(format!(
-                "several branches are named {name}; use a variant with the full name"
+                "several branches are named {variant}; use a variant with the full name"
             )),
-            (None, _) => Err(format!("the schema's {} has no branch {name}", self.of)),
+            (None, _) => Err(format!("the schema's {} has no branch {variant}", self.of)),
         }
     }
 
@@ -231,21 +230,16 @@ impl<S: Serializer> Mapper<'_, S> {
             Type::Enum { symbols, .. } => symbols.iter().any(|it| it == symbol.name),
             _ => false,
         };
-        let found = format!("the variant {}", symbol.name);
-        let named = place.named_branch(symbol.name);
-        // A unit variant has no data, so it can only name a branch that needs none.
-        let needs_no_data = |of: &Type| match of {
-            Type::Record { fields, .. } => fields.is_empty(),
-            _ => matches!(of, Type::Null),
-        };
         if place.branches().any(|(_, branch)| has_symbol(branch.of)) {
-            if named.is_ok_and(|(_, branch)| needs_no_data(branch.of)) {
-                return Err(ambiguous(&found));
+            let found = "a variant that is named like a symbol";
+            let mut branches = place.branches();
+            if branches.any(|(_, branch)| branch.is_named_like(symbol.name)) {
+                return Err(ambiguous(found));
             }
-            let branch = place.fitting_branch(&found, has_symbol)?;
+            let branch = place.fitting_branch(found, has_symbol)?;
             return self.select(branch, symbol);
         }
-        let (_, branch) = named.map_err(S::Error::custom)?;
+        let (_, branch) = place.named_branch(symbol.name).map_err(S::Error::custom)?;
         if matches!(branch.of, Type::Null) {
             return self.inner.serialize_unit();
         }
