@@ -79,6 +79,8 @@ fn simplify(schema: &mut Value) {
         Value::Object(attributes) => {
             // That crate would write a value into the field that has its name as an alias.
             attributes.remove("aliases");
+            // That crate rejects a `doc` of `null`, which Java accepts.
+            attributes.remove("doc");
             // Without its default, a field must be in the value. That crate would write a default
             // of bytes as UTF-8, which turns a decimal into another number. It also rejects a
             // default of `null` for another type, which registries accept.

@@ -369,6 +369,13 @@ async fn an_alias_never_takes_the_value_of_another_field() {
 }
 
 #[tokio::test]
+async fn a_doc_may_be_null() {
+    let mut schema = record("R", json!([{"name": "id", "type": "int", "doc": null}]));
+    schema["doc"] = Value::Null;
+    assert_eq!(datum(&schema, json!({"id": 1})).await, [2]);
+}
+
+#[tokio::test]
 async fn a_default_of_null_applies_only_to_a_nullable_field() {
     let schema = |of: Value| record("R", json!([{"name": "id", "type": of, "default": null}]));
     assert_eq!(datum(&schema(json!("int")), json!({"id": 1})).await, [2]);
