@@ -44,9 +44,8 @@ impl Encoder {
         let references = references.iter().map(|(_, document)| &*document.schema);
         let references = Vec::from_iter(references);
         let types = parse::parse(text, &references, Role::Writer)?;
-        // A schema that repeats the definitions of its references does not depend on them.
-        let datum = compile_datum(text, &references)
-            .or_else(|error| compile_datum(text, &[]).map_err(|_| error))?;
+        // A schema that repeats the definitions of its references must use its own.
+        let datum = compile_datum(text, &[]).or_else(|_| compile_datum(text, &references))?;
         Ok(Self { types, datum })
     }
 }

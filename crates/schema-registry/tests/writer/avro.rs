@@ -80,6 +80,32 @@ async fn a_schema_may_use_a_type_nested_in_a_reference_or_repeat_its_definitions
 }
 
 #[tokio::test]
+async fn a_schema_that_redefines_a_reference_is_never_written_with_the_references_type() {
+    #[derive(Serialize)]
+    enum Status {
+        Open,
+    }
+    let status = |symbols: [&str; 2]| json!({"type": "enum", "name": "Status", "symbols": symbols});
+    let client = in_memory();
+    let referenced = status(["Open", "Paid"]).to_string();
+    let writer = client.writer("status").register();
+    writer.avro::<Status>(&referenced).await.unwrap();
+
+    let fields = json!([
+        {"name": "a", "type": status(["Paid", "Open"])},
+        {"name": "b", "type": "Status"}
+    ]);
+    let mut inner = record("Inner", fields);
+    inner["namespace"] = json!("");
+    let schema = record("pay.Outer", json!([{"name": "inner", "type": inner}])).to_string();
+    let writer = client.writer("s").reference("Status", "status", 1);
+    let writer = writer.register().avro(&schema).await.unwrap();
+    let both = BTreeMap::from([("a", Status::Open), ("b", Status::Open)]);
+    let error = writer.encode(&BTreeMap::from([("inner", both)]));
+    assert_eq!(error.unwrap_err().kind(), ErrorKind::Malformed);
+}
+
+#[tokio::test]
 async fn a_variant_selects_its_branch_by_name_and_never_by_position() {
     #[derive(Serialize)]
     enum Event {
