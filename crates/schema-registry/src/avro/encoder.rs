@@ -5,6 +5,8 @@ mod containers;
 mod mapping;
 mod unscaled;
 
+use std::collections::HashSet;
+
 use apache_avro::Schema;
 use apache_avro::error::Details;
 use apache_avro::writer::datum::GenericDatumWriter;
@@ -45,9 +47,27 @@ impl Encoder {
         let references = Vec::from_iter(references);
         let types = parse::parse(text, &references, Role::Writer)?;
         // A schema that repeats the definitions of its references must use its own.
-        let datum = compile_datum(text, &[]).or_else(|_| compile_datum(text, &references))?;
+        let datum = match compile_datum(text, &[]) {
+            Ok(datum) => datum,
+            Err(_) => {
+                check_unique_names(&types)?;
+                compile_datum(text, &references)?
+            }
+        };
         Ok(Self { types, datum })
     }
+}
+
+/// `apache-avro` misses a second definition under an empty namespace, and would write the first.
+fn check_unique_names(types: &Types) -> Result<(), Error> {
+    let mut seen = HashSet::new();
+    for name in types.all.iter().filter_map(Type::name) {
+        if !seen.insert(&name.full) {
+            let message = format_args!("the type {:.200} is defined twice", name.full);
+            return Err(Error::unusable(message));
+        }
+    }
+    Ok(())
 }
 
 /// Parses the texts as the fields of one record, so that each can use every type before it.

@@ -103,6 +103,16 @@ async fn a_schema_that_redefines_a_reference_is_never_written_with_the_reference
     let both = BTreeMap::from([("a", Status::Open), ("b", Status::Open)]);
     let error = writer.encode(&BTreeMap::from([("inner", both)]));
     assert_eq!(error.unwrap_err().kind(), ErrorKind::Malformed);
+
+    // This schema also needs a type that only a reference defines.
+    let money = client.writer("money").register();
+    money.avro::<Money>(MONEY_AVRO).await.unwrap();
+    let fields = json!([{"name": "inner", "type": inner}, {"name": "fee", "type": "pay.Money"}]);
+    let schema = record("pay.Outer", fields).to_string();
+    let writer = client.writer("s").reference("Status", "status", 1);
+    let writer = writer.reference("pay.Money", "money", 1).register();
+    let error = writer.avro::<Value>(&schema).await.unwrap_err();
+    assert!(error.to_string().contains("defined twice"), "{error}");
 }
 
 #[tokio::test]
