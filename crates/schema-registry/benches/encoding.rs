@@ -1,6 +1,6 @@
 //! The CPU time of `Writer::encode`, beside that of each format's crate alone. The target is at
-//! most 1.2 times, which Avro misses. Run it on Linux with `cargo bench -p schema-registry
-//! --bench encoding --features avro-writer,json-schema,protobuf`.
+//! most 1.2 times. Run it on Linux with `cargo bench --profile dist -p schema-registry --bench
+//! encoding --features avro-writer,json-schema,protobuf`.
 //!
 //! The two sides take turns, and each turn is measured in the thread's CPU time, so other work on
 //! the machine affects both alike. Each side returns a new buffer for each record.
