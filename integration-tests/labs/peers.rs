@@ -185,7 +185,7 @@ fn measure(arguments: &Arguments, folder: &std::path::Path) -> Result<Measured> 
         // The first client would otherwise read from a broker whose code for this workload is not
         // compiled yet.
         let floor = peers.iter().find(|peer| peer.name == peer::FLOOR);
-        if let Some(floor) = floor.filter(|it| it.properties(topic.topic.workload).is_some()) {
+        if let Some(floor) = floor.filter(|it| it.properties(&topic.topic).is_some()) {
             run::run(&kafka, &programs, (floor, &topic), (0, true))?;
         }
         filled.push(topic);
@@ -194,7 +194,7 @@ fn measure(arguments: &Arguments, folder: &std::path::Path) -> Result<Measured> 
         for topic in &filled {
             for &peer in peers
                 .iter()
-                .filter(|peer| peer.properties(topic.topic.workload).is_some())
+                .filter(|peer| peer.properties(&topic.topic).is_some())
             {
                 let what = format!("round {round}, {}, {}", topic.topic.name, peer.name);
                 let outcome = run::run(&kafka, &programs, (peer, topic), (round, short));

@@ -1,8 +1,9 @@
 //! The benchmarked variants. A peer is a client with one of its APIs and a set of properties.
 
+use integration_tests::kafka::Codec;
 use serde::{Deserialize, Serialize};
 
-use crate::peers::topic::Workload;
+use crate::peers::topic::{Topic, Workload};
 
 /// The peer programs, one per client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
@@ -14,6 +15,8 @@ pub(crate) enum Program {
     Franz,
     Krafka,
     Confluent,
+    Kacrab,
+    Partitionline,
 }
 
 /// How many passes a process makes.
@@ -34,7 +37,13 @@ impl Program {
             Self::Franz => "franz-go",
             Self::Krafka => "krafka",
             Self::Confluent => "confluent-kafka",
+            Self::Kacrab => "kacrab",
+            Self::Partitionline => "partitionline",
         }
+    }
+
+    pub(crate) fn supports(self, codec: Codec) -> bool {
+        !(self == Self::Partitionline && codec == Codec::Zstd)
     }
 
     /// Java's JIT compiler needs about four passes to reach a steady state. The other clients need
@@ -82,6 +91,8 @@ pub(crate) const FRANZ: &str = "franz-default";
 const FRANZ_POOLS: &str = "franz-pools";
 const KRAFKA: &str = "krafka";
 const CONFLUENT: &str = "confluent";
+const KACRAB: &str = "kacrab";
+const PARTITIONLINE: &str = "partitionline";
 
 /// With this limit, a response holds only the first batch of one partition (KIP-74).
 const ONE_BATCH: (&str, &str) = ("max.partition.fetch.bytes", "1");
@@ -92,7 +103,7 @@ const MIN_BYTES: (&str, &str) = ("fetch.min.bytes", "65536");
 const PACED: Properties = &[MIN_BYTES, ("fetch.max.wait.ms", "5")];
 const PACED_LIBRDKAFKA: Properties = &[MIN_BYTES, ("fetch.wait.max.ms", "5")];
 
-pub(crate) static PEERS: [Peer; 18] = [
+pub(crate) static PEERS: [Peer; 22] = [
     Peer {
         name: FLOOR,
         label: "bare reader (baseline)",
@@ -255,20 +266,59 @@ pub(crate) static PEERS: [Peer; 18] = [
         large: Some(&[("max.poll.records", "5000"), ("receive.buffer.bytes", "-1")]),
         single: None,
     },
+    Peer {
+        name: KACRAB,
+        label: "kacrab",
+        what: "`poll`, on one thread",
+        program: Program::Kacrab,
+        mode: "",
+        large: Some(&[]),
+        single: None,
+    },
+    Peer {
+        name: "kacrab-tuned",
+        label: "kacrab, tuned",
+        what: "the same with `fetch.min.bytes` 64 KiB and a socket buffer of 2 MiB",
+        program: Program::Kacrab,
+        mode: "",
+        large: Some(&[MIN_BYTES, ("receive.buffer.bytes", "2097152")]),
+        single: None,
+    },
+    Peer {
+        name: PARTITIONLINE,
+        label: "partitionline",
+        what: "`fetch`, on one thread",
+        program: Program::Partitionline,
+        mode: "",
+        large: Some(&[]),
+        single: None,
+    },
+    Peer {
+        name: "partitionline-tuned",
+        label: "partitionline, tuned",
+        what: "the same with fetches of 1 MiB per partition instead of 16",
+        program: Program::Partitionline,
+        mode: "",
+        large: Some(&[("max.partition.fetch.bytes", "1048576")]),
+        single: None,
+    },
 ];
 
 impl Peer {
-    /// Its properties for a workload; `None` if it takes no part. The production suite runs one
+    /// Its properties for a topic; `None` if it takes no part. The production suite runs one
     /// variant of each client.
-    pub(crate) fn properties(&self, workload: Workload) -> Option<Properties> {
-        let takes_part = match (self.name, workload) {
+    pub(crate) fn properties(&self, topic: &Topic) -> Option<Properties> {
+        if !self.program.supports(topic.codec) {
+            return None;
+        }
+        let takes_part = match (self.name, topic.workload) {
             (_, Workload::Bulk) => return self.large,
             (_, Workload::Single) => return self.single,
             (OURS | LOCAL | PROCESSOR, Workload::PacedLogEnd) => return Some(PACED),
             (LIBRDKAFKA, Workload::PacedLogEnd) => return Some(PACED_LIBRDKAFKA),
             (_, Workload::PacedLogEnd) => false,
             (FLOOR | OURS | JAVA | FRANZ_POOLS | KRAFKA, _) => true,
-            (CONFLUENT, Workload::Backlog | Workload::LogEnd) => true,
+            (CONFLUENT | KACRAB | PARTITIONLINE, Workload::Backlog | Workload::LogEnd) => true,
             // The batch API waits until its batch is full, so it neither follows the log end nor
             // polls 500 records.
             (LIBRDKAFKA_BATCH, Workload::Backlog | Workload::Tls) => true,
@@ -281,7 +331,17 @@ impl Peer {
 
     /// Whether it takes part in the comparison of producers, which has one variant of each client.
     pub(crate) fn writes(&self) -> bool {
-        [OURS, JAVA, LIBRDKAFKA, FRANZ, KRAFKA, CONFLUENT].contains(&self.name)
+        [
+            OURS,
+            JAVA,
+            LIBRDKAFKA,
+            FRANZ,
+            KRAFKA,
+            CONFLUENT,
+            KACRAB,
+            PARTITIONLINE,
+        ]
+        .contains(&self.name)
     }
 
     /// Whether this is our consumer with another API or other settings than its defaults.

@@ -58,6 +58,8 @@ impl Programs {
             Program::Librdkafka => cargo("peer-librdkafka"),
             Program::Krafka => cargo("peer-krafka"),
             Program::Confluent => cargo("peer-confluent"),
+            Program::Kacrab => cargo("peer-kacrab"),
+            Program::Partitionline => cargo("peer-partitionline"),
             Program::Java => {
                 let mut javac = Command::new("javac");
                 javac.args(["--release", "17", "-d"]).arg(self.folder());
@@ -105,6 +107,8 @@ impl Programs {
             Program::Librdkafka => binary("peer-librdkafka"),
             Program::Krafka => binary("peer-krafka"),
             Program::Confluent => binary("peer-confluent"),
+            Program::Kacrab => binary("peer-kacrab"),
+            Program::Partitionline => binary("peer-partitionline"),
             Program::Franz => Command::new(self.folder().join("franz")),
             Program::Java => {
                 let classes = std::env::join_paths([self.folder(), self.jars.folder().join("*")])?;
@@ -137,7 +141,7 @@ impl Programs {
         passes: usize,
     ) -> Result<Command> {
         let mut command = self.launcher(peer, passes)?;
-        let Some(properties) = peer.properties(topic.workload) else {
+        let Some(properties) = peer.properties(topic) else {
             bail!("{} does not read {}", peer.name, topic.name);
         };
         if topic.workload == Workload::Tls {

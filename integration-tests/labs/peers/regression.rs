@@ -45,10 +45,7 @@ pub(crate) fn check(arguments: &Arguments, checkout: &Path) -> Result<bool> {
     let mut passed = true;
     for topic in arguments.topics() {
         let filled = topic.fill(&kafka, short)?;
-        for &peer in peers
-            .iter()
-            .filter(|peer| peer.properties(topic.workload).is_some())
-        {
+        for &peer in peers.iter().filter(|peer| peer.properties(topic).is_some()) {
             // A run's number names its topic or group, so no two runs may share it.
             let mut number = 0;
             let mut measure = |programs| {

@@ -113,10 +113,21 @@ fn of_topic(results: &Results<'_>, topic: &str, detail: Detail) -> String {
     text
 }
 
-/// CPU ns per record: a row per topic, with the cheapest variant of each other client.
+/// CPU ns per record: a row per topic, with the cheapest variant of each other client. The log end
+/// has [its own table](log_end).
 pub(crate) fn cpu_time(results: &Results<'_>) -> String {
-    use Program::{Confluent, Floor, Franz, Java, Krafka, Librdkafka, Ours};
-    let mut programs = vec![Ours, Java, Librdkafka, Franz, Krafka, Confluent, Floor];
+    use Program::{Confluent, Floor, Franz, Java, Kacrab, Krafka, Librdkafka, Ours, Partitionline};
+    let mut programs = vec![
+        Ours,
+        Java,
+        Librdkafka,
+        Franz,
+        Krafka,
+        Confluent,
+        Kacrab,
+        Partitionline,
+        Floor,
+    ];
     programs.retain(|program| {
         (PEERS.iter()).any(|peer| peer.program == *program && results.client(peer.name).is_some())
     });

@@ -12,7 +12,7 @@ pub(crate) struct Topic {
     pub(crate) name: &'static str,
     /// Bytes of each value.
     value: u32,
-    codec: Codec,
+    pub(crate) codec: Codec,
     records: u64,
     /// The number of records with `--short`.
     short: u64,

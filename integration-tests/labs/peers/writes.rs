@@ -8,7 +8,7 @@ use std::{fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::Line;
-use integration_tests::kafka::{Cluster, Key, ProduceSpec, Value};
+use integration_tests::kafka::{Cluster, Codec, Key, ProduceSpec, Value};
 use integration_tests::lab::percentile;
 
 use crate::pass::Pass;
@@ -78,21 +78,21 @@ pub(crate) struct Workload {
     name: &'static str,
     kind: Kind,
     size: u32,
-    codec: &'static str,
+    codec: Codec,
     records: u64,
 }
 
 static WORKLOADS: [Workload; 10] = [
-    Workload::new("100B-none", Kind::Enqueue, 100, "none", 1_000_000),
-    Workload::new("100B-lz4", Kind::Enqueue, 100, "lz4", 500_000),
-    Workload::new("1KiB-none", Kind::Enqueue, 1024, "none", 200_000),
-    Workload::new("1KiB-lz4", Kind::Enqueue, 1024, "lz4", 100_000),
-    Workload::new("concurrent", Kind::Concurrent, 100, "none", 1_000_000),
-    Workload::new("single", Kind::Single, 100, "none", 3_000),
-    Workload::new("single-distant", Kind::DistantSingle, 100, "none", 20),
-    Workload::new("distant", Kind::Distant, 10_000, "none", 16_000),
-    Workload::new("outage", Kind::Outage, 1024, "none", 150_000),
-    Workload::new("1KiB-zstd", Kind::Cluster, 1024, "zstd", 200_000),
+    Workload::new("100B-none", Kind::Enqueue, 100, Codec::None, 1_000_000),
+    Workload::new("100B-lz4", Kind::Enqueue, 100, Codec::Lz4, 500_000),
+    Workload::new("1KiB-none", Kind::Enqueue, 1024, Codec::None, 200_000),
+    Workload::new("1KiB-lz4", Kind::Enqueue, 1024, Codec::Lz4, 100_000),
+    Workload::new("concurrent", Kind::Concurrent, 100, Codec::None, 1_000_000),
+    Workload::new("single", Kind::Single, 100, Codec::None, 3_000),
+    Workload::new("single-distant", Kind::DistantSingle, 100, Codec::None, 20),
+    Workload::new("distant", Kind::Distant, 10_000, Codec::None, 16_000),
+    Workload::new("outage", Kind::Outage, 1024, Codec::None, 150_000),
+    Workload::new("1KiB-zstd", Kind::Cluster, 1024, Codec::Zstd, 200_000),
 ];
 
 pub(crate) fn workload(name: &str) -> Result<&'static Workload> {
@@ -107,19 +107,27 @@ pub(crate) fn workload(name: &str) -> Result<&'static Workload> {
 }
 
 impl Workload {
-    const fn new(
-        name: &'static str,
-        kind: Kind,
-        size: u32,
-        codec: &'static str,
-        records: u64,
-    ) -> Self {
+    const fn new(name: &'static str, kind: Kind, size: u32, codec: Codec, records: u64) -> Self {
         Self {
             name,
             kind,
             size,
             codec,
             records,
+        }
+    }
+
+    /// The value of the peers' `--codec`.
+    fn codec_name(&self) -> String {
+        format!("{:?}", self.codec).to_lowercase()
+    }
+
+    fn includes(&self, program: Program) -> bool {
+        match (program, self.kind) {
+            (Program::Ours, _) => true,
+            // kacrab 0.4.0 writes many records twice to three brokers, which would fail the run.
+            (Program::Kacrab, Kind::Cluster) => false,
+            _ => self.kind.is_compared() && program.supports(self.codec),
         }
     }
 }
@@ -225,9 +233,7 @@ pub(crate) fn compare(arguments: &Arguments, only: &[&Workload]) -> Result<bool>
     }) {
         let input = input(&bench.kafka, workload.name, workload.size)?;
         for round in 0..=arguments.rounds() {
-            let entrants = peers
-                .iter()
-                .filter(|peer| workload.kind.is_compared() || peer.program == Program::Ours);
+            let entrants = peers.iter().filter(|peer| workload.includes(peer.program));
             // In round 0, one client warms up the broker.
             for peer in entrants.take(if round == 0 {
                 workload.kind.is_compared().into()
@@ -288,7 +294,7 @@ impl Bench {
         command.args(["--bootstrap-server", &address.to_string(), "--topic", topic]);
         command.args(["--partitions", &kind.partitions().to_string()]);
         command.args(["--records", &records.to_string()]);
-        command.args(["--write", kind.style(), "--codec", workload.codec]);
+        command.args(["--write", kind.style(), "--codec", &workload.codec_name()]);
         command
             .args(["--size", &workload.size.to_string(), "--input"])
             .arg(file);

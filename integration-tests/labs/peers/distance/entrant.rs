@@ -137,9 +137,12 @@ impl Tuning {
                 consumer: &["FetchMaxPartitionBytes=52428800"],
                 producer: &["MaxBufferedRecords=250000"],
             },
-            Program::Ours | Program::Floor | Program::Krafka | Program::Confluent => {
-                Self::default()
-            }
+            Program::Ours
+            | Program::Floor
+            | Program::Krafka
+            | Program::Confluent
+            | Program::Kacrab
+            | Program::Partitionline => Self::default(),
         }
     }
 }

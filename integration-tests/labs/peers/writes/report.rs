@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use integration_tests::kafka::Codec;
 use integration_tests::lab::outcome_cell;
 
 use super::{Kind, MOST_MEMORY, Measure, ROUND_TRIP, WORKLOADS, Workload};
@@ -57,7 +58,7 @@ impl Report {
             Measure::Cpu if workload.kind == Kind::Concurrent => {
                 3.0 * self.figure((&WORKLOADS[0], measure), Program::Ours)?
             }
-            Measure::Cpu if workload.codec != "none" => return None,
+            Measure::Cpu if workload.codec != Codec::None => return None,
             Measure::Cpu if workload.size <= 100 => 0.5 * franz?,
             Measure::Cpu => 0.6 * franz?,
             Measure::Median | Measure::Tail => franz?,
@@ -111,14 +112,12 @@ impl Report {
 }
 
 fn labels((workload, measure): Row) -> Vec<String> {
-    let Workload {
-        kind, size, codec, ..
-    } = workload;
+    let Workload { kind, size, .. } = workload;
     let distance = ROUND_TRIP.as_millis();
     let what = match kind {
         Kind::Enqueue | Kind::Cluster => format!(
             "`enqueue`, {size} B, {}",
-            codec.replace("none", "uncompressed")
+            workload.codec_name().replace("none", "uncompressed")
         ),
         Kind::Concurrent => format!("20,000 concurrent sends, {size} B"),
         Kind::Single => "one send at a time".to_owned(),

@@ -3,10 +3,9 @@
 
 mod write;
 
-use std::collections::HashMap;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Parser;
 use confluent_kafka::common::TopicPartition;
 use confluent_kafka::common::serialization::BytesDeserializer;
@@ -19,25 +18,13 @@ const WAIT: Duration = Duration::from_secs(1);
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    ensure!(
-        arguments.group.is_none() && arguments.ca.is_none(),
-        "this peer has neither groups nor TLS"
-    );
+    arguments.without_group_or_tls()?;
     if let Some(style) = arguments.writing.write {
         let runtime = Builder::new_multi_thread().enable_all().build()?;
         return runtime.block_on(write::run(&arguments, style));
     }
     let runtime = Builder::new_current_thread().enable_all().build()?;
     (0..arguments.passes).try_for_each(|_| runtime.block_on(read(&arguments)))
-}
-
-/// The peer's own properties, which `--set` overrides.
-fn properties(arguments: &Arguments, own: &[(&str, &str)]) -> HashMap<String, String> {
-    let servers = ("bootstrap.servers", arguments.bootstrap_server.as_str());
-    (own.iter().chain([&servers]))
-        .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-        .chain(arguments.set.iter().cloned())
-        .collect()
 }
 
 /// Makes one pass with a new consumer, which is connected before the pass begins.
@@ -47,7 +34,7 @@ async fn read(arguments: &Arguments) -> Result<()> {
         ("enable.auto.commit", "false"),
         ("auto.offset.reset", "earliest"),
     ];
-    let config = ConsumerConfig::new(&properties(arguments, &own))?;
+    let config = ConsumerConfig::new(&arguments.properties(&own))?;
     let mut consumer =
         KafkaConsumer::new(config, BytesDeserializer::new(), BytesDeserializer::new())?;
     let topic = arguments.topic.as_str();

@@ -6,7 +6,7 @@ use confluent_kafka::producer::{KafkaProducer, Producer, ProducerConfig, Produce
 use contract::write::{BATCH_BYTES, Input, Style};
 use contract::{Arguments, Meter, crate_version};
 
-use crate::{CRATE, properties};
+use crate::CRATE;
 
 pub(crate) async fn run(arguments: &Arguments, style: Style) -> Result<()> {
     let linger = match style {
@@ -21,7 +21,7 @@ pub(crate) async fn run(arguments: &Arguments, style: Style) -> Result<()> {
         ("linger.ms", linger),
     ];
     let producer = KafkaProducer::<Vec<u8>, Vec<u8>>::new(
-        ProducerConfig::new(&properties(arguments, &own))?,
+        ProducerConfig::new(&arguments.properties(&own))?,
         ByteArraySerializer::new(),
         ByteArraySerializer::new(),
     )?;

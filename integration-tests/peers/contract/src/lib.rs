@@ -11,6 +11,7 @@ pub mod share;
 pub mod timed;
 pub mod write;
 
+use std::collections::HashMap;
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -71,6 +72,29 @@ impl Arguments {
     /// The group to join for a pass.
     pub fn group_of(&self, pass: u32) -> Option<String> {
         self.group.as_ref().map(|prefix| format!("{prefix}-{pass}"))
+    }
+
+    /// A client's properties: the broker's address and the peer's `own`, which `--set` overrides.
+    pub fn properties(&self, own: &[(&str, &str)]) -> HashMap<String, String> {
+        let mut properties = HashMap::new();
+        properties.insert("bootstrap.servers".into(), self.bootstrap_server.clone());
+        for &(key, value) in own {
+            properties.insert(key.into(), value.into());
+        }
+        properties.extend(self.set.iter().cloned());
+        properties
+    }
+
+    /// Rejects `--group` and `--ca`, for peers that implement neither.
+    ///
+    /// # Errors
+    /// Fails if one of them was given.
+    pub fn without_group_or_tls(&self) -> Result<()> {
+        ensure!(
+            self.group.is_none() && self.ca.is_none(),
+            "this peer has neither groups nor TLS"
+        );
+        Ok(())
     }
 
     /// Rejects `--set`, for clients that have no named properties.
