@@ -48,14 +48,6 @@ impl Suite {
             Self::Production => published().join("production"),
         }
     }
-
-    /// The option that selects it.
-    fn flag(self) -> &'static str {
-        match self {
-            Self::Bulk => "",
-            Self::Production => " --production",
-        }
-    }
 }
 
 /// The raw results of a benchmark, as stored in `runs.json`.
@@ -128,6 +120,21 @@ impl Measured {
         table::report(&self.setup, &results, outcomes, detail)
     }
 
+    /// The blocks that a suite writes into the benchmarks page, by the words of their markers.
+    fn blocks(&self, suite: Suite) -> Vec<(&'static str, String)> {
+        let summary = self.summary(suite);
+        match suite {
+            Suite::Bulk => vec![("", summary)],
+            Suite::Production => {
+                let log_end = table::log_end(&Results::of(&self.runs));
+                vec![
+                    (" --production", summary),
+                    (" --production: log end", log_end),
+                ]
+            }
+        }
+    }
+
     fn summary(&self, suite: Suite) -> String {
         let results = Results::of(&self.runs);
         let folder = "../integration-tests/peers/results";
@@ -152,7 +159,9 @@ impl Measured {
             self.failures.is_empty(),
             "a client failed, so {PAGE} was not updated"
         );
-        publish_block(suite.flag(), &self.summary(suite))?;
+        for (flag, words) in self.blocks(suite) {
+            publish_block(flag, &words)?;
+        }
         fs::write(Path::new(PEERS).join(OVERVIEW), overview()?)?;
         Ok(())
     }
@@ -207,7 +216,7 @@ mod tests {
 
     #[test]
     fn only_the_text_between_the_markers_is_replaced() -> Result<()> {
-        let flag = Suite::Bulk.flag();
+        let flag = " --write";
         let [begin, end] = marks(flag);
         let document = format!("before\n{begin}\nold\n{end}\nafter\n");
         let new = between(&document, flag, "new\n")?;
@@ -234,11 +243,11 @@ mod tests {
         for suite in [Suite::Bulk, Suite::Production] {
             let measured: Measured = Measured::load(&suite.folder())?;
             let tables = fs::read_to_string(suite.folder().join("results.md"))?;
-            assert!(
-                between(&page, suite.flag(), &measured.summary(suite))? == page
-                    && tables == measured.tables(Detail::Page),
-                "{suite:?}: run with --render"
-            );
+            let advice = format!("{suite:?}: run with --render");
+            assert!(tables == measured.tables(Detail::Page), "{advice}");
+            for (flag, words) in measured.blocks(suite) {
+                assert!(between(&page, flag, &words)? == page, "{advice}");
+            }
         }
         let chart = fs::read_to_string(Path::new(PEERS).join(OVERVIEW))?;
         assert!(chart == overview()?, "{OVERVIEW}: run with --render");

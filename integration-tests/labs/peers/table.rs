@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::peers::figures::{Figures, Results, rounded};
 use crate::peers::peer::{PEERS, Program};
 use crate::peers::setup::Setup;
-use crate::peers::topic::Topic;
+use crate::peers::topic::{LOG_END, PACED_LOG_END, Topic};
 use crate::peers::verdict::Verdict;
 
 /// How much a report contains.
@@ -133,9 +133,37 @@ pub(crate) fn cpu_time(results: &Results<'_>) -> String {
     });
     let mut text = head("CPU ns per record", programs.iter().map(|it| it.label()));
     for topic in results.topics() {
+        if [LOG_END, PACED_LOG_END].contains(&topic.name) {
+            continue;
+        }
         let cell =
             |program: &Program| cpu_ns(results, topic, *program).map_or("-".to_owned(), rounded);
         text += &row(&topic.label(), programs.iter().map(cell));
+    }
+    text
+}
+
+/// The log end: a row per peer, in the order of their CPU times with the default settings.
+pub(crate) fn log_end(results: &Results<'_>) -> String {
+    let columns = [
+        "CPU ns per record",
+        "the same with a fetch every 5 ms",
+        "peak memory in MB",
+    ];
+    let mut text = head("client", columns);
+    let mut peers = Vec::from_iter(results.peers(LOG_END));
+    peers.sort_by(|(_, one), (_, other)| one.cpu_ns.median.total_cmp(&other.cpu_ns.median));
+    for (peer, figures) in peers {
+        let paced = match results.get(PACED_LOG_END, peer.name) {
+            Some(paced) => rounded(paced.cpu_ns.median),
+            None => "-".to_owned(),
+        };
+        let cells = [
+            rounded(figures.cpu_ns.median),
+            paced,
+            rounded(figures.max_rss),
+        ];
+        text += &row(peer.label, cells);
     }
     text
 }
@@ -186,6 +214,24 @@ mod tests {
             "{conditions}"
         );
         assert!(conditions.contains("medians of 3 rounds"), "{conditions}");
+    }
+
+    #[test]
+    fn the_log_end_shows_our_variants_among_the_other_clients() {
+        let runs = [
+            (LOG_END, "ours", 900.0),
+            (LOG_END, "ours-local", 600.0),
+            (LOG_END, "partitionline", 700.0),
+            (PACED_LOG_END, "ours", 200.0),
+        ]
+        .map(|(topic, peer, ns)| sample::run(1, topic, peer, ns, 1.0));
+        let table = log_end(&Results::of(&runs));
+        let expected = [
+            "| this client, spawn_local | 600 | - | 20.0 |",
+            "| partitionline | 700 | - | 20.0 |",
+            "| this client | 900 | 200 | 20.0 |",
+        ];
+        assert_eq!(Vec::from_iter(table.lines().skip(2)), expected);
     }
 
     #[test]
