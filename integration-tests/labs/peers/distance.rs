@@ -8,6 +8,7 @@ mod row;
 mod storage;
 
 use std::fs;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 use anyhow::{Result, ensure};
@@ -23,9 +24,11 @@ use report::{CHART, Report, Run};
 pub(crate) use row::Row;
 use row::{Link, ROWS, Workload};
 
-/// This client's rate in this row varies threefold between runs. The benchmarks page therefore
-/// gives its median and range over nine rounds, in a table of its own.
+/// Producing at 2 ms varies most between runs, and any client's first writes to a new broker can be
+/// half as fast. So this row has a round that is discarded, and then at least [`VARYING_ROUNDS`].
 const VARYING_ROW: Row = Row::new(Workload::Produce, Link::Zone);
+const VARYING_ROUNDS: usize = 5;
+const DISCARDED_ROUND: usize = 0;
 
 /// Prints the table, and publishes it after a complete run. Returns whether every client succeeded
 /// and, unless the run was short, every target was met.
@@ -55,17 +58,15 @@ pub(crate) fn compare(arguments: &Arguments, only: &[Row]) -> Result<bool> {
         measured.failures.join("\n")
     );
     if is_whole {
-        publish(&measured, &folder)?;
+        publish(&measured)?;
     }
     Ok(measured.setup.short || report.meets_targets())
 }
 
-/// Writes the chart, and the blocks of the benchmarks and of the page of targets.
-fn publish(measured: &Measured<Run>, folder: &Path) -> Result<()> {
-    let mut report = Report::of(&measured.runs);
+/// Writes the blocks of the benchmarks and of the page of targets.
+fn publish(measured: &Measured<Run>) -> Result<()> {
+    let report = Report::of(&measured.runs);
     output::publish_targets(" --distance", &report.comparison().targets())?;
-    report.omit(VARYING_ROW);
-    fs::write(folder.join(CHART), report.chart())?;
     let chart = format!("../integration-tests/peers/results/distance/{CHART}");
     let figures = report.comparison().figures();
     let footer = report.footer(&measured.setup);
@@ -84,14 +85,32 @@ fn measure(arguments: &Arguments, rows: &[Row], folder: &Path) -> Result<Measure
     let mut bench = Bench::start(Programs::build(&peers)?, rows, arguments.short)?;
     let mut measured = Measured::new(Setup::now(arguments.short)?);
     bench.warm_up(entrants[0], rows)?;
-    for round in 1..=arguments.rounds() {
+    for round in DISCARDED_ROUND..=arguments.rounds().max(VARYING_ROUNDS) {
         for &row in rows {
+            if !rounds_of(row, arguments).contains(&round) {
+                continue;
+            }
             for &entrant in entrants.iter().filter(|it| it.runs(row.workload)) {
                 let what = format!("round {round}, {row}, {}", entrant.column());
-                measured.add(&what, bench.run(entrant, row), Run::to_string);
+                let outcome = bench.run(entrant, row);
+                if round == DISCARDED_ROUND
+                    && let Ok(run) = &outcome
+                {
+                    eprintln!("{what}: {run}, discarded");
+                    continue;
+                }
+                measured.add(&what, outcome, Run::to_string);
                 measured.save(folder)?;
             }
         }
     }
     Ok(measured)
+}
+
+fn rounds_of(row: Row, arguments: &Arguments) -> RangeInclusive<usize> {
+    if row == VARYING_ROW && !arguments.short {
+        DISCARDED_ROUND..=arguments.rounds().max(VARYING_ROUNDS)
+    } else {
+        1..=arguments.rounds()
+    }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::VARYING_ROW;
 use super::entrant::{Column, Settings};
 use super::row::{Row, Target};
 use crate::peers::chart::{self, Entry, Panel, Role};
@@ -71,11 +72,6 @@ impl<'a> Report<'a> {
             report.clients.insert(run.column.program, &run.client);
         }
         report
-    }
-
-    /// Removes a row from the table and the chart.
-    pub(super) fn omit(&mut self, row: Row) {
-        self.rows.remove(&row);
     }
 
     fn cell(&self, row: Row, column: Column) -> Option<Cell> {
@@ -146,12 +142,35 @@ impl<'a> Report<'a> {
     }
 
     pub(super) fn footer(&self, setup: &Setup) -> String {
-        let text = setup.footer(self.clients.values().copied());
-        let cells = self.rows.values().flat_map(BTreeMap::values);
+        let mut text = setup.footer(self.clients.values().copied());
+        let other_rows = self.rows.iter().filter(|(row, _)| **row != VARYING_ROW);
+        let cells = other_rows.flat_map(|(_, cells)| cells.values());
         match cells.map(Vec::len).max() {
-            Some(rounds @ 2..) => text + &format!("The figures are medians of {rounds} rounds.\n"),
-            _ => text + "Each figure is from one run.\n",
+            Some(1) => text += "The figures are from one run.\n",
+            Some(rounds) => text += &format!("The figures are medians of {rounds} rounds.\n"),
+            None => {}
         }
+        text + &self.spread_of_varying_row().unwrap_or_default()
+    }
+
+    /// A sentence on this client's runs in that row; `None` unless it has several.
+    fn spread_of_varying_row(&self) -> Option<String> {
+        let ours = Column {
+            settings: Settings::Default,
+            program: Program::Ours,
+        };
+        let runs = self.rows.get(&VARYING_ROW)?.get(&ours)?;
+        let mut rates = Vec::from_iter(runs.iter().map(|run| Cell::of(&[run]).rate));
+        rates.sort_by(f64::total_cmp);
+        let [least, .., most] = rates[..] else {
+            return None;
+        };
+        Some(format!(
+            "Producing at 2 ms has the medians of {} rounds after a discarded one; this client's range is {} to {} MB/s.\n",
+            rates.len(),
+            rounded(least),
+            rounded(most)
+        ))
     }
 
     pub(super) fn chart(&self) -> String {
@@ -227,6 +246,19 @@ mod tests {
     fn a_target_without_its_other_client_has_no_verdict() {
         let runs = runs("pipeline-2ms", 1.0);
         assert_eq!(Report::of(&runs[..2]).verdict(runs[0].row), None);
+    }
+
+    #[test]
+    fn the_footer_gives_the_rounds_of_producing_at_2_ms_apart() -> anyhow::Result<()> {
+        let mut all = Vec::from(runs("12-100ms", 3_000.0));
+        for ours in [300_000.0, 100_000.0, 200_000.0] {
+            all.extend(runs("produce-2ms", ours));
+        }
+        let footer = Report::of(&all).footer(&Setup::now(true)?);
+        let expected = "The figures are from one run.\nProducing at 2 ms has the medians of 3 rounds \
+            after a discarded one; this client's range is 103 to 310 MB/s.\n";
+        assert!(footer.ends_with(expected), "{footer}");
+        Ok(())
     }
 
     #[test]
