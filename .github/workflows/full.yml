@@ -77,6 +77,36 @@ jobs:
           PART: ${{ matrix.part }}
         run: .ci/full "$PART"
 
+  # The part `arm` emulates that CPU, which hides its weaker memory order.
+  native:
+    name: ${{ matrix.os }}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04-arm, macos-latest]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+
+      - name: Install the workspace's Rust version
+        run: |
+          version=1.95 # Cargo.lock needs a newer compiler than `rust-version`, which .ci/oldest checks.
+          rustup toolchain install "$version" --no-self-update --profile minimal
+          rustup default "$version"
+
+      - name: Run the README's commands
+        run: |
+          cargo run --locked -- quickstart
+          cargo test --workspace --locked --no-fail-fast
+
+      - name: Run the random runs on real threads
+        env:
+          THREAD_SECONDS: 600
+        run: .ci/full threads
+
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
