@@ -57,6 +57,9 @@ pub(crate) fn start(folder: &Path) -> Result<World> {
         .property("group.share.session.timeout.ms", "10000")
         // Small segments shorten the recovery of a killed broker.
         .property("log.segment.bytes", "4194304")
+        // The active segment is never compacted. With the default of 100 MB, a new coordinator
+        // would replay every commit of the run.
+        .property("offsets.topic.segment.bytes", "4194304")
         .property("metric.reporters", "TelemetryReceiver");
     World::start(brokers, "SSL", Network::Lines(ROUND_TRIP))
 }
