@@ -10,6 +10,7 @@ use integration_tests::kafka::Cluster;
 use integration_tests::lab::Target;
 use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS};
 use test_broker::tls::{Authority, Validity};
+use tokio::sync::watch;
 
 use super::clock::Clock;
 use super::member::{Group, TOPIC};
@@ -108,8 +109,32 @@ impl Faults {
     }
 }
 
+/// The latest restart of a broker.
+#[derive(Clone, Copy)]
+pub(crate) enum Restart {
+    None,
+    InProgress,
+    Ended(Instant),
+}
+
+impl Restart {
+    /// Whether a broker has been down at any time from `start` until now.
+    pub(crate) fn is_since(self, start: Instant) -> bool {
+        match self {
+            Self::None => false,
+            Self::InProgress => true,
+            Self::Ended(end) => end >= start,
+        }
+    }
+}
+
 /// Moves leaders and restarts brokers until the run is over.
-pub(crate) fn disturb(world: &World, plan: &Plan, clock: Clock) -> Result<Faults> {
+pub(crate) fn disturb(
+    world: &World,
+    plan: &Plan,
+    clock: Clock,
+    restart: &watch::Sender<Restart>,
+) -> Result<Faults> {
     // The leaders of the internal topics are the group, transaction and share coordinators.
     let mut topics = vec![OFFSETS];
     if plan.has_groups {
@@ -136,7 +161,9 @@ pub(crate) fn disturb(world: &World, plan: &Plan, clock: Clock) -> Result<Faults
         }
         let fault = [Fault::Restart, Fault::Kill][faults.restarts / 2 % 2];
         let node = faults::Target::Node(nodes[faults.restarts % nodes.len()]);
+        restart.send_replace(Restart::InProgress);
         world.inject(fault, node, DOWNTIME)?;
+        restart.send_replace(Restart::Ended(Instant::now()));
         // After a slow restart, the cluster still gets time with all its brokers.
         next_restart = (next_restart + plan.restart).max(Instant::now() + plan.restart / 3);
         faults.restarts += 1;

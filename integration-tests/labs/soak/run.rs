@@ -14,7 +14,9 @@ use integration_tests::faults::World;
 use integration_tests::kafka::{Cluster, Key, ProduceSpec, Production, Value};
 use integration_tests::lab::Target;
 use integration_tests::pipeline::check_outputs;
+use tokio::sync::watch;
 
+use super::brokers::Restart;
 use super::clock::Clock;
 use super::member::{Command, Group, Protocol, TOPIC, Task};
 use super::passwords::{self, User};
@@ -32,6 +34,8 @@ const CATCH_UP: Duration = Duration::from_secs(600);
 /// The timeout for a member to close. It covers a processor's drain and final commit during a
 /// broker's restart.
 const CLOSE: Duration = Duration::from_secs(60);
+/// A coordinator usually moves well within a close's time limit, so frequent failures are a fault.
+const CLOSES_PER_FAILURE: usize = 50;
 
 /// The name of the consumer whose actors run on the application's thread.
 const LOCAL: &str = "local";
@@ -72,16 +76,20 @@ pub(crate) fn run(plan: &Plan) -> Result<Results> {
     let kafka = &world.kafka;
     let start_service = |service| Service::start(service, &world, plan.protocol, &folder);
     let mut service = plan.service.as_ref().map(start_service).transpose()?;
-    let groups = plan.has_groups.then(|| start_groups(&world, plan, &folder));
+    let restart = watch::Sender::new(Restart::None);
+    let groups = plan
+        .has_groups
+        .then(|| start_groups(&world, plan, &folder, restart.subscribe()));
     let mut groups = groups.transpose()?;
     let clock = Clock {
         begin: Instant::now(),
         is_over: &AtomicBool::new(false),
     };
     let rotate = || clock.end_on_error(passwords::rotate(kafka, &folder, plan.restart, clock));
+    let disturb = || clock.end_on_error(brokers::disturb(&world, plan, clock, &restart));
     let targets = thread::scope(|scope| {
         let rotations = plan.has_groups.then(|| scope.spawn(rotate));
-        let faults = scope.spawn(|| clock.end_on_error(brokers::disturb(&world, plan, clock)));
+        let faults = scope.spawn(disturb);
         let service = service
             .as_mut()
             .map(|service| scope.spawn(|| service.run(plan.interval, plan.restart, clock)));
@@ -116,12 +124,17 @@ pub(crate) fn join<T>(thread: thread::ScopedJoinHandle<T>) -> T {
         .unwrap_or_else(|panic| panic::resume_unwind(panic))
 }
 
-fn start_groups(world: &World, plan: &Plan, folder: &Path) -> Result<(Production, Members)> {
+fn start_groups(
+    world: &World,
+    plan: &Plan,
+    folder: &Path,
+    restart: watch::Receiver<Restart>,
+) -> Result<(Production, Members)> {
     let kafka = &world.kafka;
     brokers::prepare_groups(world)?;
     passwords::create(kafka, folder)?;
     let production = Production::start(Arc::clone(kafka), records(), Duration::from_millis(700));
-    let members = Members::start(Task {
+    let common = Task {
         servers: brokers::tls_servers(kafka)?,
         name: String::new(),
         user: User::Lasting,
@@ -129,8 +142,8 @@ fn start_groups(world: &World, plan: &Plan, folder: &Path) -> Result<(Production
         folder: folder.to_owned(),
         group: Group::Consumers,
         one_thread: false,
-    })?;
-    Ok((production, members))
+    };
+    Ok((production, Members::start(common, restart)?))
 }
 
 fn judge_groups(
@@ -203,12 +216,15 @@ struct Members {
     /// The [`LASTING`] members, with their samples.
     lasting: Vec<(&'static str, Program, Vec<Sample>)>,
     guests: BTreeMap<Group, Program>,
+    restart: watch::Receiver<Restart>,
     closed: usize,
+    /// The guests whose close returned an error while a broker was down.
+    failed: usize,
     killed: usize,
 }
 
 impl Members {
-    fn start(common: Task) -> Result<Self> {
+    fn start(common: Task, restart: watch::Receiver<Restart>) -> Result<Self> {
         let mut lasting = Vec::new();
         for (name, group) in LASTING {
             lasting.push((name, launch(&common, name, group)?, Vec::new()));
@@ -217,7 +233,9 @@ impl Members {
             common,
             lasting,
             guests: BTreeMap::new(),
+            restart,
             closed: 0,
+            failed: 0,
             killed: 0,
         })
     }
@@ -262,10 +280,7 @@ impl Members {
                     .insert(group, launch(&self.common, GUEST, group)?);
                 Ok("joins")
             }
-            Some(mut guest) if fastrand::bool() => {
-                self.closed += 1;
-                guest.close(CLOSE).map(|()| "has left")
-            }
+            Some(guest) if fastrand::bool() => self.close_guest(guest),
             Some(mut guest) => {
                 self.killed += 1;
                 guest.kill().map(|()| "was killed")
@@ -273,12 +288,32 @@ impl Members {
         }
     }
 
+    fn close_guest(&mut self, mut guest: Program) -> Result<&'static str> {
+        guest.check()?;
+        let start = Instant::now();
+        let Err(error) = guest.close(CLOSE) else {
+            self.closed += 1;
+            return Ok("has left");
+        };
+        // A close has a time limit, and no commit succeeds until a new coordinator has loaded its
+        // groups. The member must then return an error, as opposed to a panic or a hang.
+        let has_returned_error = guest.await_exit(Duration::ZERO, &[1]).is_ok();
+        if !has_returned_error || !self.restart.borrow().is_since(start) {
+            return Err(error);
+        }
+        println!("{error:#}");
+        self.failed += 1;
+        Ok("has failed to close while a broker was down")
+    }
+
     fn churn(&self) -> Target {
+        let are_failures_rare = self.failed * CLOSES_PER_FAILURE <= self.closed;
         Target {
-            is_met: self.closed > 0 && self.killed > 0,
+            is_met: self.closed > 0 && self.killed > 0 && are_failures_rare,
             description: format!(
-                "{} guests left and {} were killed",
-                self.closed, self.killed
+                "{} guests left and {} were killed; {} failed to close while a broker was down, and \
+                 one per {CLOSES_PER_FAILURE} that left is allowed",
+                self.closed, self.killed, self.failed
             ),
         }
     }
