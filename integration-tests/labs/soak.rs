@@ -16,7 +16,7 @@
 //! |---|---|
 //! | records | each group but the pipeline handles every record that Java reads; outside the share group, each for the first time in the order of its key |
 //! | outputs | Java reads each output and dead letter of the pipeline once, in key order |
-//! | stops | no member stops by itself, only a rare guest fails to close while a broker is down, and each group commits or acknowledges the whole topic at the end |
+//! | stops | no member stops by itself or fails to close, except that a guest may fail to commit while a broker is down. Each group commits or acknowledges the whole topic at the end |
 //! | telemetry | the brokers receive a lasting member's metrics in three of four push intervals, and after the last fault |
 //! | growth | after the first third, a lasting member's memory grows by at most 16 MiB per hour. Its live allocations, lag, descriptors, threads, tasks and actor response time stay flat |
 //! | limit | its heap never exceeds `buffer.memory` by more than 2 MiB |

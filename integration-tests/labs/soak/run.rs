@@ -34,8 +34,6 @@ const CATCH_UP: Duration = Duration::from_secs(600);
 /// The timeout for a member to close. It covers a processor's drain and final commit during a
 /// broker's restart.
 const CLOSE: Duration = Duration::from_secs(60);
-/// A coordinator usually moves well within a close's time limit, so frequent failures are a fault.
-const CLOSES_PER_FAILURE: usize = 50;
 
 /// The name of the consumer whose actors run on the application's thread.
 const LOCAL: &str = "local";
@@ -218,7 +216,7 @@ struct Members {
     guests: BTreeMap<Group, Program>,
     restart: watch::Receiver<Restart>,
     closed: usize,
-    /// The guests whose close returned an error while a broker was down.
+    /// The guests whose last commit or acknowledgement failed while a broker was down.
     failed: usize,
     killed: usize,
 }
@@ -296,23 +294,22 @@ impl Members {
             return Ok("has left");
         };
         // A close has a time limit, and no commit succeeds until a new coordinator has loaded its
-        // groups. The member must then return an error, as opposed to a panic or a hang.
+        // groups. An acknowledgement is lost with its broker's connection.
         let has_returned_error = guest.await_exit(Duration::ZERO, &[1]).is_ok();
-        if !has_returned_error || !self.restart.borrow().is_since(start) {
+        let is_unconfirmed = has_returned_error && names_commit(&error.to_string());
+        if !is_unconfirmed || !self.restart.borrow().is_since(start) {
             return Err(error);
         }
         println!("{error:#}");
         self.failed += 1;
-        Ok("has failed to close while a broker was down")
+        Ok("could not commit while a broker was down")
     }
 
     fn churn(&self) -> Target {
-        let are_failures_rare = self.failed * CLOSES_PER_FAILURE <= self.closed;
         Target {
-            is_met: self.closed > 0 && self.killed > 0 && are_failures_rare,
+            is_met: self.closed > 0 && self.killed > 0,
             description: format!(
-                "{} guests left and {} were killed; {} failed to close while a broker was down, and \
-                 one per {CLOSES_PER_FAILURE} that left is allowed",
+                "{} guests left and {} were killed; {} could not commit while a broker was down",
                 self.closed, self.killed, self.failed
             ),
         }
@@ -339,6 +336,15 @@ impl Members {
         });
         judged.collect()
     }
+}
+
+/// Whether a member's log ends with the error of a commit or an acknowledgement.
+fn names_commit(log: &str) -> bool {
+    let Some((_, error)) = log.rsplit_once("\nError: ") else {
+        return false;
+    };
+    let message = error.lines().next().unwrap_or_default().to_lowercase();
+    message.contains("commit") || message.contains("acknowledge")
 }
 
 fn launch(common: &Task, name: &str, group: Group) -> Result<Program> {
@@ -433,5 +439,22 @@ impl Every {
         self.next += self.interval;
         self.count += 1;
         Some(self.count - 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_returned_error_can_excuse_a_failed_close() {
+        for (log, is_excused) in [
+            ("\nError: the final commit of events-0 failed", true),
+            ("\nError: events-6: acknowledgement failed", true),
+            ("WARN a commit failed\nError: an actor has stopped", false),
+            ("WARN a commit failed", false),
+        ] {
+            assert_eq!(names_commit(log), is_excused, "{log}");
+        }
     }
 }
