@@ -209,10 +209,14 @@ fn a_rejected_batch_does_not_duplicate_the_batch_in_doubt_before_it() {
 
 #[test]
 fn an_invalid_record_in_a_batch_in_doubt_fails_no_other() {
-    for batch_size in ["1000000", "600"] {
+    let leader_acks = [("acks", "1"), ("allow.leader.acks", "true")];
+    let modes = [&[][..], &leader_acks];
+    let cases = modes.map(|mode| [(mode, "1000000"), (mode, "600")]);
+    for &(mode, batch_size) in cases.as_flattened() {
         run(async {
             let broker = compacted();
-            let producer = start(&broker, &[("batch.size", batch_size)]);
+            let keys = [mode, &[("batch.size", batch_size)]].concat();
+            let producer = start(&broker, &keys);
             producer.send(numbered(-1)).await.unwrap();
             broker.inject(next_write(Fault::close()));
             let outputs = (0..20).map(|number| match number {
@@ -220,7 +224,7 @@ fn an_invalid_record_in_a_batch_in_doubt_fails_no_other() {
                 _ => sized(number, VALUE_BYTES),
             });
             let tally = Tally::of(&producer, outputs).await;
-            assert_eq!(tally.written, 19, "{tally:?}");
+            assert_eq!(tally.written, 19, "{keys:?}: {tally:?}");
             let valid = (-1..20).filter(|number| *number != 1);
             assert_eq!(numbers(&broker), Vec::from_iter(valid));
         });

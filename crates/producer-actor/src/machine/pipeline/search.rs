@@ -79,9 +79,9 @@ impl Pipeline {
         let Some(first) = self.first() else {
             return Ok(());
         };
-        // Omitted records leave a gap in the sequence, which only a new epoch closes.
-        let has_epochs = first.sequence.is_some() && self.epochs == Epochs::Producer;
-        if first.batch.has_gaps() && !has_epochs {
+        // Omitted records leave a gap in the sequence numbers, which only a new epoch closes. A
+        // transaction cannot start one.
+        if first.batch.has_gaps() && self.epochs == Epochs::Coordinator {
             return Err(Undecidable);
         }
         self.replace_first(pool, limit, first_records);

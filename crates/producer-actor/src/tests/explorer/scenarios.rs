@@ -408,6 +408,15 @@ pub(super) const ALL: &[Scenario] = &[
         ..SAMPLE
     },
     Scenario {
+        name: "plain records, an invalid one between valid ones",
+        mode: Plain,
+        records: "aIa",
+        warm_records: 0,
+        batch_records: 3,
+        faults: 2,
+        ..SAMPLE
+    },
+    Scenario {
         name: "plain outputs",
         mode: Plain,
         caller: Processor,
