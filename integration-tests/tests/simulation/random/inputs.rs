@@ -130,6 +130,14 @@ impl Inputs {
         0..self.plan.partitions
     }
 
+    /// How many records of each partition a processor holds if all have a backlog, by the rule in
+    /// the tuning guide.
+    pub(super) fn held_per_partition(&self) -> usize {
+        let memory = self.world.settings.consumer_memory_bytes() / 2;
+        let records = memory / (self.plan.value_bytes + 500);
+        (records / self.plan.partitions as usize).max(1)
+    }
+
     /// How many records of one partition the application can handle at once.
     pub(super) const fn lanes(&self) -> usize {
         match self.plan.order {

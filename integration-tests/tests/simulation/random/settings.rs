@@ -9,6 +9,9 @@ use super::draw::{self, one_in, one_of};
 use super::world::{Clock, GROUP, Scale};
 use crate::matrix::world::SECOND;
 
+/// A consumer's `buffer.memory` in the runs that do not keep the default limits.
+const SMALL_CONSUMER_MEMORY: usize = 1 << 20;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Dialect {
     Java,
@@ -154,6 +157,14 @@ impl Settings {
         (self.limits.as_ref()).map_or(64 << 20, |limits| limits.memory_kibibytes << 10)
     }
 
+    /// A consumer's `buffer.memory`.
+    pub(super) const fn consumer_memory_bytes(&self) -> usize {
+        match self.limits {
+            Some(_) => SMALL_CONSUMER_MEMORY,
+            None => 64 << 20,
+        }
+    }
+
     /// The most records that a producer holds.
     pub(super) fn held_records(&self) -> Option<usize> {
         let limit = self.limits.as_ref()?.held_records;
@@ -264,7 +275,7 @@ impl Settings {
         };
         let fetch_bytes = limits.partition_fetch_bytes.to_string();
         builder
-            .set("buffer.memory", &(1 << 20).to_string())
+            .set("buffer.memory", &SMALL_CONSUMER_MEMORY.to_string())
             .set("max.poll.records", &limits.poll_records.to_string())
             .set("max.partition.fetch.bytes", &fetch_bytes)
     }

@@ -213,6 +213,10 @@ impl Plan {
             }
         };
         let mut records = parallel * self.max_records();
+        // A batch has the records of one partition, so the memory limits it during a backlog.
+        if let Entry::Batches { .. } = self.entry {
+            records = records.min(inputs.held_per_partition());
+        }
         // A partition then admits only as many records as its commit could list.
         if self.gives_up_when_full {
             records = records.min((world.cluster.metadata_bytes - 40) / 12);
