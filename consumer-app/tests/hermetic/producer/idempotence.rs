@@ -93,6 +93,39 @@ fn no_record_is_written_twice_once_a_refusal_has_ended() {
     }
 }
 
+/// A broker before Kafka 2.4 names no invalid record, so the batch is halved several times. The
+/// refusal ends at each point of that search.
+#[test]
+fn no_part_of_a_batch_in_doubt_is_sent_again_once_a_refusal_has_ended() {
+    let round_trip = SECOND / 100;
+    for round_trips in 5..45 {
+        run(async {
+            let builder = TestBroker::builder().api_versions(ApiKey::Produce, 3..=7);
+            let broker = builder.topic("other", 1).start_in_memory().unwrap();
+            let compacted = [("cleanup.policy", "compact")];
+            broker.create_topic_with("t", 1, compacted).unwrap();
+            broker.set_link(Link::default().round_trip(round_trip));
+            let producer = start(&broker, &[]);
+            broker.inject(refusal(ResponseError::ClusterAuthorizationFailed));
+            producer.send(numbered(-1)).await.unwrap();
+            broker.inject(next_write(Fault::close()));
+            let outputs = (0..64).map(|number| match number {
+                1 => Output::to("t").partition(0),
+                _ => numbered(number),
+            });
+            let receipts = Vec::from_iter(outputs.map(|output| enqueue(&producer, output)));
+            sleep(round_trips * round_trip).await;
+
+            // The first write to a topic tries idempotence again.
+            broker.clear_faults();
+            producer.send(Output::to("other")).await.unwrap();
+            let written = numbers(&broker);
+            join_all(receipts).await;
+            assert_eq!(numbers(&broker), written, "{round_trips} round trips");
+        });
+    }
+}
+
 #[test]
 fn a_lasting_refusal_costs_few_requests_and_keeps_the_retries() {
     run(async {

@@ -95,7 +95,7 @@ impl Writer {
                 self.identity.mode = Mode::Idempotent(Some(producer));
                 self.id_requests.unexplained = 0;
                 self.identity.refusals.producer_id_assigned();
-                for id in self.queues.select(|queue| !queue.pipeline.is_in_flight()) {
+                for id in self.queues.select(|queue| !queue.pipeline.is_empty()) {
                     self.withdraw_plain_retry(id);
                 }
                 return;
@@ -142,14 +142,25 @@ impl Writer {
     /// available by now. The broker could not recognize its retry, and would append it twice.
     pub(super) fn withdraw_plain_retry(&mut self, id: QueueId) {
         let queue = &self.queues[id];
+        let topic = &queue.destination.topic;
         let first = queue.pipeline.first();
-        let has_plain_retry = first.is_some_and(|sent| sent.producer().is_none());
-        if has_plain_retry
-            && self.identity.mode != Mode::Plain
-            && !self.identity.refusals.concern(&queue.destination.topic)
-            && let Some(error) = queue.last_error().cloned()
-        {
-            self.release_pipeline(id, &error);
+        let is_plain = first.is_some_and(|sent| sent.producer().is_none());
+        if !is_plain || queue.pipeline.is_in_flight() {
+            return;
         }
+        if self.identity.mode == Mode::Plain || self.identity.refusals.concern(topic) {
+            return;
+        }
+        let error = match queue.last_error() {
+            Some(error) => error.clone(),
+            // The batch is a part of a divided one, and an earlier part's result has cleared the
+            // partition's error.
+            None => {
+                let code = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
+                let reason = Some("the earlier attempt had no sequence number");
+                ProduceError::from_code(topic, code, reason)
+            }
+        };
+        self.release_pipeline(id, &error);
     }
 }
