@@ -278,6 +278,7 @@ impl ProducerMachine {
 
     /// Returns what the shell must do. `is_open` says whether a broker has a connection.
     pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Vec<Effect> {
+        self.writer.withdraw_plain_retries();
         self.writer.expire();
         // A result can withdraw other records or let a transaction take a step, which causes
         // further results. Requests are sent only when nothing changes.

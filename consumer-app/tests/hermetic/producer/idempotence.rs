@@ -165,6 +165,23 @@ fn a_topics_refusal_concerns_only_that_topic_while_it_lasts() {
     });
 }
 
+#[test]
+fn a_batch_in_doubt_is_not_sent_again_once_another_partition_has_ended_the_topics_refusal() {
+    run(async {
+        let broker = three_brokers();
+        let producer = start(&broker, &[("retry.backoff.ms", "1000")]);
+        let refusal = Fault::error(ResponseError::UnsupportedForMessageFormat);
+        broker.inject(next_write(refusal));
+        producer.send(numbered(0)).await.unwrap();
+        lose_next_response(&broker);
+        let receipt = enqueue(&producer, numbered(1));
+        sleep(SECOND / 10).await;
+        producer.send(numbered(2).partition(1)).await.unwrap();
+        assert_eq!(failure(receipt.await).1, Outcome::Unknown);
+        assert_eq!(broker.records("t").unwrap().len(), 3);
+    });
+}
+
 /// Jepsen, Redpanda #3039.
 #[test]
 fn a_written_batch_whose_retry_is_out_of_order_is_unknown_and_not_repeated() {

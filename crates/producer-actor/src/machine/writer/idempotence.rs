@@ -11,7 +11,7 @@ use super::Writer;
 use crate::ProduceError;
 use crate::machine::identity::Mode;
 use crate::machine::pipeline::Lack;
-use crate::machine::queue::{Queue, QueueId};
+use crate::machine::queue::Queue;
 use crate::machine::{Effect, ProducerId, Refusal, Wire};
 
 /// How often InitProducerId may fail without a stated cause before the producer writes without
@@ -95,9 +95,6 @@ impl Writer {
                 self.identity.mode = Mode::Idempotent(Some(producer));
                 self.id_requests.unexplained = 0;
                 self.identity.refusals.producer_id_assigned();
-                for id in self.queues.select(|queue| !queue.pipeline.is_empty()) {
-                    self.withdraw_plain_retry(id);
-                }
                 return;
             }
             Ok(Err(code)) => code,
@@ -138,29 +135,32 @@ impl Writer {
         }
     }
 
-    /// Keeps a batch in doubt that has no sequence number from being sent again, if idempotence is
-    /// available by now. The broker could not recognize its retry, and would append it twice.
-    pub(super) fn withdraw_plain_retry(&mut self, id: QueueId) {
-        let queue = &self.queues[id];
-        let topic = &queue.destination.topic;
-        let first = queue.pipeline.first();
-        let is_plain = first.is_some_and(|sent| sent.producer().is_none());
-        if !is_plain || queue.pipeline.is_in_flight() {
+    /// Keeps the batches in doubt that have no sequence number from being sent again, where
+    /// idempotence is available by now. The broker could not recognize such a retry, and would
+    /// append it twice.
+    pub(in crate::machine) fn withdraw_plain_retries(&mut self) {
+        if !matches!(self.identity.mode, Mode::Idempotent(_)) {
             return;
         }
-        if self.identity.mode == Mode::Plain || self.identity.refusals.concern(topic) {
-            return;
-        }
-        let error = match queue.last_error() {
-            Some(error) => error.clone(),
-            // The batch is a part of a divided one, and an earlier part's result has cleared the
-            // partition's error.
-            None => {
-                let code = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
-                let reason = Some("the earlier attempt had no sequence number");
-                ProduceError::from_code(topic, code, reason)
-            }
+        let is_withdrawn = |queue: &Queue| {
+            let first = queue.pipeline.first();
+            first.is_some_and(|sent| sent.producer().is_none())
+                && !queue.pipeline.is_in_flight()
+                && !self.identity.refusals.concern(&queue.destination.topic)
         };
-        self.release_pipeline(id, &error);
+        for id in self.queues.select(is_withdrawn) {
+            let queue = &self.queues[id];
+            let error = match queue.last_error() {
+                Some(error) => error.clone(),
+                // The batch is a part of a divided one, and an earlier part's result has cleared
+                // the partition's error.
+                None => {
+                    let code = ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER;
+                    let reason = Some("the earlier attempt had no sequence number");
+                    ProduceError::from_code(&queue.destination.topic, code, reason)
+                }
+            };
+            self.release_pipeline(id, &error);
+        }
     }
 }

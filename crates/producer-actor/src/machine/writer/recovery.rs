@@ -76,7 +76,6 @@ impl Writer {
         self.fail_overtaken_batches(id, &rejection.error);
         self.queues[id].requeue(Pipeline::release_unwritten);
         self.apply(remedy, &failed, *rejection);
-        self.withdraw_plain_retry(id);
     }
 
     /// Chooses the remedy for the rejection of the round's `first` batch.

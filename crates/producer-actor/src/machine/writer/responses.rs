@@ -146,8 +146,6 @@ impl Writer {
         }
         // This may be the last response of a round in which an earlier batch has failed.
         self.recover(id);
-        // Idempotence may have become available while a part of a divided batch was in flight.
-        self.withdraw_plain_retry(id);
         has_written
     }
 
