@@ -182,6 +182,29 @@ fn a_batch_in_doubt_is_not_sent_again_once_another_partition_has_ended_the_topic
     });
 }
 
+#[test]
+fn a_metadata_error_does_not_end_a_topics_refusal() {
+    for code in [
+        ResponseError::UnknownTopicOrPartition,
+        ResponseError::LeaderNotAvailable,
+    ] {
+        run(async {
+            let broker = broker(1);
+            let producer = start(&broker, &[]);
+            let refusal = Fault::error(ResponseError::UnsupportedForMessageFormat);
+            broker.inject(next_write(refusal));
+            producer.send(numbered(0)).await.unwrap();
+            broker.inject(next_write(Fault::close()));
+            let lookup = Fault::error(code).on(ApiKey::Metadata).topic("t");
+            let lookup = broker.inject(lookup.times(1));
+            producer.send(numbered(1)).await.unwrap();
+            assert_eq!(broker.fault_hits(lookup), 1);
+            assert_eq!(numbers(&broker), [0, 1]);
+            assert!(producer.health().await.to_string().contains("topic t"));
+        });
+    }
+}
+
 /// Jepsen, Redpanda #3039.
 #[test]
 fn a_written_batch_whose_retry_is_out_of_order_is_unknown_and_not_repeated() {

@@ -90,7 +90,9 @@ impl Writer {
             }
             is_in_use
         });
-        let is_in_use = |topic: &str| self.cluster.topics.contains_key(topic);
+        // A Metadata error removes a topic from the cluster, even while it has records.
+        let is_in_use =
+            |topic: &str| self.cluster.topics.contains_key(topic) || self.queues.has_topic(topic);
         self.identity.refusals.expire(now, is_in_use);
     }
 
