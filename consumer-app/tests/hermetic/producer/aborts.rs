@@ -26,6 +26,23 @@ fn an_abort_in_protocol_version_1_waits_for_the_responses_to_its_writes() {
     });
 }
 
+/// KAFKA-20357: a new coordinator takes the retry of an InitProducerId request, which its
+/// predecessor has applied, for that of a replaced producer.
+#[test]
+fn a_coordinator_that_fails_after_an_abort_in_protocol_version_2_fences_no_producer() {
+    run(async {
+        let builder = TestBroker::builder().transaction_version(2).topic("t", 1);
+        let broker = builder.start_in_memory().unwrap();
+        let producer = start(&broker, &[("transactional.id", "id")]);
+        let transaction = with_record(&producer, 0).await;
+        sleep(SECOND / 10).await;
+        broker.inject(Fault::error(ResponseError::ProducerFenced).on(ApiKey::InitProducerId));
+        transaction.abort().await.unwrap();
+        with_record(&producer, 1).await.commit().await.unwrap();
+        assert_eq!(visible(&broker).await, [1]);
+    });
+}
+
 #[test]
 fn t02_a_late_write_neither_blocks_readers_nor_joins_the_next_transaction() {
     // The write arrives within the request's timeout, after it, or after the transaction's timeout.

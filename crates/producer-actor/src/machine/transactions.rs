@@ -3,22 +3,23 @@
 //! ```text
 //! Idle -> Route -> Open -> AddOffsets -> CommitOffsets -> Flush -> Commit -> Idle
 //!                  \------------- any failure ------------------------/
-//!                             -> Drain -> Abort -> Init -> Idle
+//!                             -> Drain -> Abort -> Init or AwaitMarkers -> Idle
 //! ```
 //!
 //! The writer sends its batches from `Open` on, and the offsets follow them. In protocol version 1,
 //! each partition is first announced with AddPartitionsToTxn; version 2 needs neither that nor
 //! `AddOffsets`.
 //!
-//! Every failure ends with InitProducerId, which succeeds only when the transaction is settled, and
-//! whose new epoch fences delayed requests to the coordinator. The abort comes first because older
-//! coordinators fence a producer whose own InitProducerId finds its transaction open. [`abort`]
-//! describes `Drain`, and the steps that can replace `Abort`. These steps are retried indefinitely,
-//! unless there has been a fatal error.
+//! Every failure ends with a request that succeeds only when the transaction is settled, and with a
+//! new epoch, which fences delayed requests to the coordinator. After a successful abort in version
+//! 2, that request is a repetition of the abort. Otherwise it is InitProducerId. The abort comes
+//! first because older coordinators fence a producer whose own InitProducerId finds its transaction
+//! open. [`abort`] describes `Drain`, and the steps that can replace `Abort`. These steps are
+//! retried indefinitely, unless there has been a fatal error.
 //!
-//! The *writer* batches and sends the records. A *session* is the producer id and epoch that
-//! InitProducerId has assigned, with the version of the protocol. A transaction is *settled* once
-//! it is known to have ended at its coordinator. An *isolating* transaction reports the records and
+//! The *writer* batches and sends the records. A *session* is the producer id and epoch that the
+//! coordinator has assigned, with the version of the protocol. A transaction is *settled* once it
+//! is known to have ended at its coordinator. An *isolating* transaction reports the records and
 //! partitions that have made it fail.
 
 mod abort;
@@ -75,6 +76,9 @@ enum Step {
     Drain,
     /// Sends the EndTxn that aborts.
     Abort,
+    /// Repeats that EndTxn, in protocol version 2. The coordinator changes nothing, and responds
+    /// with CONCURRENT_TRANSACTIONS until the markers are written.
+    AwaitMarkers,
     /// Repeats an `Add` request, which succeeds only while the epoch is the producer's.
     CheckEpoch,
     /// Sends InitProducerId while the transaction is open, so that the coordinator aborts it with a
@@ -183,6 +187,8 @@ struct Evidence {
     /// The latest AddPartitionsToTxn or AddOffsetsToTxn that succeeded. Protocol version 2 has
     /// neither.
     last_add: Option<Request>,
+    /// The EndTxn that has aborted the transaction.
+    abort: Option<Request>,
     /// An EndTxn may have committed.
     may_have_committed: bool,
     /// An EndTxn may have committed or aborted.
@@ -423,6 +429,10 @@ impl Transactions {
             Step::Abort => Request::End {
                 session,
                 commit: false,
+            },
+            Step::AwaitMarkers => match active.evidence.abort.clone() {
+                Some(abort) => abort,
+                None => return self.enter(Step::Abort),
             },
             Step::Probe => Request::End {
                 session: session.with_next_epoch(),

@@ -295,7 +295,12 @@ fn t06_a_commit_is_repeated_beyond_its_timeout_and_then_settled() {
                 result.unwrap();
             } else {
                 assert!(matches!(result, Err(Unknown)), "{result:?}");
-                assert_eq!(test.state().state, TransactionState::Empty);
+                // InitProducerId empties the state, and only version 1 needs it after an abort.
+                let settled = match test.level {
+                    V1 => TransactionState::Empty,
+                    _ => TransactionState::CompleteAbort,
+                };
+                assert_eq!(test.state().state, settled);
             }
             test.copy(1).await.unwrap();
             test.assert_copied(if is_applied { &[0, 1] } else { &[1] })

@@ -22,7 +22,7 @@ use super::scenario::{
     COORDINATOR, DEADLINE, LEADER, RECORD_INTERVAL, REQUESTS, Rate, Verdict, configure, inject,
     print_requests, require, start_broker,
 };
-use super::table::{Activity, Cell, Failure, Frequency, Reaction, Writes};
+use super::table::{Activity, Cell, Failure, Frequency, Mode, Reaction, Writes};
 use crate::support::produce;
 
 const TICK: Duration = Duration::from_millis(500);
@@ -190,6 +190,12 @@ impl Pipeline {
                 let rejection = Fault::error(ResponseError::IllegalGeneration);
                 self.broker
                     .inject(rejection.on(ApiKey::TxnOffsetCommit).times(1));
+                // In version 2, InitProducerId follows only an abort that has failed.
+                let is_v2 = self.cell.mode == Mode::Pipeline(Writes::V2);
+                if is_v2 && self.cell.api == ApiKey::InitProducerId {
+                    let failure = Fault::error(ResponseError::InvalidTxnState).after_applying();
+                    self.broker.inject(failure.on(ApiKey::EndTxn).times(1));
+                }
             }
             Activity::Relocating => {
                 let id = &self.broker.transactions()[0].transactional_id;

@@ -5,6 +5,7 @@
 //! producer's next marker commits that batch.
 //!
 //! ```text
+//! Drain -> Abort -> AwaitMarkers                  version 2
 //! Drain -> Abort -> Init                          every write has its response
 //! Drain -> CheckEpoch <-> Fence                   a write may still arrive
 //!          CheckEpoch -> Probe -> Init

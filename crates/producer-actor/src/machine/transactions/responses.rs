@@ -115,7 +115,7 @@ impl Transactions {
             }
             Some(RequestFailure::End(error)) => match self.step {
                 // There may be nothing to abort. InitProducerId shows whether the failure lasts.
-                Step::Abort | Step::CheckEpoch => self.start_init(),
+                Step::Abort | Step::AwaitMarkers | Step::CheckEpoch => self.start_init(),
                 // The coordinator has no aborted transaction at the next epoch. `fenced` probes
                 // only once, and now draws its conclusion.
                 Step::Probe if matches!(error, TransactionError::Aborted(_)) => self.fenced(writer),
@@ -208,6 +208,10 @@ impl Transactions {
             // `Step::CheckEpoch` repeats this request.
             active.evidence.last_add = Some(request.clone());
         }
+        if self.step == Step::Abort {
+            // `Step::AwaitMarkers` repeats this request.
+            active.evidence.abort = Some(request.clone());
+        }
         if let Request::AddPartitions(_, partitions) = request
             && self.step.is_running()
         {
@@ -222,7 +226,13 @@ impl Transactions {
         match self.step {
             // The two steps share one backoff, which `enter` would reset.
             Step::CheckEpoch => self.step = Step::Fence,
-            Step::Abort => self.start_init(),
+            Step::Abort if is_v1 => self.start_init(),
+            // In version 2, the abort has returned a new epoch. InitProducerId would wait for the
+            // markers too, but a new coordinator would fence its retry (KAFKA-20357).
+            Step::Abort => {
+                self.enter(Step::AwaitMarkers);
+            }
+            Step::AwaitMarkers => self.finish(writer),
             Step::Probe => {
                 // The abort has succeeded at the next epoch, so InitProducerId must name that one.
                 self.session = self.session.map(Session::with_next_epoch);

@@ -41,7 +41,7 @@ fn t18_the_producer_recovers_if_it_never_learned_that_the_transaction_was_open()
         // so two more bumps follow.
         assert_eq!(
             test.state().producer_epoch,
-            if test.level == V1 { 3 } else { 2 }
+            if test.level == V1 { 3 } else { 1 }
         );
         test.copy(1).await.unwrap();
         test.assert_copied(&[1]).await;
@@ -139,6 +139,11 @@ fn t18_the_producer_recovers_after_its_own_delayed_init_producer_id() {
             ApiKey::Produce,
             ResponseError::TransactionAbortable,
         ));
+        // In version 2, InitProducerId follows only an abort that has failed.
+        if test.level != V1 {
+            let failure = error_once(ApiKey::EndTxn, ResponseError::InvalidTxnState);
+            test.broker.inject(failure.after_applying());
+        }
         test.broker.inject(
             Fault::delay(2 * REQUEST_TIMEOUT)
                 .on(ApiKey::InitProducerId)
