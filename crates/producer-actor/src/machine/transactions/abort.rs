@@ -5,9 +5,9 @@
 //! producer's next marker commits that batch.
 //!
 //! ```text
-//! Drain -> Abort -> AwaitMarkers                  version 2
-//! Drain -> Abort -> Init                          every write has its response
-//! Drain -> CheckEpoch <-> Fence                   a write may still arrive
+//! Drain -> Abort -> AwaitMarkers                  version 2; Init follows if either fails
+//! Drain -> Abort -> Init                          version 1; every write has its response
+//! Drain -> CheckEpoch <-> Fence                   version 1; a write may still arrive
 //!          CheckEpoch -> Probe -> Init
 //! ```
 //!
