@@ -191,9 +191,9 @@ impl Failure {
             }
             Self::Code(ErrorCode::INVALID_TOPIC_EXCEPTION) => &["InvalidTopic"],
             Self::Code(ErrorCode::CORRUPT_MESSAGE) => &["CorruptMessage"],
-            Self::Code(ErrorCode::FENCED_INSTANCE_ID | ErrorCode::INVALID_PRODUCER_EPOCH) => {
-                &["Fenced"]
-            }
+            Self::Code(ErrorCode::FENCED_INSTANCE_ID) => &["Fenced"],
+            // Brokers before Kafka 2.7 send this code in place of PRODUCER_FENCED.
+            Self::Code(ErrorCode::INVALID_PRODUCER_EPOCH) => &["PRODUCER_FENCED"],
             Self::Code(ErrorCode::REBALANCE_IN_PROGRESS) => &["Rebalanc"],
             Self::Code(_) => &[],
             Self::Disconnect | Self::DisconnectAfterApplying => &["closed the connection"],
