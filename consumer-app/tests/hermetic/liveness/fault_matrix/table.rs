@@ -179,9 +179,11 @@ impl Failure {
         let signs: &[&str] = match self {
             Self::CodeAfterApplying(code) => return Self::Code(code).is_cause_of(error),
             Self::Code(code) if text.contains(&code.to_string()) => return true,
-            Self::Code(ErrorCode::SASL_AUTHENTICATION_FAILED) | Self::Authentication => {
-                &["reason: Refused", "reason: TemporarilyRefused"]
-            }
+            Self::Code(ErrorCode::SASL_AUTHENTICATION_FAILED) | Self::Authentication => &[
+                "reason: Refused",
+                "reason: TemporarilyRefused",
+                "SASL_AUTHENTICATION_FAILED",
+            ],
             Self::Code(ErrorCode::UNSUPPORTED_SASL_MECHANISM) => &["reason: Mechanism"],
             Self::Code(ErrorCode::ILLEGAL_SASL_STATE) => &["reason: NotWanted"],
             Self::Code(ErrorCode::UNSUPPORTED_VERSION) => &["Unsupported"],
