@@ -384,6 +384,31 @@ fn unchanged_metadata_causes_no_rejoin() {
     });
 }
 
+/// The coordinator stores a generation only with its assignment, so its successor can give the same
+/// number to another rebalance. It would then accept the offsets of a transaction that began before
+/// the member lost its partitions, while the member reads those inputs again.
+#[test]
+fn the_group_metadata_has_a_new_generation_only_once_its_assignment_has_arrived() {
+    each_of(&Protocol::CLASSIC, |protocol| async move {
+        let broker = broker(1);
+        let mut consumer = joined(manual(&broker, protocol), 1).await;
+        let before = consumer.group_metadata().await.unwrap();
+        broker.inject(Fault::delay(30 * STEP).on(ApiKey::SyncGroup).times(1));
+        consumer.enforce_rebalance("because").unwrap();
+        for _ in 0..20 {
+            consumer.poll(STEP).await.unwrap();
+        }
+        let unstored = broker.group("g").unwrap().generation;
+        assert_eq!(unstored, before.generation_id + 1);
+        assert_eq!(consumer.group_metadata().await.unwrap(), before);
+        for _ in 0..20 {
+            consumer.poll(STEP).await.unwrap();
+        }
+        let after = consumer.group_metadata().await.unwrap();
+        assert_eq!(after.generation_id, unstored);
+    });
+}
+
 /// Only the classic protocol is tested, because a KIP-848 member cannot trigger a rebalance.
 #[test]
 fn enforce_rebalance_advances_the_generation_in_the_group_metadata() {

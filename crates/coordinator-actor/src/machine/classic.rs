@@ -62,6 +62,9 @@ pub(super) struct Classic {
     state: State,
     member_id: Arc<str>,
     generation: i32,
+    /// The generation of the last SyncGroup response; `None` if the member has had none since it
+    /// last lost its membership.
+    synced_generation: Option<i32>,
     assigned: LastAssignment,
     ownership: Ownership,
     /// The reason to send in the next JoinGroup request (KIP-800); `None` if the member does not
@@ -135,6 +138,7 @@ impl Classic {
             state: State::Unjoined,
             member_id: "".into(),
             generation: -1,
+            synced_generation: None,
             assigned: LastAssignment::default(),
             ownership: Ownership::default(),
             rejoin: None,
@@ -204,6 +208,7 @@ impl Classic {
     /// are reported as lost, since other members may own them by now.
     fn forget_generation(&mut self, context: &mut Context<'_>) {
         self.generation = -1;
+        self.synced_generation = None;
         self.unfinished_join = None;
         self.state = State::Unjoined;
         self.heartbeat.end();
@@ -405,11 +410,13 @@ impl Membership for Classic {
         self.session_timeout
     }
 
+    /// As in Java, a generation counts only once its assignment has arrived. The coordinator has
+    /// not stored it before that, so the next coordinator can use the number again, and would then
+    /// accept a transaction's offsets for partitions that the member has lost meanwhile.
     fn id_and_generation(&self) -> (Arc<str>, i32) {
-        if self.is_member() {
-            (Arc::clone(&self.member_id), self.generation)
-        } else {
-            ("".into(), -1)
+        match self.synced_generation {
+            Some(generation) => (Arc::clone(&self.member_id), generation),
+            None => ("".into(), -1),
         }
     }
 

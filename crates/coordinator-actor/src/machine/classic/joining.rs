@@ -271,6 +271,7 @@ impl Classic {
         };
         self.retry.succeeded();
         self.state = State::Stable;
+        self.synced_generation = Some(self.generation);
         self.unfinished_join = None;
         context.log(Note::Joined {
             generation: self.generation,
