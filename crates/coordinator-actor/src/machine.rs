@@ -310,7 +310,7 @@ impl CoordinatorMachine {
         {
             self.current_identity.member_id = member_id;
             self.current_identity.generation_id = generation_id;
-            let revoked_at = self.member.ownership().revoked_at();
+            let revoked_at = self.member.revoked_before_generation();
             let is_subscribed = self.member.is_subscribed();
             self.known.change(
                 now,

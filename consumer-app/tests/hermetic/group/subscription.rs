@@ -409,6 +409,25 @@ fn the_group_metadata_has_a_new_generation_only_once_its_assignment_has_arrived(
     });
 }
 
+/// No other member gets the revoked partition before the next generation, so a transaction that is
+/// open during the rebalance may commit in this one.
+#[test]
+fn the_generation_that_begins_a_cooperative_revocation_needs_no_poll() {
+    each_of(&[Protocol::Cooperative], |protocol| async move {
+        let broker = broker_with(&[5, 5]);
+        let mut one = joined(manual(&broker, protocol), 2).await;
+        read(&mut one, 1).await;
+        let before = one.group_metadata().await.unwrap();
+        let mut two = manual(&broker, protocol).spawn_local().unwrap();
+        two.subscribe(["t"]).await.unwrap();
+        for _ in 0..100 {
+            two.poll(STEP).await.unwrap();
+        }
+        let after = one.group_metadata().await.unwrap();
+        assert_eq!(after.generation_id, before.generation_id + 1);
+    });
+}
+
 /// Only the classic protocol is tested, because a KIP-848 member cannot trigger a rebalance.
 #[test]
 fn enforce_rebalance_advances_the_generation_in_the_group_metadata() {

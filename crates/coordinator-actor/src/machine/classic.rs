@@ -62,9 +62,8 @@ pub(super) struct Classic {
     state: State,
     member_id: Arc<str>,
     generation: i32,
-    /// The generation of the last SyncGroup response; `None` if the member has had none since it
-    /// last lost its membership.
-    synced_generation: Option<i32>,
+    /// `None` if the member has had no SyncGroup response since it last lost its membership.
+    synced: Option<Synced>,
     assigned: LastAssignment,
     ownership: Ownership,
     /// The reason to send in the next JoinGroup request (KIP-800); `None` if the member does not
@@ -98,6 +97,15 @@ enum State {
     Assigning(Joined, Instant),
     Syncing(RequestId),
     Stable,
+}
+
+/// The member's state at its last successful SyncGroup response.
+#[derive(Debug)]
+struct Synced {
+    member_id: Arc<str>,
+    generation: i32,
+    /// The time of the last revocation before that response.
+    revoked_at: Option<Instant>,
 }
 
 /// The member's last assignment, even if it has been revoked since.
@@ -138,7 +146,7 @@ impl Classic {
             state: State::Unjoined,
             member_id: "".into(),
             generation: -1,
-            synced_generation: None,
+            synced: None,
             assigned: LastAssignment::default(),
             ownership: Ownership::default(),
             rejoin: None,
@@ -208,7 +216,7 @@ impl Classic {
     /// are reported as lost, since other members may own them by now.
     fn forget_generation(&mut self, context: &mut Context<'_>) {
         self.generation = -1;
-        self.synced_generation = None;
+        self.synced = None;
         self.unfinished_join = None;
         self.state = State::Unjoined;
         self.heartbeat.end();
@@ -414,10 +422,16 @@ impl Membership for Classic {
     /// not stored it before that, so the next coordinator can use the number again, and would then
     /// accept a transaction's offsets for partitions that the member has lost meanwhile.
     fn id_and_generation(&self) -> (Arc<str>, i32) {
-        match self.synced_generation {
-            Some(generation) => (Arc::clone(&self.member_id), generation),
+        match &self.synced {
+            Some(synced) => (Arc::clone(&synced.member_id), synced.generation),
             None => ("".into(), -1),
         }
+    }
+
+    /// The partitions that a generation's own assignment revokes reach other members only in the
+    /// next one (KIP-429), so they do not count.
+    fn revoked_before_generation(&self) -> Option<Instant> {
+        self.synced.as_ref()?.revoked_at
     }
 
     /// Rejoins the group if the new metadata changes which topics match the subscription pattern

@@ -105,6 +105,11 @@ pub(super) trait Membership: fmt::Debug {
     /// The member id and the generation or epoch; empty and -1 outside the group.
     fn id_and_generation(&self) -> (Arc<str>, i32);
 
+    /// The time of the last revocation whose partitions another member may own in that generation.
+    fn revoked_before_generation(&self) -> Option<Instant> {
+        self.ownership().revoked_at()
+    }
+
     /// Reacts to a new metadata snapshot.
     fn cluster_changed(&mut self, context: &mut Context<'_>);
 

@@ -12,7 +12,7 @@ use super::super::finder::rejection_error;
 use super::super::membership::Membership;
 use super::leader::Computation;
 use super::topics::Topics;
-use super::{Classic, Protocols, Restart, State};
+use super::{Classic, Protocols, Restart, State, Synced};
 use crate::assign::{AssignError, Assignment, Assignor, RebalanceProtocol, Subscription, verified};
 use crate::error::GroupError;
 use crate::model::{Effect, JoinGroup, Joined, Note, Request, SyncGroup};
@@ -271,7 +271,11 @@ impl Classic {
         };
         self.retry.succeeded();
         self.state = State::Stable;
-        self.synced_generation = Some(self.generation);
+        self.synced = Some(Synced {
+            member_id: Arc::clone(&self.member_id),
+            generation: self.generation,
+            revoked_at: self.ownership.revoked_at(),
+        });
         self.unfinished_join = None;
         context.log(Note::Joined {
             generation: self.generation,
