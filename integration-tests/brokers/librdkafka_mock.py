@@ -1,24 +1,46 @@
 """librdkafka's mock cluster as an application starts it, and librdkafka as the producer and the reference consumer.
 
-    serve                                   runs three brokers on loopback until killed, and prints their addresses
+    serve PACKAGE                           runs three brokers of that package until killed, and prints their addresses
     produce SERVERS TOPIC CODEC COUNT       writes COUNT records to each partition
     records SERVERS TOPIC                   prints the topic's records as JSON
     committed SERVERS TOPIC GROUP           prints the group's offsets as JSON, by partition
 """
 
+import ctypes
 import json
 import signal
 import sys
+from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
+RD_KAFKA_PRODUCER = 0
 TIMEOUT = 60
 
 
-def serve():
-    owner = Producer({"test.mock.num.brokers": 3})
-    brokers = owner.list_topics(timeout=TIMEOUT).brokers.values()
-    print(",".join(f"{broker.host}:{broker.port}" for broker in brokers), flush=True)
+def serve(package):
+    """Calls the package's C library directly, because an old confluent-kafka has no module for the current Python."""
+    pointer, text, size, integer = ctypes.c_void_p, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_int
+    [path] = Path(package).rglob("librdkafka*")
+    library = ctypes.CDLL(path)
+
+    def function(name, result, *arguments):
+        return ctypes.CFUNCTYPE(result, *arguments)((name, library))
+
+    new_config = function("rd_kafka_conf_new", pointer)
+    set_config = function("rd_kafka_conf_set", integer, pointer, text, text, text, size)
+    new_client = function("rd_kafka_new", pointer, integer, pointer, text, size)
+    cluster_of = function("rd_kafka_handle_mock_cluster", pointer, pointer)
+    addresses_of = function("rd_kafka_mock_cluster_bootstraps", text, pointer)
+
+    error = ctypes.create_string_buffer(512)
+    config = new_config()
+    if set_config(config, b"test.mock.num.brokers", b"3", error, len(error)):
+        sys.exit(error.value.decode())
+    owner = new_client(RD_KAFKA_PRODUCER, config, error, len(error))
+    if not owner:
+        sys.exit(error.value.decode())
+    print(addresses_of(cluster_of(owner)).decode(), flush=True)
     signal.pause()
 
 

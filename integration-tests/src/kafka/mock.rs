@@ -18,7 +18,7 @@ use super::process::Process;
 use super::produce::Codec;
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/brokers/librdkafka_mock.py");
-const PYTHON: &str = "Python 3 with pip (Debian: python3-pip)";
+const PYTHON: &str = "Python 3.15 with pip";
 const LOG: &str = "mock.log";
 
 /// Three mock brokers with their default settings. Dropping this kills their process.
@@ -49,19 +49,21 @@ impl MockCluster {
     /// The number of partitions of every topic.
     pub const PARTITIONS: i32 = 4;
 
+    /// The version of `confluent-kafka` that produces and is the oracle. It contains librdkafka
+    /// 2.16.0.
+    pub const CURRENT: &str = "2.16.2";
+
     /// Starts the mock of this version of `confluent-kafka`, which the first call installs into the
     /// target folder.
     pub fn start(version: &str) -> Result<Self> {
-        let package = cache::once(&format!("confluent-kafka-{version}"), |folder| {
-            let mut pip = Command::new("python3");
-            pip.args(["-m", "pip", "install", "--only-binary=:all:", "--target"])
-                .arg(folder)
-                .arg(format!("confluent-kafka=={version}"));
-            output_of(&mut pip, "python3", PYTHON).map(drop)
-        })?;
+        let package = install(Self::CURRENT, &[])?;
+        // Every version has a wheel for this Python, and the mock needs only the wheel's C library.
+        let mock = install(version, &["--python-version=3.11"])?;
         let run = RunFolder::create()?;
         let (out, log) = (run.path().join("mock.out"), run.path().join(LOG));
-        let mut process = Process::spawn(script(&package).arg("serve"), &out, &log)?;
+        let mut serve = script(&package);
+        serve.arg("serve").arg(mock);
+        let mut process = Process::spawn(&serve, &out, &log)?;
         let bootstrap_servers = process
             .first_line(&out, START_STOP)
             .context(|| format!("start the mock, whose log ends with:\n{}", tail(&log)))?;
@@ -116,6 +118,18 @@ impl Drop for MockCluster {
             eprintln!("the test failed; the end of the mock's log:\n{log}\n");
         }
     }
+}
+
+/// Returns the folder with this version of `confluent-kafka`.
+fn install(version: &str, options: &[&str]) -> Result<PathBuf> {
+    let name = format!("confluent-kafka-{version}{}", options.concat());
+    cache::once(&name, |folder| {
+        let mut pip = Command::new("python3");
+        pip.args(["-m", "pip", "install", "--only-binary=:all:"]);
+        pip.args(options).arg("--target").arg(folder);
+        pip.arg(format!("confluent-kafka=={version}"));
+        output_of(&mut pip, "python3", PYTHON).map(drop)
+    })
 }
 
 /// The variable is set through `env`, because [`Process`] passes only arguments.

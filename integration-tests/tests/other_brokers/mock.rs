@@ -13,8 +13,8 @@ use integration_tests::kafka::{Codec, MockCluster, MockRecord};
 use integration_tests::read_to;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Versions of `confluent-kafka`. This one contains librdkafka 2.16.0.
-const CURRENT: &str = "2.16.2";
+/// The versions of `confluent-kafka` whose mocks are tested.
+const CURRENT: &str = MockCluster::CURRENT;
 /// The librdkafka in the crate `rdkafka` 0.39.
 const OF_RDKAFKA_0_39: &str = "2.12.1";
 /// The librdkafka in the crate `rdkafka` 0.36. It has no KIP-848.
