@@ -61,7 +61,7 @@ quick_suites=(--test={data_path,failures,groups,security,assignors})
 
 # --workspace keeps the features of `cargo test --workspace`, so its build is reused. These tests mostly wait, so four run at once.
 kafka_test() {
-    need javac default-jdk-headless
+    need javac openjdk-25-jdk-headless
     need mvn maven
     RUST_TEST_THREADS=4 cargo test --workspace --features integration-tests/real-kafka --locked --no-fail-fast "$@"
 }

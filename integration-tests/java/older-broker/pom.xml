@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- An older broker, selected with -Dkafka=VERSION -Dscala=VERSION. ZooKeeper is pinned: the 3.4 client of Kafka 2.1 cannot resolve addresses on JDK 17. -->
+<!-- An older broker, selected with -Dkafka=VERSION -Dscala=VERSION. ZooKeeper is pinned: the 3.4 client of Kafka 2.1 cannot resolve addresses on JDK 17 or later. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>integration-tests</groupId>

@@ -62,18 +62,18 @@ impl Programs {
             Program::Partitionline => cargo("peer-partitionline"),
             Program::Java => {
                 let mut javac = Command::new("javac");
-                javac.args(["--release", "17", "-d"]).arg(self.folder());
+                javac.args(["--release", "25", "-d"]).arg(self.folder());
                 javac.arg("-cp").arg(self.jars.folder().join("*"));
                 let sources = ["java/Peer.java", "java/TimedPass.java"];
                 javac.args(sources.map(|file| Path::new(SOURCES).join(file)));
-                run(javac, "a JDK of version 17 or newer")
+                run(javac, "a JDK of version 25 or newer")
             }
             Program::Franz => {
                 let mut go = Command::new("go");
                 go.current_dir(Path::new(SOURCES).join("franz"));
                 go.args(["build", "-o"]).arg(self.folder().join("franz"));
                 go.arg(".");
-                run(go, "Go 1.26 or newer")
+                run(go, "Go 1.27 or newer")
             }
         }
     }

@@ -34,7 +34,7 @@ pub enum Error {
     },
     /// The Java helper does not compile.
     #[error(
-        "javac could not compile the helper ({status}); a JDK of version 17 or newer is needed. Its output:\n{output}"
+        "javac could not compile the helper ({status}); a JDK of version 25 or newer is needed. Its output:\n{output}"
     )]
     Compile {
         /// The exit status of javac.

@@ -63,7 +63,7 @@ impl Jars {
         )
     }
 
-    /// The Java client 4.4.0 with Java Avro 1.12.0, and the class `AvroLab`.
+    /// The Java client 4.4.0 with Java Avro 1.12.2, and the class `AvroLab`.
     ///
     /// # Errors
     ///
@@ -151,7 +151,7 @@ pub(crate) fn not_started(source: io::Error, tool: &'static str, install: &'stat
 }
 
 /// The package that provides `java` and `javac`.
-pub(crate) const JDK: &str = "a JDK of version 17 or newer (Debian: openjdk-17-jdk-headless)";
+pub(crate) const JDK: &str = "a JDK of version 25 or newer (Debian: openjdk-25-jdk-headless)";
 
 /// The folder with the jars of Apache Kafka 4.4.0.
 fn kafka() -> Result<PathBuf> {
@@ -184,11 +184,7 @@ fn copy_dependencies(pom: &Path, options: &[&str], folder: &Path) -> Result<()> 
         .args(options)
         .arg("dependency:copy-dependencies");
     maven.arg(format!("-DoutputDirectory={}", folder.display()));
-    let output = run(
-        &mut maven,
-        "mvn",
-        "Apache Maven 3.6 or newer (Debian: maven)",
-    )?;
+    let output = run(&mut maven, "mvn", "Apache Maven 3.10 or newer")?;
     if output.status.success() {
         return Ok(());
     }
@@ -217,7 +213,7 @@ fn sources() -> Result<Vec<PathBuf>> {
 fn compile(sources: &[PathBuf], jars: &Path, classes: &Path) -> Result<()> {
     let mut javac = Command::new("javac");
     javac
-        .args(["--release", "17", "-proc:none", "-d"])
+        .args(["--release", "25", "-proc:none", "-d"])
         .arg(classes)
         .arg("-cp")
         .arg(jars)

@@ -44,7 +44,7 @@ fn program() -> Result<PathBuf> {
     let folder = cache::once(&format!("kfake-{}", digest(&sources)?), |folder| {
         let mut go = Command::new("go");
         go.current_dir(SOURCES).args(["build", "-o"]);
-        output_of(go.arg(folder.join("kfake")), "go", "Go 1.26 or newer").map(drop)
+        output_of(go.arg(folder.join("kfake")), "go", "Go 1.27 or newer").map(drop)
     })?;
     Ok(folder.join("kfake"))
 }
