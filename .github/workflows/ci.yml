@@ -33,9 +33,15 @@ jobs:
       # A newer clippy has new lints, which would fail a change that did not cause them.
       - name: Install the workspace's Rust version
         run: |
-          version=1.95 # Cargo.lock needs a newer compiler than `rust-version`, which .ci/oldest checks.
+          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install "$version" --no-self-update --profile minimal --component rustfmt,clippy
           rustup default "$version"
+
+      - uses: actions/setup-java@v5
+        if: runner.os == 'Linux'
+        with:
+          distribution: temurin
+          java-version: 25
 
       - name: Run all checks
         if: runner.os == 'Linux'

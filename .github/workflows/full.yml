@@ -49,11 +49,24 @@ jobs:
 
       - name: Install the workspace's Rust version
         run: |
-          version=1.95 # Cargo.lock needs a newer compiler than `rust-version`, which .ci/oldest checks.
+          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install "$version" --no-self-update --profile minimal
           rustup default "$version"
 
-      # The runner's own Go is older than the other brokers need.
+      # The runner's own Java, Node.js, Python and Go are older than the suites need.
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
+
       - uses: actions/setup-go@v6
         with:
           go-version-file: integration-tests/brokers/kfake/go.mod
@@ -93,7 +106,7 @@ jobs:
 
       - name: Install the workspace's Rust version
         run: |
-          version=1.95 # Cargo.lock needs a newer compiler than `rust-version`, which .ci/oldest checks.
+          version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           rustup toolchain install "$version" --no-self-update --profile minimal
           rustup default "$version"
 

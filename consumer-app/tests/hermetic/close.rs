@@ -48,8 +48,8 @@ fn close_ends_sessions_connections_and_actors() {
         assert_eq!(broker.counters().fetch_sessions, 2);
         let ids: Vec<i32> = (1..3)
             .filter_map(|node| {
-                let all = session_fetches(&broker).into_iter();
-                let last = all.filter(|(at, _)| *at == node).last()?;
+                let mut all = session_fetches(&broker).into_iter();
+                let last = all.rfind(|(at, _)| *at == node)?;
                 Some(last.1.session_id)
             })
             .collect();

@@ -117,7 +117,7 @@ impl Request {
             },
             Self::LeaveGroup(request) => {
                 let several = request.members.iter().map(|member| &member.member_id);
-                let one = Some(&request.member_id).filter(|_| request.members.is_empty());
+                let one = request.members.is_empty().then_some(&request.member_id);
                 RequestSummary::LeaveGroup {
                     group: request.group_id.to_string(),
                     members: several.chain(one).map(ToString::to_string).collect(),
@@ -159,7 +159,7 @@ impl Request {
             }
             Self::ShareAcknowledge(request) => RequestSummary::Share(share(request, None, topics)),
             Self::OffsetFetch(request) => {
-                let own = Some(&request.group_id).filter(|_| request.groups.is_empty());
+                let own = request.groups.is_empty().then_some(&request.group_id);
                 let groups = request.groups.iter().map(|group| &group.group_id);
                 RequestSummary::OffsetFetch {
                     groups: groups.chain(own).map(|group| group.to_string()).collect(),

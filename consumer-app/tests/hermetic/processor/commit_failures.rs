@@ -13,7 +13,7 @@ use crate::support::{older_broker, run};
 fn trickle(broker: &TestBroker, partitions: i32) -> JoinHandle<()> {
     let broker = broker.clone();
     spawn_local(async move {
-        for key in 0.. {
+        for key in 0..i64::MAX {
             (0..partitions).for_each(|partition| append(&broker, partition, [key], 1));
             sleep(SECOND / 10).await;
         }

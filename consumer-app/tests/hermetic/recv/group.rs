@@ -189,7 +189,8 @@ fn automatic_commits_warn_about_a_message_that_is_still_held() {
                 let broker = broker_with(&[10]);
                 let mut consumer = subscribed(automatic(&broker, Protocol::Eager)).await;
                 take(&mut consumer, 2).await;
-                let _held = Some(next(&mut consumer).await).filter(|_| holds);
+                let record = next(&mut consumer).await;
+                let _held = holds.then_some(record);
                 take(&mut consumer, 2).await;
             });
         });

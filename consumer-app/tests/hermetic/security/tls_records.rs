@@ -46,7 +46,7 @@ impl Connect for Relay {
             let broker = self.pipe.connect(host, port).await?;
             let due = self
                 .due
-                .fetch_update(Relaxed, Relaxed, |due| due.checked_sub(1));
+                .try_update(Relaxed, Relaxed, |due| due.checked_sub(1));
             if due.is_err() {
                 return Ok(broker);
             }

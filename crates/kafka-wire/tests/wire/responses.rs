@@ -193,7 +193,7 @@ fn metadata(random: &mut Random, version: i16) -> MetadataResponse {
         });
         let topic = MetadataResponseTopic::default()
             .with_error_code(random.i16())
-            .with_name(Some(random.text().into()).filter(|_| version < 12 || random.bool()))
+            .with_name((version < 12 || random.bool()).then(|| random.text().into()))
             .with_is_internal(version >= 1 && random.bool())
             .with_partitions(partitions)
             .with_unknown_tagged_fields(random.tags());
@@ -308,7 +308,7 @@ fn join_group(random: &mut Random, version: i16) -> JoinGroupResponse {
         .with_error_code(random.i16())
         .with_generation_id(random.i32())
         .with_protocol_type(random.maybe(Random::text).filter(|_| version >= 7))
-        .with_protocol_name(Some(random.text()).filter(|_| version < 7 || random.bool()))
+        .with_protocol_name((version < 7 || random.bool()).then(|| random.text()))
         .with_leader(random.text())
         .with_skip_assignment(version >= 9 && random.bool())
         .with_member_id(random.text())
