@@ -201,6 +201,7 @@ struct State {
     /// The longest delay of a request so far.
     longest_delay: Duration,
     silent_joins: u32,
+    produce_closes: u32,
     takeovers: Takeovers,
     /// `None` once the faults have stopped.
     changes: Option<mpsc::UnboundedSender<Change>>,
@@ -269,6 +270,7 @@ impl Faults {
                 budget: plan.budget,
                 longest_delay: Duration::ZERO,
                 silent_joins: 0,
+                produce_closes: 0,
                 takeovers: Takeovers::plan(plan.takeovers, clock, Duration::ZERO),
                 changes: Some(sender),
             }),
@@ -314,6 +316,9 @@ impl Faults {
                 if (kind, api) == (RequestFault::Silence, ApiKey::JoinGroup) {
                     state.silent_joins += times;
                 }
+                if (kind, api) == (RequestFault::Disconnect, ApiKey::Produce) {
+                    state.produce_closes += times;
+                }
                 world.note(format_args!("{fault:?}"));
                 world.broker.inject(fault);
             }
@@ -350,6 +355,11 @@ impl Faults {
     /// For how long lost JoinGroup requests can stop the run, in addition to the other timeouts.
     pub(super) fn join_timeouts(&self) -> Duration {
         JOIN_TIMEOUT * self.state.lock().unwrap().silent_joins
+    }
+
+    /// How many Produce requests were to meet a closed connection.
+    pub(super) fn produce_closes(&self) -> u32 {
+        self.state.lock().unwrap().produce_closes
     }
 
     /// Runs `work` among the faults. Returns once the cluster has recovered, and the late requests

@@ -31,6 +31,8 @@ const SHARED_DEADLINE: Duration = Duration::from_millis(10);
 /// A broker that keeps closing the connection is taken to have a limit only for a request above
 /// this size.
 const SUSPICIOUS_BYTES: usize = 100_000;
+/// The closes in a row after which a batch in doubt is split.
+const SPLITTING_CLOSES: u32 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Caller {
@@ -234,6 +236,13 @@ impl Run {
             (failure.kind, failure.outcome) == (SendErrorKind::Rejected, Outcome::Unknown)
                 && rejections_in_doubt.iter().any(is_together)
         };
+        // If the broker has appended a batch that is then split, it rejects the parts as out of
+        // order. The records are in the log, but no response gives their offsets.
+        let was_split = |is_logged: bool, failure: &Failure| {
+            (failure.kind, failure.outcome) == (SendErrorKind::Rejected, Outcome::Unknown)
+                && is_logged
+                && self.world.faults.produce_closes() >= SPLITTING_CLOSES
+        };
         for (id, send) in sends.iter() {
             let is_logged = places.contains_key(id);
             let Some((ended, result)) = &send.result else {
@@ -243,7 +252,9 @@ impl Run {
             match result {
                 Ok(_) => ensure!(is_logged, "record {id} is lost: {send:?}"),
                 Err(failure) => ensure!(
-                    self.has_cause(*id, send, *ended, failure) || shares_doubt(*ended, failure),
+                    self.has_cause(*id, send, *ended, failure)
+                        || shares_doubt(*ended, failure)
+                        || was_split(is_logged, failure),
                     "record {id} of {} bytes fails without a cause of its own: {send:?}",
                     self.outputs.value_bytes(*id)
                 ),
