@@ -291,7 +291,11 @@ impl Application {
     ) -> Result<(), BoxError> {
         let world = &self.world;
         let id = process.id;
-        let _slot = (world.slots).start_call(world, id, place_of(&records[0]));
+        // A stop lifts the limit on a partition's share, so its waiting records start at once.
+        let _slot = match process.is_signalled() {
+            true => None,
+            false => world.slots.start_call(world, id, place_of(&records[0])),
+        };
         for record in &records {
             world.check(world.queue.check_delivery(place_of(record), record.key()));
             let is_last_delivery = world.last_deliveries.call_started(id, place_of(record));
