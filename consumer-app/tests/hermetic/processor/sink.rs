@@ -255,7 +255,8 @@ fn an_outage_costs_few_writes_and_no_letter(sweep: &Sweep) {
     for is_marked in sweep.one_of([true, false]) {
         run(async {
             let (broker, store) = (with_dead_letters(keyed(3, 1000, 50)), Store::default());
-            let end = Instant::now() + SECOND * 600;
+            let start = Instant::now();
+            let end = start + SECOND * 600;
             let sink = processor(&broker)
                 .circuit_breaker()
                 .dead_letter_topic("dead");
@@ -263,9 +264,18 @@ fn an_outage_costs_few_writes_and_no_letter(sweep: &Sweep) {
                 true if is_marked => Err(Outage::new("down").into()),
                 is_down => reject_if(is_down),
             });
-            sleep(SECOND * 599).await;
+            if !is_marked {
+                // The breaker needs three records that have failed alone. Each takes one search,
+                // which halves 1,000 records ten times, beside the retries of the earlier ones.
+                until(|| service.handle.metrics().is_breaker_open).await;
+                let (elapsed, writes) = (start.elapsed(), store.writes());
+                assert!(writes.len() <= 40, "{writes:?}");
+                assert!(elapsed < SECOND * 10, "{elapsed:?}");
+            }
+            let searching = store.writes().len();
+            sleep((end - SECOND).duration_since(Instant::now())).await;
             let writes = store.writes();
-            assert!(writes.len() < 60, "{writes:?}");
+            assert!(writes.len() - searching <= 30, "{writes:?}");
             assert_eq!(writes.iter().all(|size| *size == 1000), is_marked);
             until(|| (0..3).all(|partition| committed(&broker, partition) == 1000)).await;
             assert_eq!(letters(&broker), 0);
