@@ -21,7 +21,7 @@ TIMEOUT = 60
 def serve(package):
     """Calls the package's C library directly, because an old confluent-kafka has no module for the current Python."""
     pointer, text, size, integer = ctypes.c_void_p, ctypes.c_char_p, ctypes.c_size_t, ctypes.c_int
-    [path] = Path(package).rglob("librdkafka*")
+    [path] = Path(package).glob("confluent_kafka.libs/librdkafka*")
     library = ctypes.CDLL(path)
 
     def function(name, result, *arguments):
