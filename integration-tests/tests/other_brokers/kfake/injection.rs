@@ -66,7 +66,9 @@ impl Case {
         }
         let mut flags = vec![flag(self.api, 1, 1)];
         if self.is_takeover() {
-            // Kafka would also reject each attempt of the replaced producer to get a new epoch.
+            // Kafka would also reject each attempt of the replaced producer to get a new epoch,
+            // which an abort returns too in protocol version 2.
+            flags.push(flag(ApiKey::EndTxn, 1, -1));
             flags.push(flag(ApiKey::InitProducerId, 1, -1));
         }
         flags
