@@ -43,6 +43,59 @@ fn a_coordinator_that_fails_after_an_abort_in_protocol_version_2_fences_no_produ
     });
 }
 
+/// Aborts a transaction in protocol version 2, and runs `meanwhile` between the abort and its
+/// repetition.
+async fn abort_beside<T>(
+    broker: &TestBroker,
+    producer: &Producer,
+    meanwhile: impl Future<Output = T>,
+) -> (Result<(), TransactionError>, T) {
+    let transaction = with_record(producer, 0).await;
+    sleep(SECOND / 10).await;
+    let late_response = Fault::delay(SECOND).on(ApiKey::EndTxn).after_applying();
+    broker.inject(late_response.times(1));
+    tokio::join!(transaction.abort(), async {
+        sleep(SECOND / 2).await;
+        meanwhile.await
+    })
+}
+
+/// kfake does that if a write of the aborted transaction arrives between the two requests.
+#[test]
+fn a_producer_continues_if_only_the_repetition_of_its_abort_is_fenced() {
+    run(async {
+        let builder = TestBroker::builder().transaction_version(2).topic("t", 1);
+        let broker = builder.start_in_memory().unwrap();
+        let producer = start(&broker, &[("transactional.id", "id")]);
+        let fence = Fault::error(ResponseError::ProducerFenced).on(ApiKey::EndTxn);
+        let inject = async { broker.inject(fence.times(1)) };
+        let (aborted, _) = abort_beside(&broker, &producer, inject).await;
+        aborted.unwrap();
+        with_record(&producer, 1).await.commit().await.unwrap();
+        assert_eq!(visible(&broker).await, [1]);
+    });
+}
+
+#[test]
+fn a_producer_that_is_replaced_before_it_repeats_its_abort_does_not_abort_its_successor() {
+    run(async {
+        let builder = TestBroker::builder().transaction_version(2).topic("t", 1);
+        let broker = builder.start_in_memory().unwrap();
+        let producer = start(&broker, &[("transactional.id", "id")]);
+        let take_over = async {
+            let successor = start(&broker, &[("transactional.id", "id")]);
+            with_record(&successor, 1).await
+        };
+        let (aborted, new) = abort_beside(&broker, &producer, take_over).await;
+        assert!(
+            matches!(aborted, Err(TransactionError::Fatal(FatalError::Fenced))),
+            "{aborted:?}"
+        );
+        new.commit().await.unwrap();
+        assert_eq!(visible(&broker).await, [1]);
+    });
+}
+
 #[test]
 fn t02_a_late_write_neither_blocks_readers_nor_joins_the_next_transaction() {
     // The write arrives within the request's timeout, after it, or after the transaction's timeout.

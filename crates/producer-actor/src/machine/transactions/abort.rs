@@ -60,6 +60,11 @@ impl Transactions {
             self.is_epoch_stale = true;
             return self.start_init();
         }
+        // The repeated abort names the previous epoch. Only InitProducerId, which names the new
+        // one, can show a successor.
+        if self.step == Step::AwaitMarkers {
+            return self.start_init();
+        }
         if self.is_v1()
             && let Some(Active { evidence, .. }) = &mut self.active
             && !evidence.has_probed
