@@ -79,6 +79,10 @@ fn produce(kafka: &Cluster, name: &str, partition: i32) -> Result<()> {
     Ok(())
 }
 
+fn lags(kafka: &Cluster, name: &str) -> Result<Vec<Option<i64>>> {
+    Ok(kafka.share_lag(name)?.into_values().collect())
+}
+
 /// The brokers need `short_share_timeouts`.
 pub(crate) async fn check(kafka: &Cluster) -> Result<()> {
     take_over(kafka, "share-stop-pair", Join::BeforeStop).await?;
@@ -122,6 +126,11 @@ async fn take_over(kafka: &Cluster, name: &str, join: Join) -> Result<()> {
     }
     let handled = || second.handle.metrics().succeeded;
     until("the takeover", || handled() >= PARTITIONS as u64).await?;
+    // Kafka 4.2 can store a wrong lag if two acknowledgements of a partition overlap, so the job
+    // ends only after the second member's are stored.
+    let only_the_job = [Some(1), Some(0), Some(0), Some(0)];
+    let is_stored = || lags(kafka, name).is_ok_and(|lags| lags == only_the_job);
+    until("the second member acknowledges", is_stored).await?;
 
     job_end.set(())?;
     timeout(LIMIT, first.task).await???;
@@ -131,10 +140,6 @@ async fn take_over(kafka: &Cluster, name: &str, join: Join) -> Result<()> {
     timeout(LIMIT, second.task).await???;
     // The second member would have received the job too, if its lock had ended.
     assert_eq!(handled(), PARTITIONS as u64, "{join:?}");
-    let lag = kafka.share_lag(name)?;
-    assert_eq!(
-        Vec::from_iter(lag.into_values()),
-        [Some(0); PARTITIONS as usize]
-    );
+    assert_eq!(lags(kafka, name)?, [Some(0); PARTITIONS as usize]);
     Ok(())
 }
