@@ -7,7 +7,7 @@
   <packaging>pom</packaging>
   <dependencies>
     <dependency>
-      <groupId>org.keycloak</groupId><artifactId>keycloak-quarkus-dist</artifactId><version>26.8.4</version><type>tar.gz</type>
+      <groupId>org.keycloak</groupId><artifactId>keycloak-quarkus-dist</artifactId><version>26.7.3</version><type>tar.gz</type>
       <exclusions><exclusion><groupId>*</groupId><artifactId>*</artifactId></exclusion></exclusions>
     </dependency>
   </dependencies>
