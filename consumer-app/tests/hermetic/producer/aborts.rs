@@ -87,9 +87,11 @@ fn a_producer_that_is_replaced_before_it_repeats_its_abort_does_not_abort_its_su
             with_record(&successor, 1).await
         };
         let (aborted, new) = abort_beside(&broker, &producer, take_over).await;
+        aborted.unwrap();
+        let next = with_record(&producer, 2).await.commit().await;
         assert!(
-            matches!(aborted, Err(TransactionError::Fatal(FatalError::Fenced))),
-            "{aborted:?}"
+            matches!(next, Err(TransactionError::Fatal(FatalError::Fenced))),
+            "{next:?}"
         );
         new.commit().await.unwrap();
         assert_eq!(visible(&broker).await, [1]);

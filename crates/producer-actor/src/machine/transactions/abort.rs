@@ -60,10 +60,10 @@ impl Transactions {
             self.is_epoch_stale = true;
             return self.start_init();
         }
-        // The repeated abort names the previous epoch. Only InitProducerId, which names the new
-        // one, can show a successor.
+        // The repeated abort names the previous epoch, so its rejection proves only that the
+        // coordinator has moved on. As in Java, the next transaction shows a successor.
         if self.step == Step::AwaitMarkers {
-            return self.start_init();
+            return self.finish(writer);
         }
         if self.is_v1()
             && let Some(Active { evidence, .. }) = &mut self.active
