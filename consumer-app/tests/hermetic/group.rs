@@ -14,6 +14,7 @@ mod librdkafka_mock;
 mod listener;
 mod membership;
 mod metrics;
+mod missed_generation;
 mod own_offsets;
 mod pace;
 mod partition_streams;

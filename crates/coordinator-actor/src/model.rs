@@ -338,6 +338,9 @@ pub(crate) struct Joined {
     pub(crate) generation: i32,
     pub(crate) protocol: Arc<str>,
     pub(crate) is_leader: bool,
+    /// False in a group that has migrated to KIP-848, whose coordinator computes the assignment.
+    /// `generation` is then the member's epoch.
+    pub(crate) has_leader: bool,
     /// The leader must not compute an assignment (KIP-814).
     pub(crate) skip_assignment: bool,
     /// Each member's id, instance id and encoded subscription. Only the leader receives them.

@@ -239,6 +239,7 @@ fn joined(generation: i32) -> Response {
         generation,
         protocol: "range".into(),
         is_leader: false,
+        has_leader: true,
         skip_assignment: false,
         members: Vec::new(),
     }))

@@ -167,6 +167,11 @@ impl Classic {
             return;
         }
         self.member_id = Arc::clone(&joined.member_id);
+        if self.has_missed_generation(&joined, context) {
+            // The member's partitions may have had another owner meanwhile, so they are lost.
+            self.handle_group_error(ErrorCode::ILLEGAL_GENERATION, String::new(), context);
+            return;
+        }
         self.generation = joined.generation;
         self.heartbeat.begin(context.now);
         self.resign();
@@ -178,6 +183,16 @@ impl Classic {
         let max_wait = self.session_timeout.min(context.config.max_poll_interval) / 2;
         self.state = State::Assigning(joined, context.now + max_wait);
         self.assign(context);
+    }
+
+    /// Whether the group may have completed a rebalance without this member, which kept its
+    /// partitions meanwhile. The coordinator removes a dynamic member that does not rejoin in time,
+    /// but keeps a static one. A migrated group removes both, and its epochs normally skip numbers.
+    fn has_missed_generation(&self, joined: &Joined, context: &Context<'_>) -> bool {
+        let has_claims = self.unfinished_join.is_some();
+        let is_static = context.config.instance_id.is_some();
+        let has_skipped = joined.generation > self.generation.saturating_add(1);
+        has_claims && is_static && joined.has_leader && has_skipped
     }
 
     /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an
