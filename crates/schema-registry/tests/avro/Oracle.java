@@ -1,5 +1,7 @@
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import java.io.BufferedInputStream;
+import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.io.PrintStream;
 import java.math.BigDecimal;
@@ -35,14 +37,11 @@ public class Oracle {
 
     static Object read(Schema writer, Schema reader, byte[] data) {
         try {
-            var decoder = DecoderFactory.get().binaryDecoder(data, null);
-            var datums = new GenericDatumReader<Object>(writer, reader) {
-                /** The default list of Avro 1.12.0 rounds doubles to floats. */
-                @Override
-                protected Object newArray(Object old, int size, Schema schema) {
-                    return new ArrayList<Object>();
-                }
-            };
+            // If it knows the data's length, Avro 1.12.2 checks a collection against the sizes of the reader's
+            // types, and so rejects short ints that are promoted to doubles. This stream hides the length.
+            var stream = new BufferedInputStream(new ByteArrayInputStream(data));
+            var decoder = DecoderFactory.get().directBinaryDecoder(stream, null);
+            var datums = new GenericDatumReader<Object>(writer, reader);
             return datum(reader, datums.read(null, decoder));
         } catch (IOException | AvroRuntimeException error) {
             return null;
