@@ -14,6 +14,8 @@ use crate::PATIENCE;
 
 /// How often each key is written. A key that is spread then reaches several partitions.
 const ROUNDS: usize = 12;
+/// Our producer spreads records by moving to the next partition after this many bytes.
+const TURN_BYTES: usize = 16 << 10;
 
 type Key = Option<Vec<u8>>;
 
@@ -104,9 +106,11 @@ async fn each_partitioner_places_keys_as_librdkafka_does() -> Result<()> {
             .order(Order::Partition)
             .until_end()
             .run_transform(move |_: Delivery| {
-                let outputs = Vec::from_iter(
-                    keys().map(|key| key.into_iter().fold(output.clone(), Output::key)),
-                );
+                let outputs = Vec::from_iter(keys().map(|key| match key {
+                    Some(key) if !key.is_empty() => output.clone().key(key),
+                    Some(key) => output.clone().key(key).value(vec![0; TURN_BYTES]),
+                    None => output.clone().value(vec![0; TURN_BYTES]),
+                }));
                 async { anyhow::Ok(outputs) }
             })
             .await?;
