@@ -6,7 +6,7 @@ use std::time::Duration;
 use consumer_app::processor::{BoxError, Delivery};
 use consumer_app::producer::Output;
 use consumer_app::{Consumer, ConsumerBuilder, Records, TopicPartition, testing};
-use test_broker::{ApiKey, Fault, TestBroker};
+use test_broker::{ApiKey, Fault, FaultId, TestBroker};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
@@ -17,7 +17,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 fn broker() -> TestBroker {
-    let builder = TestBroker::builder().topic("t", 2).topic("out", 1);
+    let builder = TestBroker::builder().nodes(2).topic("t", 2).topic("out", 1);
     builder.start_in_memory().unwrap()
 }
 
@@ -59,6 +59,35 @@ async fn count_outputs(broker: &TestBroker) -> usize {
     outputs
 }
 
+async fn until_hit(broker: &TestBroker, fault: FaultId) {
+    while broker.fault_hits(fault) == 0 {
+        sleep(SECOND / 1000).await;
+    }
+}
+
+/// Waits until the group has continued without `one`. Both members then read the same record.
+async fn assert_only_the_new_owner_commits(
+    broker: &TestBroker,
+    mut one: Consumer,
+    mut two: Consumer,
+) {
+    while two.assignment().is_empty() {
+        one.poll(SECOND / 2).await.unwrap();
+        two.poll(SECOND / 2).await.unwrap();
+    }
+    let moved = two.assignment()[0].partition();
+    broker.produce("t", moved, ["input"]).unwrap();
+    let stale = one.poll(SECOND).await.unwrap();
+    let records = two.poll(SECOND).await.unwrap();
+    assert_eq!((stale.len(), records.len()), (1, 1));
+    assert!(copy(broker, "two", &two, &records).await);
+
+    // The first member's request times out, and it joins the next generation.
+    sleep(15 * SECOND).await;
+    assert!(!copy(broker, "one", &one, &stale).await);
+    assert_eq!(count_outputs(broker).await, 1);
+}
+
 #[test]
 fn a_consumer_cannot_commit_the_partition_that_has_moved() {
     run(async {
@@ -66,24 +95,38 @@ fn a_consumer_cannot_commit_the_partition_that_has_moved() {
         let member = |id| static_member(&broker, id).set("enable.auto.commit", "false");
         let mut one = joined(member("one"), 2).await;
         one.poll(10 * SECOND).await.unwrap();
-        let mut two = member("two").spawn_local().unwrap();
+        let two = member("two").spawn_local().unwrap();
         two.subscribe(["t"]).await.unwrap();
         lose_the_rejoin(&broker).await;
-        while two.assignment().is_empty() {
-            one.poll(SECOND / 10).await.unwrap();
-            two.poll(SECOND / 10).await.unwrap();
-        }
-        let moved = two.assignment()[0].partition();
-        broker.produce("t", moved, ["input"]).unwrap();
-        let stale = one.poll(SECOND).await.unwrap();
-        let records = two.poll(SECOND).await.unwrap();
-        assert_eq!((stale.len(), records.len()), (1, 1));
-        assert!(copy(&broker, "two", &two, &records).await);
+        assert_only_the_new_owner_commits(&broker, one, two).await;
+    });
+}
 
-        // The first member's request times out, and it joins the next generation.
-        sleep(15 * SECOND).await;
-        assert!(!copy(&broker, "one", &one, &stale).await);
-        assert_eq!(count_outputs(&broker).await, 1);
+/// The first coordinator has not stored generation 2, so the next one completes another generation
+/// 2, without the member.
+#[test]
+fn a_reused_number_does_not_hide_the_missed_generation() {
+    run(async {
+        let broker = broker();
+        let member = |id| {
+            static_member(&broker, id)
+                .set("enable.auto.commit", "false")
+                .set("session.timeout.ms", "600000")
+        };
+        let mut one = joined(member("one"), 2).await;
+        one.poll(10 * SECOND).await.unwrap();
+        let sync = broker.inject(Fault::silence().on(ApiKey::SyncGroup).times(1));
+        one.enforce_rebalance("because").unwrap();
+        until_hit(&broker, sync).await;
+        let join = broker.inject(Fault::silence().on(ApiKey::JoinGroup).times(1));
+        let coordinator = broker.coordinator("g").unwrap();
+        let mut nodes = broker.node_ids().into_iter();
+        let next = nodes.find(|node| *node != coordinator).unwrap();
+        broker.move_coordinator("g", next).unwrap();
+        until_hit(&broker, join).await;
+        let two = member("two").spawn_local().unwrap();
+        two.subscribe(["t"]).await.unwrap();
+        assert_only_the_new_owner_commits(&broker, one, two).await;
     });
 }
 

@@ -72,6 +72,9 @@ pub(super) struct Classic {
     /// The protocols of the last JoinGroup request, if it listed owned partitions and no assignment
     /// has followed.
     unfinished_join: Option<Protocols>,
+    /// Since the coordinator last confirmed `generation`, a JoinGroup or SyncGroup request has had
+    /// no response, or the session timer has expired.
+    has_lost_contact: bool,
     /// The JoinGroup request during which a heartbeat has found the group still waiting for another
     /// member.
     waiting_join: Option<RequestId>,
@@ -151,6 +154,7 @@ impl Classic {
             ownership: Ownership::default(),
             rejoin: None,
             unfinished_join: None,
+            has_lost_contact: false,
             waiting_join: None,
             retry: Retry::default(),
             heartbeat: Heartbeat::new(heartbeat_interval, session_timeout),
@@ -235,6 +239,7 @@ impl Classic {
             self.heartbeat.handle_no_response();
             return;
         }
+        self.has_lost_contact = true;
         self.state = State::Unjoined;
         self.want_rejoin("a request got no response");
         self.retry.failed(context);

@@ -10,6 +10,7 @@ mod consumer;
 mod errors;
 mod finder;
 mod handover;
+mod missed_generation;
 mod slow_assignor;
 mod walk;
 mod world;

@@ -167,12 +167,13 @@ impl Classic {
             return;
         }
         self.member_id = Arc::clone(&joined.member_id);
-        if self.has_missed_generation(&joined, context) {
+        if self.may_have_missed_generation(&joined, context) {
             // The member's partitions may have had another owner meanwhile, so they are lost.
             self.handle_group_error(ErrorCode::ILLEGAL_GENERATION, String::new(), context);
             return;
         }
         self.generation = joined.generation;
+        self.has_lost_contact = false;
         self.heartbeat.begin(context.now);
         self.resign();
         if joined.is_leader {
@@ -186,13 +187,26 @@ impl Classic {
     }
 
     /// Whether the group may have completed a rebalance without this member, which kept its
-    /// partitions meanwhile. The coordinator removes a dynamic member that does not rejoin in time,
-    /// but keeps a static one. A migrated group removes both, and its epochs normally skip numbers.
-    fn has_missed_generation(&self, joined: &Joined, context: &Context<'_>) -> bool {
+    /// partitions meanwhile. The coordinator does not always reject such a member.
+    fn may_have_missed_generation(&self, joined: &Joined, context: &Context<'_>) -> bool {
         let has_claims = self.unfinished_join.is_some();
-        let is_static = context.config.instance_id.is_some();
-        let has_skipped = joined.generation > self.generation.saturating_add(1);
-        has_claims && is_static && joined.has_leader && has_skipped
+        if !has_claims {
+            return false;
+        }
+        if !joined.has_leader {
+            // A migrated group readmits a removed member, and its epochs normally skip numbers.
+            return self.has_lost_contact;
+        }
+        if context.config.instance_id.is_none() {
+            // A classic group removes a dynamic member that is late, and then rejects its id.
+            return false;
+        }
+        let last_known = match &self.synced {
+            // A new coordinator may have reused a generation that had no assignment yet.
+            Some(synced) if self.has_lost_contact => synced.generation,
+            _ => self.generation,
+        };
+        joined.generation > last_known.saturating_add(1)
     }
 
     /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an

@@ -135,25 +135,3 @@ fn unsubscribing_during_a_revocation_commits_the_processed_offsets_without_anoth
     world.confirm();
     world.respond_code("LeaveGroup", ErrorCode::NONE);
 }
-
-#[test]
-fn only_a_static_member_of_a_classic_group_loses_its_partitions_at_a_skipped_generation() {
-    let lost = RebalanceEvent::Lost(parts(&["t-0"]));
-    for (config, generation, has_leader, is_lost) in [
-        (static_member(cooperative()), 3, true, true),
-        (static_member(cooperative()), 2, true, false),
-        (static_member(cooperative()), 3, false, false),
-        (cooperative(), 3, true, false),
-    ] {
-        let mut world = World::member(config, &["t-0"]);
-        world.rebalance();
-        let Response::JoinGroup(Ok(mut response)) = joined(generation) else {
-            unreachable!("`joined` returns a successful JoinGroup response");
-        };
-        response.protocol = world.protocol().into();
-        response.has_leader = has_leader;
-        world.respond("JoinGroup", Response::JoinGroup(Ok(response)));
-        assert_eq!(world.last_event() == Some(&lost), is_lost);
-        assert_eq!(world.is_in_flight("SyncGroup"), !is_lost);
-    }
-}
