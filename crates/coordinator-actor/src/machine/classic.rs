@@ -72,9 +72,10 @@ pub(super) struct Classic {
     /// The protocols of the last JoinGroup request, if it listed owned partitions and no assignment
     /// has followed.
     unfinished_join: Option<Protocols>,
-    /// Since the coordinator last confirmed `generation`, a JoinGroup or SyncGroup request has had
-    /// no response, or the session timer has expired.
-    has_lost_contact: bool,
+    /// When the latest SyncGroup request was sent.
+    sync_sent_at: Option<Instant>,
+    /// The session timer has expired, and no response has confirmed the membership since.
+    has_session_expired: bool,
     /// The JoinGroup request during which a heartbeat has found the group still waiting for another
     /// member.
     waiting_join: Option<RequestId>,
@@ -109,6 +110,8 @@ struct Synced {
     generation: i32,
     /// The time of the last revocation before that response.
     revoked_at: Option<Instant>,
+    /// The next rebalance had not begun at this time, as SyncGroup or a later heartbeat has shown.
+    stable_at: Instant,
 }
 
 /// The member's last assignment, even if it has been revoked since.
@@ -154,7 +157,8 @@ impl Classic {
             ownership: Ownership::default(),
             rejoin: None,
             unfinished_join: None,
-            has_lost_contact: false,
+            sync_sent_at: None,
+            has_session_expired: false,
             waiting_join: None,
             retry: Retry::default(),
             heartbeat: Heartbeat::new(heartbeat_interval, session_timeout),
@@ -239,7 +243,6 @@ impl Classic {
             self.heartbeat.handle_no_response();
             return;
         }
-        self.has_lost_contact = true;
         self.state = State::Unjoined;
         self.want_rejoin("a request got no response");
         self.retry.failed(context);

@@ -45,7 +45,7 @@ impl Classic {
         match self.heartbeat.next(context.now) {
             Beat::Wait => {}
             Beat::Dead => {
-                self.has_lost_contact = true;
+                self.has_session_expired = true;
                 context.lose_coordinator("no heartbeat response within session.timeout.ms", None);
             }
             Beat::Due => {
@@ -60,10 +60,17 @@ impl Classic {
 
     pub(super) fn handle_heartbeat(&mut self, error: ErrorCode, context: &mut Context<'_>) {
         let is_member = error.is_ok() || error == ErrorCode::REBALANCE_IN_PROGRESS;
-        self.heartbeat.handle_response(context.now, is_member);
-        if is_member && matches!(self.state, State::Stable) {
-            self.has_lost_contact = false;
+        if is_member {
+            self.has_session_expired = false;
         }
+        if error.is_ok()
+            && matches!(self.state, State::Stable)
+            && let Some(synced) = &mut self.synced
+            && let Some(sent_at) = self.heartbeat.sent_at()
+        {
+            synced.stable_at = sent_at;
+        }
+        self.heartbeat.handle_response(context.now, is_member);
         if error == ErrorCode::REBALANCE_IN_PROGRESS && !matches!(self.state, State::Stable) {
             // REBALANCE_IN_PROGRESS needs no action, because the member is already rejoining.
             return;

@@ -103,6 +103,11 @@ impl Heartbeat {
         self.in_flight.map(|(_, connection, _)| connection)
     }
 
+    /// When the heartbeat in flight was sent.
+    pub(super) fn sent_at(&self) -> Option<Instant> {
+        self.in_flight.map(|(_, _, sent)| sent)
+    }
+
     pub(super) fn awaits(&self, id: RequestId) -> bool {
         self.in_flight.is_some_and(|(sent, ..)| sent == id)
     }

@@ -173,7 +173,7 @@ impl Classic {
             return;
         }
         self.generation = joined.generation;
-        self.has_lost_contact = false;
+        self.has_session_expired = false;
         self.heartbeat.begin(context.now);
         self.resign();
         if joined.is_leader {
@@ -190,23 +190,22 @@ impl Classic {
     /// partitions meanwhile. The coordinator does not always reject such a member.
     fn may_have_missed_generation(&self, joined: &Joined, context: &Context<'_>) -> bool {
         let has_claims = self.unfinished_join.is_some();
-        if !has_claims {
+        let Some(synced) = self.synced.as_ref().filter(|_| has_claims) else {
+            return false;
+        };
+        // The group waits for a member until its session or its rebalance timeout ends.
+        let unstable_for = context.now.saturating_duration_since(synced.stable_at);
+        let is_late = self.has_session_expired || unstable_for >= context.config.max_poll_interval;
+        if !is_late {
             return false;
         }
         if !joined.has_leader {
             // A migrated group readmits a removed member, and its epochs normally skip numbers.
-            return self.has_lost_contact;
+            return joined.generation != synced.generation;
         }
-        if context.config.instance_id.is_none() {
-            // A classic group removes a dynamic member that is late, and then rejects its id.
-            return false;
-        }
-        let last_known = match &self.synced {
-            // A new coordinator may have reused a generation that had no assignment yet.
-            Some(synced) if self.has_lost_contact => synced.generation,
-            _ => self.generation,
-        };
-        joined.generation > last_known.saturating_add(1)
+        // A classic group removes a late dynamic member and rejects its id, but keeps a static one.
+        let is_static = context.config.instance_id.is_some();
+        is_static && joined.generation > synced.generation.saturating_add(1)
     }
 
     /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an
@@ -283,6 +282,7 @@ impl Classic {
         let protocol = Arc::clone(&joined.protocol);
         if let Some(id) = context.send(request) {
             self.assigned.assignor = protocol;
+            self.sync_sent_at = Some(context.now);
             self.state = State::Syncing(id);
         }
     }
@@ -304,6 +304,7 @@ impl Classic {
             member_id: Arc::clone(&self.member_id),
             generation: self.generation,
             revoked_at: self.ownership.revoked_at(),
+            stable_at: self.sync_sent_at.unwrap_or(context.now),
         });
         self.unfinished_join = None;
         context.log(Note::Joined {

@@ -14,10 +14,12 @@ fn rejoining(config: GroupConfig) -> World {
     world
 }
 
-fn lose_join(world: &mut World) {
-    world.lose("JoinGroup");
-    world.pass(HEARTBEAT);
-    world.find();
+/// Lets the rebalance timeout pass, while heartbeats keep the session.
+fn wait_for_timeout(world: &mut World) {
+    for _ in 0..MAX_POLL.as_secs() / HEARTBEAT.as_secs() {
+        world.pass(HEARTBEAT);
+        world.respond_code("Heartbeat", ErrorCode::REBALANCE_IN_PROGRESS);
+    }
 }
 
 /// Responds to JoinGroup, and returns whether the member has kept its partition.
@@ -34,39 +36,46 @@ fn keeps(world: &mut World, group: Group, generation: i32) -> bool {
 }
 
 #[test]
-fn only_a_static_member_of_a_classic_group_loses_them_at_a_skipped_generation() {
+fn a_late_member_loses_them_if_the_group_can_have_continued_without_it() {
     for (config, group, generation, is_kept) in [
         (static_member(cooperative()), Group::Classic, 3, false),
         (static_member(cooperative()), Group::Classic, 2, true),
-        (static_member(cooperative()), Group::Migrated, 3, true),
         (cooperative(), Group::Classic, 3, true),
+        (static_member(cooperative()), Group::Migrated, 2, false),
+        (cooperative(), Group::Migrated, 2, false),
+        (cooperative(), Group::Migrated, 1, true),
     ] {
-        assert_eq!(keeps(&mut rejoining(config), group, generation), is_kept);
+        let mut world = rejoining(config);
+        wait_for_timeout(&mut world);
+        assert_eq!(keeps(&mut world, group, generation), is_kept);
     }
 }
 
 #[test]
-fn a_generation_without_an_assignment_counts_only_while_no_request_is_lost() {
-    for is_request_lost in [false, true] {
-        let mut world = rejoining(static_member(cooperative()));
-        assert!(keeps(&mut world, Group::Classic, 2));
-        world.respond_code("SyncGroup", ErrorCode::REBALANCE_IN_PROGRESS);
-        if is_request_lost {
-            lose_join(&mut world);
-        }
-        assert_eq!(keeps(&mut world, Group::Classic, 3), !is_request_lost);
-    }
-}
-
-#[test]
-fn a_lost_request_loses_them_only_in_a_migrated_group() {
+fn a_member_that_is_in_time_keeps_them_despite_a_lost_request() {
     for config in [cooperative(), static_member(cooperative())] {
-        for (group, is_kept) in [(Group::Classic, true), (Group::Migrated, false)] {
-            let mut world = rejoining(config.clone());
-            lose_join(&mut world);
-            assert_eq!(keeps(&mut world, group, 2), is_kept);
+        for group in [Group::Classic, Group::Migrated] {
+            let mut world = World::member(config.clone(), &["t-0"]);
+            for _ in 0..2 * MAX_POLL.as_secs() / HEARTBEAT.as_secs() {
+                world.pass(HEARTBEAT);
+                world.respond_code("Heartbeat", ErrorCode::NONE);
+            }
+            world.rebalance();
+            world.lose("JoinGroup");
+            world.pass(HEARTBEAT);
+            world.find();
+            assert!(keeps(&mut world, group, 3));
         }
     }
+}
+
+#[test]
+fn a_generation_without_an_assignment_does_not_count() {
+    let mut world = rejoining(static_member(cooperative()));
+    assert!(keeps(&mut world, Group::Classic, 2));
+    world.respond_code("SyncGroup", ErrorCode::REBALANCE_IN_PROGRESS);
+    wait_for_timeout(&mut world);
+    assert!(!keeps(&mut world, Group::Classic, 3));
 }
 
 #[test]
