@@ -114,7 +114,10 @@ async fn send(trial: &Trial<'_>) -> Result<Class> {
 }
 
 async fn send_with_ours(trial: &Trial<'_>, rounds: &Rounds) -> Result<Vec<Option<i64>>> {
-    let producer = trial.producer(rounds).await?;
+    // Without a linger, the rejected batch could hold a single record, which would then fail.
+    let mut rounds = rounds.clone();
+    rounds.properties.insert("linger.ms".into(), "10000".into());
+    let producer = trial.producer(&rounds).await?;
     let mut offsets = Vec::new();
     for round in &rounds.rounds {
         let mut receipts = Vec::new();
@@ -122,6 +125,8 @@ async fn send_with_ours(trial: &Trial<'_>, rounds: &Rounds) -> Result<Vec<Option
             let output = Output::to(&rounds.topic).partition(*partition).key("");
             receipts.push(producer.enqueue(output.value_copied(value)).await?);
         }
+        // The receipts report the failures.
+        drop(producer.flush().await);
         for receipt in receipts {
             match receipt.await {
                 Ok(written) => offsets.push(written.offset),
