@@ -74,8 +74,6 @@ pub(super) struct Classic {
     unfinished_join: Option<Protocols>,
     /// When the latest SyncGroup request was sent.
     sync_sent_at: Option<Instant>,
-    /// The session timer has expired, and no response has confirmed the membership since.
-    has_session_expired: bool,
     /// The JoinGroup request during which a heartbeat has found the group still waiting for another
     /// member.
     waiting_join: Option<RequestId>,
@@ -158,7 +156,6 @@ impl Classic {
             rejoin: None,
             unfinished_join: None,
             sync_sent_at: None,
-            has_session_expired: false,
             waiting_join: None,
             retry: Retry::default(),
             heartbeat: Heartbeat::new(heartbeat_interval, session_timeout),

@@ -45,7 +45,6 @@ impl Classic {
         match self.heartbeat.next(context.now) {
             Beat::Wait => {}
             Beat::Dead => {
-                self.has_session_expired = true;
                 context.lose_coordinator("no heartbeat response within session.timeout.ms", None);
             }
             Beat::Due => {
@@ -60,9 +59,6 @@ impl Classic {
 
     pub(super) fn handle_heartbeat(&mut self, error: ErrorCode, context: &mut Context<'_>) {
         let is_member = error.is_ok() || error == ErrorCode::REBALANCE_IN_PROGRESS;
-        if is_member {
-            self.has_session_expired = false;
-        }
         if error.is_ok()
             && matches!(self.state, State::Stable)
             && let Some(synced) = &mut self.synced

@@ -173,7 +173,6 @@ impl Classic {
             return;
         }
         self.generation = joined.generation;
-        self.has_session_expired = false;
         self.heartbeat.begin(context.now);
         self.resign();
         if joined.is_leader {
@@ -187,25 +186,23 @@ impl Classic {
     }
 
     /// Whether the group may have completed a rebalance without this member, which kept its
-    /// partitions meanwhile. The coordinator does not always reject such a member.
+    /// partitions meanwhile. At the rebalance timeout, the coordinator removes a dynamic member,
+    /// but keeps a static one.
     fn may_have_missed_generation(&self, joined: &Joined, context: &Context<'_>) -> bool {
-        let has_claims = self.unfinished_join.is_some();
-        let Some(synced) = self.synced.as_ref().filter(|_| has_claims) else {
+        if !joined.has_leader {
+            // A migrated group's epochs normally skip numbers. It also accepts offsets from an
+            // earlier epoch, so a needless loss would duplicate an open transaction's outputs.
+            return false;
+        }
+        let Some(synced) = &self.synced else {
             return false;
         };
-        // The group waits for a member until its session or its rebalance timeout ends.
-        let unstable_for = context.now.saturating_duration_since(synced.stable_at);
-        let is_late = self.has_session_expired || unstable_for >= context.config.max_poll_interval;
-        if !is_late {
-            return false;
-        }
-        if !joined.has_leader {
-            // A migrated group readmits a removed member, and its epochs normally skip numbers.
-            return joined.generation != synced.generation;
-        }
-        // A classic group removes a late dynamic member and rejects its id, but keeps a static one.
         let is_static = context.config.instance_id.is_some();
-        is_static && joined.generation > synced.generation.saturating_add(1)
+        let has_claims = self.unfinished_join.is_some();
+        let unstable_for = context.now.saturating_duration_since(synced.stable_at);
+        let is_late = unstable_for >= context.config.max_poll_interval;
+        let has_skipped = joined.generation > synced.generation.saturating_add(1);
+        is_static && has_claims && is_late && has_skipped
     }
 
     /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an

@@ -36,14 +36,12 @@ fn keeps(world: &mut World, group: Group, generation: i32) -> bool {
 }
 
 #[test]
-fn a_late_member_loses_them_if_the_group_can_have_continued_without_it() {
+fn a_late_static_member_of_a_classic_group_loses_them_at_a_skipped_generation() {
     for (config, group, generation, is_kept) in [
         (static_member(cooperative()), Group::Classic, 3, false),
         (static_member(cooperative()), Group::Classic, 2, true),
         (cooperative(), Group::Classic, 3, true),
-        (static_member(cooperative()), Group::Migrated, 2, false),
-        (cooperative(), Group::Migrated, 2, false),
-        (cooperative(), Group::Migrated, 1, true),
+        (static_member(cooperative()), Group::Migrated, 3, true),
     ] {
         let mut world = rejoining(config);
         wait_for_timeout(&mut world);
@@ -76,20 +74,4 @@ fn a_generation_without_an_assignment_does_not_count() {
     world.respond_code("SyncGroup", ErrorCode::REBALANCE_IN_PROGRESS);
     wait_for_timeout(&mut world);
     assert!(!keeps(&mut world, Group::Classic, 3));
-}
-
-#[test]
-fn an_expired_session_loses_them_in_a_migrated_group_unless_a_heartbeat_succeeds_first() {
-    for is_confirmed in [false, true] {
-        let mut world = World::member(cooperative(), &["t-0"]);
-        world.pass(SESSION);
-        if is_confirmed {
-            world.find();
-            world.respond_code("Heartbeat", ErrorCode::REBALANCE_IN_PROGRESS);
-        } else {
-            world.subscribe(&["t"]);
-            world.find();
-        }
-        assert_eq!(keeps(&mut world, Group::Migrated, 2), is_confirmed);
-    }
 }
