@@ -72,8 +72,6 @@ pub(super) struct Classic {
     /// The protocols of the last JoinGroup request, if it listed owned partitions and no assignment
     /// has followed.
     unfinished_join: Option<Protocols>,
-    /// When the latest SyncGroup request was sent.
-    sync_sent_at: Option<Instant>,
     /// The JoinGroup request during which a heartbeat has found the group still waiting for another
     /// member.
     waiting_join: Option<RequestId>,
@@ -97,7 +95,8 @@ enum State {
     /// JoinGroup has succeeded and SyncGroup is not sent yet. The leader waits, until this time,
     /// for the metadata of all members' topics, and then for the assignor.
     Assigning(Joined, Instant),
-    Syncing(RequestId),
+    /// SyncGroup was sent at this time.
+    Syncing(RequestId, Instant),
     Stable,
 }
 
@@ -155,7 +154,6 @@ impl Classic {
             ownership: Ownership::default(),
             rejoin: None,
             unfinished_join: None,
-            sync_sent_at: None,
             waiting_join: None,
             retry: Retry::default(),
             heartbeat: Heartbeat::new(heartbeat_interval, session_timeout),
@@ -362,7 +360,7 @@ impl Membership for Classic {
             {
                 Ok(None)
             }
-            State::Joining(_) | State::Assigning(..) | State::Syncing(_) => {
+            State::Joining(_) | State::Assigning(..) | State::Syncing(..) => {
                 Err(GroupError::RebalanceInProgress { group })
             }
             State::Unjoined | State::Stable if !self.is_member() => Err(GroupError::CommitFailed {
@@ -390,7 +388,7 @@ impl Membership for Classic {
                         // commits are sent at once instead: JoinGroup waits for those commits, so
                         // holding them back would deadlock.
                         State::Unjoined => !self.ownership.is_handing_over(),
-                        State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
+                        State::Joining(_) | State::Assigning(..) | State::Syncing(..) => true,
                     }
             }
         }
@@ -533,7 +531,7 @@ impl Membership for Classic {
 
     fn awaits(&self, id: RequestId) -> bool {
         let sent = match self.state {
-            State::Joining(sent) | State::Syncing(sent) => sent == id,
+            State::Joining(sent) | State::Syncing(sent, _) => sent == id,
             State::Unjoined | State::Assigning(..) | State::Stable => false,
         };
         sent || self.heartbeat.awaits(id)

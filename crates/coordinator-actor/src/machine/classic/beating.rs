@@ -25,7 +25,7 @@ impl Classic {
             // response. The pending request keeps it in the group, and it has no partitions to stop
             // reading if it is removed.
             State::Joining(_) if self.ownership.owned().is_empty() => None,
-            State::Joining(_) | State::Syncing(_) => Some(Connection::Spare),
+            State::Joining(_) | State::Syncing(..) => Some(Connection::Spare),
             State::Unjoined | State::Assigning(..) | State::Stable => Some(Connection::Main),
         }
     }

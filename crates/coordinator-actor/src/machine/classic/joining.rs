@@ -279,12 +279,14 @@ impl Classic {
         let protocol = Arc::clone(&joined.protocol);
         if let Some(id) = context.send(request) {
             self.assigned.assignor = protocol;
-            self.sync_sent_at = Some(context.now);
-            self.state = State::Syncing(id);
+            self.state = State::Syncing(id, context.now);
         }
     }
 
     pub(super) fn synced(&mut self, assignment: Bytes, context: &mut Context<'_>) {
+        let State::Syncing(_, sent_at) = self.state else {
+            return;
+        };
         let assigned: BTreeSet<_> = match Assignment::decode(&assignment) {
             Ok(assignment) => {
                 let partitions = assignment.partitions.into_iter();
@@ -301,7 +303,7 @@ impl Classic {
             member_id: Arc::clone(&self.member_id),
             generation: self.generation,
             revoked_at: self.ownership.revoked_at(),
-            stable_at: self.sync_sent_at.unwrap_or(context.now),
+            stable_at: sent_at,
         });
         self.unfinished_join = None;
         context.log(Note::Joined {

@@ -173,7 +173,7 @@ impl Classic {
     /// Whether the member is between its JoinGroup request and the SyncGroup response.
     pub(super) const fn is_joining(&self) -> bool {
         match self.state {
-            State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
+            State::Joining(_) | State::Assigning(..) | State::Syncing(..) => true,
             State::Unjoined | State::Stable => false,
         }
     }
