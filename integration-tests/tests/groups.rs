@@ -14,6 +14,7 @@ mod groups {
     pub(crate) mod fence;
     pub(crate) mod group;
     pub(crate) mod join_errors;
+    pub(crate) mod late_rejoin;
     pub(crate) mod leave;
     pub(crate) mod member;
     pub(crate) mod migration;

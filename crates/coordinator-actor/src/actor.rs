@@ -348,6 +348,10 @@ impl CoordinatorActor {
                 "max.poll.interval.ms passed without a poll: the member leaves the group and rejoins on the next poll; \
                  poll more often, lower max.poll.records or raise the interval"
             ),
+            Note::RejoinedTooLate => warn!(
+                group,
+                "the group may have rebalanced without this member: its partitions are lost, and it joins again"
+            ),
             Note::Fenced(error) => {
                 warn!(group, %error, "the member was removed from the group; rejoining");
             }

@@ -164,7 +164,7 @@ fn joined(
         generation: response.generation_id,
         protocol: response.protocol_name.unwrap_or_default().as_str().into(),
         is_leader: response.leader == response.member_id || was_leader,
-        has_leader: !response.leader.is_empty(),
+        is_migrated: response.leader.is_empty(),
         skip_assignment: response.skip_assignment || was_leader,
         members: members.collect(),
         member_id,

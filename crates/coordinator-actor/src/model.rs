@@ -338,9 +338,9 @@ pub(crate) struct Joined {
     pub(crate) generation: i32,
     pub(crate) protocol: Arc<str>,
     pub(crate) is_leader: bool,
-    /// False in a group that has migrated to KIP-848, whose coordinator computes the assignment.
-    /// `generation` is then the member's epoch.
-    pub(crate) has_leader: bool,
+    /// The group has migrated to KIP-848, so it has no leader, and `generation` is the member's
+    /// epoch.
+    pub(crate) is_migrated: bool,
     /// The leader must not compute an assignment (KIP-814).
     pub(crate) skip_assignment: bool,
     /// Each member's id, instance id and encoded subscription. Only the leader receives them.
@@ -452,6 +452,7 @@ pub(crate) enum Note {
     },
     Rejoins(Arc<str>),
     PollTooLate,
+    RejoinedTooLate,
     Fenced(ErrorCode),
     AutoCommitFailed(GroupError),
     RenewalFailed(ErrorCode),

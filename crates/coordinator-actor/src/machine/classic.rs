@@ -227,6 +227,15 @@ impl Classic {
         self.ownership.revoke_all(true, context);
     }
 
+    /// Makes the next JoinGroup request that of a new member. A static member sends no LeaveGroup,
+    /// because that request replaces its old id.
+    fn give_up_member_id(&mut self, reason: &'static str, context: &mut Context<'_>) {
+        if let Some(leave) = self.leave_request(reason, context.config) {
+            context.send(leave);
+        }
+        self.member_id = "".into();
+    }
+
     /// Forgets what this member knew as the group's leader.
     fn resign(&mut self) {
         self.leader = Leader::default();

@@ -27,6 +27,8 @@ pub(super) struct Context<'a> {
     pub(super) config: &'a GroupConfig,
     pub(super) now: Instant,
     pub(super) last_poll: LastPoll,
+    /// When the coordinator last renewed the member's session, at the earliest.
+    pub(super) session_renewed: Option<Instant>,
     pub(super) cluster: &'a ClusterSnapshot,
     /// The group's coordinator, if it is known.
     pub(super) coordinator: Option<Peer>,

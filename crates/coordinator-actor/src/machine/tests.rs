@@ -240,7 +240,7 @@ fn joined(generation: i32) -> Response {
         generation,
         protocol: "range".into(),
         is_leader: false,
-        has_leader: true,
+        is_migrated: false,
         skip_assignment: false,
         members: Vec::new(),
     }))

@@ -168,8 +168,7 @@ impl Classic {
         }
         self.member_id = Arc::clone(&joined.member_id);
         if self.may_have_missed_generation(&joined, context) {
-            // The member's partitions may have had another owner meanwhile, so they are lost.
-            self.handle_group_error(ErrorCode::ILLEGAL_GENERATION, String::new(), context);
+            self.rejoin_without_partitions(&joined, context);
             return;
         }
         self.generation = joined.generation;
@@ -186,23 +185,39 @@ impl Classic {
     }
 
     /// Whether the group may have completed a rebalance without this member, which kept its
-    /// partitions meanwhile. At the rebalance timeout, the coordinator removes a dynamic member,
-    /// but keeps a static one.
+    /// partitions meanwhile. The group waits for a member until its session or its rebalance
+    /// timeout ends.
     fn may_have_missed_generation(&self, joined: &Joined, context: &Context<'_>) -> bool {
-        if !joined.has_leader {
-            // A migrated group's epochs normally skip numbers. It also accepts offsets from an
-            // earlier epoch, so a needless loss would duplicate an open transaction's outputs.
-            return false;
-        }
-        let Some(synced) = &self.synced else {
+        let has_claims = self.unfinished_join.is_some();
+        let Some(synced) = self.synced.as_ref().filter(|_| has_claims) else {
             return false;
         };
+        let since = |time: Instant| context.now.saturating_duration_since(time);
+        let is_late = since(synced.stable_at) >= context.config.max_poll_interval;
+        if joined.is_migrated {
+            // Such a group readmits a removed member without an error, and its epochs normally skip
+            // numbers, so only the time shows a removal.
+            let renewed = context.session_renewed.unwrap_or(synced.stable_at);
+            return is_late || since(renewed) >= self.session_timeout;
+        }
+        // A classic group rejects the id of a removed member. But at the rebalance timeout, it
+        // removes only the dynamic ones.
         let is_static = context.config.instance_id.is_some();
-        let has_claims = self.unfinished_join.is_some();
-        let unstable_for = context.now.saturating_duration_since(synced.stable_at);
-        let is_late = unstable_for >= context.config.max_poll_interval;
         let has_skipped = joined.generation > synced.generation.saturating_add(1);
-        is_static && has_claims && is_late && has_skipped
+        is_late && is_static && has_skipped
+    }
+
+    /// Reports the partitions as lost, because they may have had another owner, and joins again.
+    fn rejoin_without_partitions(&mut self, joined: &Joined, context: &mut Context<'_>) {
+        let reason = "the member rejoined too late";
+        context.log(Note::RejoinedTooLate);
+        if joined.is_migrated {
+            // Such a group accepts offsets from a member's earlier epochs (KIP-1251). Under the
+            // same id, an open transaction could commit records that the member then reads again.
+            self.give_up_member_id(reason, context);
+        }
+        self.want_rejoin(reason);
+        self.forget_generation(context);
     }
 
     /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an
