@@ -41,6 +41,8 @@ const MEMORY_OVERHEAD: usize = 700;
 const GRANT_OVERHEAD: usize = 2_000;
 /// The room that a new batch may keep for further records.
 const FIRST_BUFFER: usize = 1_024;
+/// The buffer that a batch takes once its first is full.
+const SECOND_BUFFER: usize = 4_096;
 /// An upper bound of what a record adds to its value in a request, in a batch of its own.
 const REQUEST_OVERHEAD: usize = 150;
 
@@ -145,8 +147,21 @@ impl Load {
             return None;
         }
         load.value_bytes = draw::size(smallest + 1..=largest);
-        let has_room = load.has_room_for_grants(world) && load.has_room_for_bursts(world);
+        let has_room = load.has_room_for_grants(world)
+            && load.has_room_for_bursts(world)
+            && load.has_room_for_batches(world);
         has_room.then_some(load)
+    }
+
+    /// Whether a partition's half of the memory holds a batch in flight and an open one, if waiting
+    /// senders must fill them with more than two records each.
+    fn has_room_for_batches(&self, world: &World) -> bool {
+        let may_wait = !world.settings.max_block().is_zero();
+        if !may_wait || self.records_in(self.round_trip) <= 2 {
+            return true;
+        }
+        let batch = 2 * self.value_bytes + GRANT_OVERHEAD + SECOND_BUFFER;
+        4 * batch <= world.settings.memory_bytes()
     }
 
     /// Whether each record of a burst could open a batch, if the load needs that.
