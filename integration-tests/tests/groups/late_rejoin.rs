@@ -156,7 +156,8 @@ async fn a_readmitted_member_cannot_commit_the_partition_that_has_moved() -> Res
 }
 
 /// A restarted coordinator begins all sessions anew. It still accepts the offsets of the member's
-/// old id and epoch, so the member must not read the record again while it has that id.
+/// old id and epoch, so the member must not read the record again while it has that id. A dynamic
+/// member reports a loss here, and a static one keeps its partition.
 async fn rejoin_after_an_outage(instance_id: Option<&str>) -> Result<()> {
     let group = Migrated::start(instance_id).await?;
     group.kafka.stop(1)?;

@@ -21,6 +21,10 @@ use crate::model::{Effect, JoinGroup, Joined, Note, Request, SyncGroup};
 /// until all members have joined.
 const JOIN_MARGIN: Duration = Duration::from_secs(5);
 
+/// A coordinator that has loaded a migrated group replaces each member's timeout with
+/// `group.consumer.session.timeout.ms`. This is the default of that setting, and of its minimum.
+const RELOADED_SESSION: Duration = Duration::from_secs(45);
+
 /// A cluster may have no topics but the named ones, and nothing else shows that the list has
 /// arrived.
 const LISTING_WAIT: Duration = Duration::from_secs(1);
@@ -167,8 +171,10 @@ impl Classic {
             return;
         }
         self.member_id = Arc::clone(&joined.member_id);
-        if self.may_have_missed_generation(&joined, context) {
-            self.rejoin_without_partitions(&joined, context);
+        self.is_migrated = joined.is_migrated;
+        if self.may_have_missed(joined.generation, context) {
+            context.log(Note::RejoinedTooLate);
+            self.rejoin_after_loss("the member rejoined too late", context);
             return;
         }
         self.generation = joined.generation;
@@ -184,40 +190,24 @@ impl Classic {
         self.assign(context);
     }
 
-    /// Whether the group may have completed a rebalance without this member, which kept its
-    /// partitions meanwhile. The group waits for a member until its session or its rebalance
-    /// timeout ends.
-    fn may_have_missed_generation(&self, joined: &Joined, context: &Context<'_>) -> bool {
+    /// Whether the group may have completed a rebalance before `generation` without this member,
+    /// which kept its partitions meanwhile.
+    fn may_have_missed(&self, generation: i32, context: &Context<'_>) -> bool {
         let has_claims = self.unfinished_join.is_some();
         let Some(synced) = self.synced.as_ref().filter(|_| has_claims) else {
             return false;
         };
+        // The group waits for a member until its rebalance timeout or its session ends.
         let since = |time: Instant| context.now.saturating_duration_since(time);
-        let is_late = since(synced.stable_at) >= context.config.max_poll_interval;
-        if joined.is_migrated {
-            // Such a group readmits a removed member without an error, and its epochs normally skip
-            // numbers, so only the time shows a removal.
-            let renewed = context.session_renewed.unwrap_or(synced.stable_at);
-            return is_late || since(renewed) >= self.session_timeout;
-        }
-        // A classic group rejects the id of a removed member. But at the rebalance timeout, it
-        // removes only the dynamic ones.
-        let is_static = context.config.instance_id.is_some();
-        let has_skipped = joined.generation > synced.generation.saturating_add(1);
-        is_late && is_static && has_skipped
-    }
-
-    /// Reports the partitions as lost, because they may have had another owner, and joins again.
-    fn rejoin_without_partitions(&mut self, joined: &Joined, context: &mut Context<'_>) {
-        let reason = "the member rejoined too late";
-        context.log(Note::RejoinedTooLate);
-        if joined.is_migrated {
-            // Such a group accepts offsets from a member's earlier epochs (KIP-1251). Under the
-            // same id, an open transaction could commit records that the member then reads again.
-            self.give_up_member_id(reason, context);
-        }
-        self.want_rejoin(reason);
-        self.forget_generation(context);
+        let has_timed_out = since(synced.stable_at) >= context.config.max_poll_interval;
+        let renewed = context.session_renewed.unwrap_or(synced.stable_at);
+        let has_expired = since(renewed) >= self.session_timeout.min(RELOADED_SESSION);
+        // Every kind of group rejects the id of a static member whose session has expired.
+        let is_dynamic = context.config.instance_id.is_none();
+        let is_late = has_timed_out || (has_expired && is_dynamic);
+        // A migrated group's epochs do not show whether it has removed and readmitted the member.
+        let has_skipped = generation > synced.generation.saturating_add(1);
+        is_late && (has_skipped || self.is_migrated)
     }
 
     /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an

@@ -40,7 +40,8 @@ fn a_late_member_loses_them_if_the_group_can_have_continued_without_it() {
     for (config, group, generation, is_kept) in [
         (static_member(cooperative()), Group::Classic, 3, false),
         (static_member(cooperative()), Group::Classic, 2, true),
-        (cooperative(), Group::Classic, 3, true),
+        (cooperative(), Group::Classic, 3, false),
+        (cooperative(), Group::Classic, 2, true),
         (static_member(cooperative()), Group::Migrated, 2, false),
         (cooperative(), Group::Migrated, 1, false),
     ] {
@@ -77,24 +78,68 @@ fn a_generation_without_an_assignment_does_not_count() {
     assert!(!keeps(&mut world, Group::Classic, 3));
 }
 
+/// The member rejoins after it has had no response for [`SESSION`].
+fn rejoining_after_silence(config: GroupConfig) -> World {
+    let mut world = World::member(config, &["t-0"]);
+    world.pass(SESSION);
+    if world.is_in_flight("Heartbeat") {
+        world.lose("Heartbeat");
+    }
+    world.subscribe(&["t"]);
+    world.find();
+    world
+}
+
 #[test]
-fn an_ended_session_loses_them_in_a_migrated_group_unless_a_heartbeat_succeeds_first() {
-    for is_confirmed in [false, true] {
-        let mut world = World::member(cooperative(), &["t-0"]);
-        world.pass(SESSION);
-        if is_confirmed {
-            world.find();
-            world.respond_code("Heartbeat", ErrorCode::REBALANCE_IN_PROGRESS);
-        } else {
-            world.subscribe(&["t"]);
-            world.find();
-        }
-        assert_eq!(keeps(&mut world, Group::Migrated, 2), is_confirmed);
+fn an_ended_session_makes_only_a_dynamic_member_late() {
+    for (config, group, generation, is_kept) in [
+        (cooperative(), Group::Migrated, 2, false),
+        (static_member(cooperative()), Group::Migrated, 2, true),
+        // The group has readmitted the member, and has then returned to the classic protocol.
+        (cooperative(), Group::Classic, 3, false),
+        (cooperative(), Group::Classic, 2, true),
+    ] {
+        let mut world = rejoining_after_silence(config);
+        assert_eq!(keeps(&mut world, group, generation), is_kept);
     }
 }
 
 #[test]
-fn only_in_a_migrated_group_does_the_member_then_join_with_a_new_id() {
+fn a_session_counts_only_as_long_as_a_reloaded_group_keeps_it() {
+    let mut config = cooperative();
+    if let GroupProtocol::Classic {
+        session_timeout, ..
+    } = &mut config.protocol
+    {
+        *session_timeout = 2 * SESSION;
+    }
+    let mut world = rejoining_after_silence(config);
+    assert!(!keeps(&mut world, Group::Migrated, 2));
+}
+
+#[test]
+fn a_heartbeat_that_succeeds_after_the_session_confirms_the_member() {
+    let mut world = World::member(cooperative(), &["t-0"]);
+    world.pass(SESSION);
+    world.find();
+    world.respond_code("Heartbeat", ErrorCode::REBALANCE_IN_PROGRESS);
+    assert!(keeps(&mut world, Group::Migrated, 2));
+}
+
+#[test]
+fn illegal_generation_changes_the_member_id_only_in_a_migrated_group() {
+    for (group, member_id) in [(Group::Migrated, ""), (Group::Classic, MEMBER)] {
+        let mut world = rejoining(cooperative());
+        assert!(keeps(&mut world, group, 2));
+        world.respond_code("SyncGroup", ErrorCode::ILLEGAL_GENERATION);
+        world.confirm();
+        assert!(world.is_in_flight("JoinGroup"));
+        assert_eq!(&*world.join_request().member_id, member_id);
+    }
+}
+
+#[test]
+fn a_late_member_joins_with_a_new_id_only_in_a_migrated_group() {
     for (config, group, leaves, member_id) in [
         (cooperative(), Group::Migrated, 1, ""),
         (static_member(cooperative()), Group::Migrated, 0, ""),
