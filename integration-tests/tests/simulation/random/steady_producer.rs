@@ -153,11 +153,11 @@ impl Load {
         has_room.then_some(load)
     }
 
-    /// Whether a partition's half of the memory holds a batch in flight and an open one, if waiting
-    /// senders must fill them with more than two records each.
+    /// Whether a partition's half of the memory holds a batch in flight and an open one, if the
+    /// load needs batches of several records.
     fn has_room_for_batches(&self, world: &World) -> bool {
-        let may_wait = !world.settings.max_block().is_zero();
-        if !may_wait || self.records_in(self.round_trip) <= 2 {
+        let joins_lingering_batch = self.interval <= world.settings.linger();
+        if !joins_lingering_batch && self.records_in(self.round_trip) <= 2 {
             return true;
         }
         let batch = 2 * self.value_bytes + GRANT_OVERHEAD + SECOND_BUFFER;
