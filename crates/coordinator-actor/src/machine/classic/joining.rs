@@ -205,8 +205,14 @@ impl Classic {
         // Every kind of group rejects the id of a static member whose session has expired.
         let is_dynamic = context.config.instance_id.is_none();
         let is_late = has_timed_out || (has_expired && is_dynamic);
+        // A new coordinator can reuse a generation that had no assignment yet, and complete it
+        // without a static member.
+        let last = match is_dynamic {
+            true => self.generation,
+            false => synced.generation,
+        };
+        let has_skipped = generation > last.saturating_add(1);
         // A migrated group's epochs do not show whether it has removed and readmitted the member.
-        let has_skipped = generation > synced.generation.saturating_add(1);
         is_late && (has_skipped || self.is_migrated)
     }
 

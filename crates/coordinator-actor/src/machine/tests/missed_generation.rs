@@ -70,12 +70,14 @@ fn a_member_that_is_in_time_keeps_them_despite_a_lost_request() {
 }
 
 #[test]
-fn a_generation_without_an_assignment_does_not_count() {
-    let mut world = rejoining(static_member(cooperative()));
-    assert!(keeps(&mut world, Group::Classic, 2));
-    world.respond_code("SyncGroup", ErrorCode::REBALANCE_IN_PROGRESS);
-    wait_for_timeout(&mut world);
-    assert!(!keeps(&mut world, Group::Classic, 3));
+fn a_generation_without_an_assignment_counts_only_for_a_dynamic_member() {
+    for (config, is_kept) in [(cooperative(), true), (static_member(cooperative()), false)] {
+        let mut world = rejoining(config);
+        assert!(keeps(&mut world, Group::Classic, 2));
+        world.respond_code("SyncGroup", ErrorCode::REBALANCE_IN_PROGRESS);
+        wait_for_timeout(&mut world);
+        assert_eq!(keeps(&mut world, Group::Classic, 3), is_kept);
+    }
 }
 
 /// The member rejoins after it has had no response for [`SESSION`].
