@@ -62,7 +62,7 @@ pub(super) struct Classic {
     state: State,
     member_id: Arc<str>,
     generation: i32,
-    /// The last JoinGroup response came from a group that has migrated to KIP-848.
+    /// The last JoinGroup response for `member_id` came from a group that has migrated to KIP-848.
     is_migrated: bool,
     /// `None` if the member has had no SyncGroup response since it last lost its membership.
     synced: Option<Synced>,
@@ -228,21 +228,6 @@ impl Classic {
         self.heartbeat.end();
         self.resign();
         self.ownership.revoke_all(true, context);
-    }
-
-    /// Reports all partitions as lost, and joins again.
-    fn rejoin_after_loss(&mut self, reason: &'static str, context: &mut Context<'_>) {
-        if self.is_migrated {
-            // Such a group accepts offsets from a member's earlier epochs (KIP-1251). Under the
-            // same id, an open transaction could commit records that the member then reads again.
-            // A static member needs no LeaveGroup, because its next JoinGroup replaces the old id.
-            if let Some(leave) = self.leave_request(reason, context.config) {
-                context.send(leave);
-            }
-            self.member_id = "".into();
-        }
-        self.want_rejoin(reason);
-        self.forget_generation(context);
     }
 
     /// Forgets what this member knew as the group's leader.
@@ -631,7 +616,8 @@ impl Membership for Classic {
                     self.member_id = "".into();
                 }
                 context.log(Note::Fenced(error));
-                self.rejoin_after_loss("the member was removed from the group", context);
+                self.want_rejoin("the member was removed from the group");
+                self.forget_generation(context);
                 // After a removal from the group, the member rejoins at once. If it is removed
                 // again before a join succeeds, it backs off first.
                 self.retry.ended(context);

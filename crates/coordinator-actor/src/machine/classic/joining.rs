@@ -40,6 +40,9 @@ impl Classic {
         if is_busy || !self.retry.is_due(context.now) || self.listing_due(context).is_some() {
             return;
         }
+        if self.is_migrated && !self.is_member() && context.coordinator.is_some() {
+            self.give_up_member_id(context);
+        }
         if self.describe_before_joining(context) {
             return;
         }
@@ -61,6 +64,19 @@ impl Classic {
             self.restart.rejoins();
             self.unfinished_join = claims;
         }
+    }
+
+    /// Makes a member that has lost its partitions in a migrated group join as a new one. Such a
+    /// group accepts offsets from a member's earlier epochs (KIP-1251). Under the same id, an open
+    /// transaction could commit records that the member then reads again.
+    fn give_up_member_id(&mut self, context: &mut Context<'_>) {
+        if let Some(leave) = self.leave_request("the member lost its partitions", context.config) {
+            context.send(leave);
+        }
+        self.member_id = "".into();
+        self.is_migrated = false;
+        // A static member replaces its old id as after a restart, and gets the stored assignment.
+        self.restart = Restart::NEW;
     }
 
     /// Sends JoinGroup. Returns false if the coordinator is unknown.
@@ -174,7 +190,8 @@ impl Classic {
         self.is_migrated = joined.is_migrated;
         if self.may_have_missed(joined.generation, context) {
             context.log(Note::RejoinedTooLate);
-            self.rejoin_after_loss("the member rejoined too late", context);
+            self.want_rejoin("the member rejoined too late");
+            self.forget_generation(context);
             return;
         }
         self.generation = joined.generation;

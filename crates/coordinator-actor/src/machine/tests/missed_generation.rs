@@ -156,3 +156,47 @@ fn a_late_member_joins_with_a_new_id_only_in_a_migrated_group() {
         assert_eq!(&*world.join_request().member_id, member_id);
     }
 }
+
+/// A static member of a migrated group, in generation 2.
+fn migrated_static_member() -> World {
+    let mut world = rejoining(static_member(cooperative()));
+    assert!(keeps(&mut world, Group::Migrated, 2));
+    world.respond("SyncGroup", synced(&["t-0"]));
+    world
+}
+
+#[test]
+fn a_static_member_of_a_migrated_group_checks_its_assignment_under_a_new_id() {
+    let mut world = migrated_static_member();
+    let descriptions = world.descriptions;
+    world.pass(HEARTBEAT);
+    world.respond_code("Heartbeat", ErrorCode::ILLEGAL_GENERATION);
+    world.confirm();
+    assert_eq!(world.descriptions, descriptions + 1);
+    assert_eq!(&*world.join_request().member_id, "");
+}
+
+#[test]
+fn a_static_member_that_closes_after_a_loss_still_has_its_id_for_leave_group() {
+    let mut world = migrated_static_member();
+    world.pass(HEARTBEAT);
+    world.respond_code("Heartbeat", ErrorCode::ILLEGAL_GENERATION);
+    world.close(LeaveOption::LeaveGroup, SESSION);
+    world.confirm();
+    assert_eq!(world.count("LeaveGroup"), 1);
+}
+
+#[test]
+fn a_static_member_of_a_migrated_group_gets_a_new_id_after_a_late_poll() {
+    let mut world = migrated_static_member();
+    world.last_poll = LastPoll::At(world.now);
+    for _ in 1..MAX_POLL.as_secs() / HEARTBEAT.as_secs() {
+        world.pass(HEARTBEAT);
+        world.respond_code("Heartbeat", ErrorCode::NONE);
+    }
+    world.pass(2 * HEARTBEAT);
+    world.last_poll = in_a_poll(world.now);
+    world.confirm();
+    assert!(world.is_in_flight("JoinGroup"));
+    assert_eq!(&*world.join_request().member_id, "");
+}

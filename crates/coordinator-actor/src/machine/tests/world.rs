@@ -10,6 +10,8 @@ pub(super) struct World {
     pub(super) in_flight: BTreeMap<RequestId, Request>,
     /// All requests that were sent, in order.
     pub(super) sent: Vec<(RequestId, Request)>,
+    /// The number of DescribeGroups requests, which are not among `sent`.
+    pub(super) descriptions: usize,
     /// The addresses to which requests were sent.
     pub(super) peers: BTreeSet<Address>,
     pub(super) assigned: BTreeSet<TopicPartition>,
@@ -78,6 +80,7 @@ impl World {
             last_poll: in_a_poll(now),
             in_flight: BTreeMap::new(),
             sent: Vec::new(),
+            descriptions: 0,
             peers: BTreeSet::new(),
             assigned: BTreeSet::new(),
             listener_owned: BTreeSet::new(),
@@ -156,6 +159,7 @@ impl World {
                 request: Request::DescribeGroups,
                 ..
             } => {
+                self.descriptions += 1;
                 let group =
                     Response::DescribeGroups(Ok(Some(crate::model::Description::default())));
                 self.machine.handle_response(self.now, id, Ok(group), more);
