@@ -62,8 +62,8 @@ pub(super) struct Classic {
     state: State,
     member_id: Arc<str>,
     generation: i32,
-    /// The last JoinGroup response for `member_id` came from a group that has migrated to KIP-848.
-    is_migrated: bool,
+    /// The id under which the member lost its partitions, until its next assignment.
+    lost_as: Option<Arc<str>>,
     /// `None` if the member has had no SyncGroup response since it last lost its membership.
     synced: Option<Synced>,
     assigned: LastAssignment,
@@ -151,7 +151,7 @@ impl Classic {
             state: State::Unjoined,
             member_id: "".into(),
             generation: -1,
-            is_migrated: false,
+            lost_as: None,
             synced: None,
             assigned: LastAssignment::default(),
             ownership: Ownership::default(),
@@ -222,7 +222,9 @@ impl Classic {
     /// are reported as lost, since other members may own them by now.
     fn forget_generation(&mut self, context: &mut Context<'_>) {
         self.generation = -1;
-        self.synced = None;
+        if let Some(synced) = self.synced.take() {
+            self.lost_as = Some(synced.member_id);
+        }
         self.unfinished_join = None;
         self.state = State::Unjoined;
         self.heartbeat.end();

@@ -40,9 +40,6 @@ impl Classic {
         if is_busy || !self.retry.is_due(context.now) || self.listing_due(context).is_some() {
             return;
         }
-        if self.is_migrated && !self.is_member() && context.coordinator.is_some() {
-            self.give_up_member_id(context);
-        }
         if self.describe_before_joining(context) {
             return;
         }
@@ -74,7 +71,7 @@ impl Classic {
             context.send(leave);
         }
         self.member_id = "".into();
-        self.is_migrated = false;
+        self.lost_as = None;
         // A static member replaces its old id as after a restart, and gets the stored assignment.
         self.restart = Restart::NEW;
     }
@@ -187,11 +184,19 @@ impl Classic {
             return;
         }
         self.member_id = Arc::clone(&joined.member_id);
-        self.is_migrated = joined.is_migrated;
-        if self.may_have_missed(joined.generation, context) {
+        let has_missed = self.may_have_missed(&joined, context);
+        if has_missed {
             context.log(Note::RejoinedTooLate);
-            self.want_rejoin("the member rejoined too late");
             self.forget_generation(context);
+        }
+        // The member has first joined under its old id, so that a successor would have fenced it.
+        let needs_new_id = joined.is_migrated && self.lost_as.as_ref() == Some(&self.member_id);
+        if needs_new_id {
+            self.give_up_member_id(context);
+        }
+        if has_missed || needs_new_id {
+            self.state = State::Unjoined;
+            self.want_rejoin("the member lost its partitions");
             return;
         }
         self.generation = joined.generation;
@@ -207,9 +212,9 @@ impl Classic {
         self.assign(context);
     }
 
-    /// Whether the group may have completed a rebalance before `generation` without this member,
-    /// which kept its partitions meanwhile.
-    fn may_have_missed(&self, generation: i32, context: &Context<'_>) -> bool {
+    /// Whether the group may have completed a rebalance before this one without the member, which
+    /// kept its partitions meanwhile.
+    fn may_have_missed(&self, joined: &Joined, context: &Context<'_>) -> bool {
         let has_claims = self.unfinished_join.is_some();
         let Some(synced) = self.synced.as_ref().filter(|_| has_claims) else {
             return false;
@@ -228,9 +233,9 @@ impl Classic {
             true => self.generation,
             false => synced.generation,
         };
-        let has_skipped = generation > last.saturating_add(1);
+        let has_skipped = joined.generation > last.saturating_add(1);
         // A migrated group's epochs do not show whether it has removed and readmitted the member.
-        is_late && (has_skipped || self.is_migrated)
+        is_late && (has_skipped || joined.is_migrated)
     }
 
     /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an
@@ -326,6 +331,7 @@ impl Classic {
             }
         };
         self.retry.succeeded();
+        self.lost_as = None;
         self.state = State::Stable;
         self.synced = Some(Synced {
             member_id: Arc::clone(&self.member_id),

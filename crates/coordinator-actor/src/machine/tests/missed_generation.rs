@@ -22,14 +22,18 @@ fn wait_for_timeout(world: &mut World) {
     }
 }
 
-/// Responds to JoinGroup, and returns whether the member has kept its partition.
-fn keeps(world: &mut World, group: Group, generation: i32) -> bool {
+fn respond_to_join(world: &mut World, group: Group, generation: i32) {
     let Response::JoinGroup(Ok(mut response)) = joined(generation) else {
         unreachable!("`joined` returns a successful JoinGroup response");
     };
     response.protocol = world.protocol().into();
     response.is_migrated = matches!(group, Group::Migrated);
     world.respond("JoinGroup", Response::JoinGroup(Ok(response)));
+}
+
+/// Responds to JoinGroup, and returns whether the member has kept its partition.
+fn keeps(world: &mut World, group: Group, generation: i32) -> bool {
+    respond_to_join(world, group, generation);
     let is_lost = world.last_event() == Some(&RebalanceEvent::Lost(parts(&["t-0"])));
     assert_eq!(world.is_in_flight("SyncGroup"), !is_lost);
     !is_lost
@@ -129,18 +133,6 @@ fn a_heartbeat_that_succeeds_after_the_session_confirms_the_member() {
 }
 
 #[test]
-fn illegal_generation_changes_the_member_id_only_in_a_migrated_group() {
-    for (group, member_id) in [(Group::Migrated, ""), (Group::Classic, MEMBER)] {
-        let mut world = rejoining(cooperative());
-        assert!(keeps(&mut world, group, 2));
-        world.respond_code("SyncGroup", ErrorCode::ILLEGAL_GENERATION);
-        world.confirm();
-        assert!(world.is_in_flight("JoinGroup"));
-        assert_eq!(&*world.join_request().member_id, member_id);
-    }
-}
-
-#[test]
 fn a_late_member_joins_with_a_new_id_only_in_a_migrated_group() {
     for (config, group, leaves, member_id) in [
         (cooperative(), Group::Migrated, 1, ""),
@@ -157,38 +149,13 @@ fn a_late_member_joins_with_a_new_id_only_in_a_migrated_group() {
     }
 }
 
-/// A static member of a migrated group, in generation 2.
-fn migrated_static_member() -> World {
-    let mut world = rejoining(static_member(cooperative()));
-    assert!(keeps(&mut world, Group::Migrated, 2));
-    world.respond("SyncGroup", synced(&["t-0"]));
-    world
-}
-
-#[test]
-fn a_static_member_of_a_migrated_group_checks_its_assignment_under_a_new_id() {
-    let mut world = migrated_static_member();
-    let descriptions = world.descriptions;
+fn lose_by_heartbeat(world: &mut World) {
     world.pass(HEARTBEAT);
     world.respond_code("Heartbeat", ErrorCode::ILLEGAL_GENERATION);
     world.confirm();
-    assert_eq!(world.descriptions, descriptions + 1);
-    assert_eq!(&*world.join_request().member_id, "");
 }
 
-#[test]
-fn a_static_member_that_closes_after_a_loss_still_has_its_id_for_leave_group() {
-    let mut world = migrated_static_member();
-    world.pass(HEARTBEAT);
-    world.respond_code("Heartbeat", ErrorCode::ILLEGAL_GENERATION);
-    world.close(LeaveOption::LeaveGroup, SESSION);
-    world.confirm();
-    assert_eq!(world.count("LeaveGroup"), 1);
-}
-
-#[test]
-fn a_static_member_of_a_migrated_group_gets_a_new_id_after_a_late_poll() {
-    let mut world = migrated_static_member();
+fn lose_by_late_poll(world: &mut World) {
     world.last_poll = LastPoll::At(world.now);
     for _ in 1..MAX_POLL.as_secs() / HEARTBEAT.as_secs() {
         world.pass(HEARTBEAT);
@@ -197,6 +164,30 @@ fn a_static_member_of_a_migrated_group_gets_a_new_id_after_a_late_poll() {
     world.pass(2 * HEARTBEAT);
     world.last_poll = in_a_poll(world.now);
     world.confirm();
-    assert!(world.is_in_flight("JoinGroup"));
-    assert_eq!(&*world.join_request().member_id, "");
+}
+
+#[test]
+fn after_any_loss_a_static_member_restarts_once_it_finds_the_group_migrated() {
+    for lose in [lose_by_heartbeat, lose_by_late_poll] {
+        let mut world = World::member(static_member(cooperative()), &["t-0"]);
+        let descriptions = world.descriptions;
+        lose(&mut world);
+        // The coordinator rejects this id if a successor has the instance id by now.
+        assert_eq!(&*world.join_request().member_id, MEMBER);
+        respond_to_join(&mut world, Group::Migrated, 2);
+        assert_eq!(world.descriptions, descriptions + 1);
+        assert!(world.is_in_flight("JoinGroup"));
+        assert_eq!(&*world.join_request().member_id, "");
+    }
+}
+
+#[test]
+fn after_illegal_generation_a_dynamic_member_leaves_only_a_migrated_group() {
+    for (group, leaves) in [(Group::Migrated, true), (Group::Classic, false)] {
+        let mut world = World::member(cooperative(), &["t-0"]);
+        lose_by_heartbeat(&mut world);
+        respond_to_join(&mut world, group, 2);
+        assert_eq!(world.is_in_flight("LeaveGroup"), leaves);
+        assert_eq!(world.is_in_flight("SyncGroup"), !leaves);
+    }
 }
