@@ -66,14 +66,17 @@ impl Classic {
     /// Makes a member that has lost its partitions in a migrated group join as a new one. Such a
     /// group accepts offsets from a member's earlier epochs (KIP-1251). Under the same id, an open
     /// transaction could commit records that the member then reads again.
-    fn give_up_member_id(&mut self, context: &mut Context<'_>) {
-        if let Some(leave) = self.leave_request("the member lost its partitions", context.config) {
+    fn rejoin_with_new_id(&mut self, context: &mut Context<'_>) {
+        let reason = "the member lost its partitions";
+        if let Some(leave) = self.leave_request(reason, context.config) {
             context.send(leave);
         }
         self.member_id = "".into();
         self.lost_as = None;
         // A static member replaces its old id as after a restart, and gets the stored assignment.
         self.restart = Restart::NEW;
+        self.state = State::Unjoined;
+        self.want_rejoin(reason);
     }
 
     /// Sends JoinGroup. Returns false if the coordinator is unknown.
@@ -184,19 +187,15 @@ impl Classic {
             return;
         }
         self.member_id = Arc::clone(&joined.member_id);
-        let has_missed = self.may_have_missed(&joined, context);
-        if has_missed {
+        if self.may_have_missed(&joined, context) {
             context.log(Note::RejoinedTooLate);
+            self.want_rejoin("the member rejoined too late");
             self.forget_generation(context);
+            return;
         }
         // The member has first joined under its old id, so that a successor would have fenced it.
-        let needs_new_id = joined.is_migrated && self.lost_as.as_ref() == Some(&self.member_id);
-        if needs_new_id {
-            self.give_up_member_id(context);
-        }
-        if has_missed || needs_new_id {
-            self.state = State::Unjoined;
-            self.want_rejoin("the member lost its partitions");
+        if joined.is_migrated && self.lost_as.as_ref() == Some(&self.member_id) {
+            self.rejoin_with_new_id(context);
             return;
         }
         self.generation = joined.generation;

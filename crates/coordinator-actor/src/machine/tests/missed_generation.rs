@@ -143,8 +143,9 @@ fn a_late_member_joins_with_a_new_id_only_in_a_migrated_group() {
         wait_for_timeout(&mut world);
         assert!(!keeps(&mut world, group, 3));
         world.confirm();
+        assert_eq!(&*world.join_request().member_id, MEMBER);
+        respond_to_join(&mut world, group, 4);
         assert_eq!(world.count("LeaveGroup"), leaves);
-        assert!(world.is_in_flight("JoinGroup"));
         assert_eq!(&*world.join_request().member_id, member_id);
     }
 }
