@@ -226,6 +226,11 @@ impl Classic {
         // Every kind of group rejects the id of a static member whose session has expired.
         let is_dynamic = context.config.instance_id.is_none();
         let is_late = has_timed_out || (has_expired && is_dynamic);
+        if joined.is_migrated {
+            // Its epochs do not show whether such a group has removed and readmitted the member.
+            // Automatic commits protect no transaction, so a needless loss would only add repeats.
+            return is_late && context.config.auto_commit.is_none();
+        }
         // A new coordinator can reuse a generation that had no assignment yet, and complete it
         // without a static member.
         let last = match is_dynamic {
@@ -233,8 +238,7 @@ impl Classic {
             false => synced.generation,
         };
         let has_skipped = joined.generation > last.saturating_add(1);
-        // A migrated group's epochs do not show whether it has removed and readmitted the member.
-        is_late && (has_skipped || joined.is_migrated)
+        is_late && has_skipped
     }
 
     /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an

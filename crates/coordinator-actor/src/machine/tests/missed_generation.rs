@@ -48,6 +48,7 @@ fn a_late_member_loses_them_if_the_group_can_have_continued_without_it() {
         (cooperative(), Group::Classic, 2, true),
         (static_member(cooperative()), Group::Migrated, 2, false),
         (cooperative(), Group::Migrated, 1, false),
+        (auto_commit(cooperative()), Group::Migrated, 3, true),
     ] {
         let mut world = rejoining(config);
         wait_for_timeout(&mut world);
