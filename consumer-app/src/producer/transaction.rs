@@ -113,7 +113,7 @@ impl Transaction {
     }
 
     /// Commits these offsets with the transaction, as `member`. After a failure, the caller must
-    /// seek.
+    /// seek. As in Java, exactly-once processing needs a consumer with `enable.auto.commit=false`.
     ///
     /// ```
     /// # async fn example(transaction: &mut consumer_app::producer::Transaction, consumer: consumer_app::Consumer, records: consumer_app::Records) -> consumer_app::Result<()> {
