@@ -215,7 +215,10 @@ impl Classic {
     /// kept its partitions meanwhile.
     fn may_have_missed(&self, joined: &Joined, context: &Context<'_>) -> bool {
         let has_claims = self.unfinished_join.is_some();
-        let Some(synced) = self.synced.as_ref().filter(|_| has_claims) else {
+        if !has_claims {
+            return false;
+        }
+        let Some(synced) = &self.synced else {
             return false;
         };
         // The group waits for a member until its rebalance timeout or its session ends.
