@@ -155,7 +155,7 @@ async fn a_readmitted_member_cannot_commit_the_partition_that_has_moved() -> Res
     group.finish().await
 }
 
-/// A restarted coordinator begins all sessions anew. It still accepts the offsets of the member's
+/// A restarted coordinator resets all session timers. It still accepts the offsets of the member's
 /// old id and epoch, so the member must not read the record again while it has that id. A dynamic
 /// member reports a loss here, and a static one keeps its partition.
 async fn rejoin_after_an_outage(instance_id: Option<&str>) -> Result<()> {
