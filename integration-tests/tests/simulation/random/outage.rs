@@ -32,6 +32,17 @@ impl Outage {
         self.parts[part].clone()
     }
 
+    /// Whether every part is down for some of the time.
+    pub(super) fn is_total(&self) -> bool {
+        self.parts.iter().all(Option::is_some)
+    }
+
+    /// How many parts return after `time`.
+    pub(super) fn returning_after(&self, time: Duration) -> usize {
+        let downtimes = self.parts.iter().flatten();
+        downtimes.filter(|downtime| downtime.end > time).count()
+    }
+
     /// When the last part returns.
     pub(super) fn end(&self) -> Duration {
         let ends = self.parts.iter().flatten().map(|downtime| downtime.end);

@@ -5,7 +5,8 @@
 //! - A record with a receipt is in the log, and a record fails only when its time is over.
 //! - One maximum backoff after the trouble, the producer [has its rate again](super::recovery).
 //! - While a leader responds and memory is free, the writes of records without a key never pause
-//!   for a second.
+//!   for a second. After all brokers were silent, that holds once a lookup has had the time to try
+//!   each one that still is.
 //!
 //! The last two apply only on the paused clock.
 
@@ -455,9 +456,20 @@ impl Run {
                 continue;
             };
             self.check_no_pause(node, start..downtime.start.min(end))?;
-            self.check_no_pause(node, self.recovery_after(downtime.end).due..end)?;
+            let found = downtime.end + self.search_time(outage, downtime.end);
+            self.check_no_pause(node, self.recovery_after(found).due..end)?;
         }
         Ok(())
+    }
+
+    /// How long the producer may need to find a broker that has returned at `time`. Without any
+    /// leader, it sends its Metadata request to the brokers in rotation.
+    fn search_time(&self, outage: &Outage, time: Duration) -> Duration {
+        if !outage.is_total() {
+            return Duration::ZERO;
+        }
+        let attempt = self.world.settings.request_timeout() + MAX_BACKOFF;
+        attempt * outage.returning_after(time) as u32
     }
 
     /// Checks a period in which the broker `node` responds. It may be empty.
