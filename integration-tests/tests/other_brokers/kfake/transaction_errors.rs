@@ -3,11 +3,13 @@
 //! The log and the group's offsets must hold exactly the committed transactions, whole and in
 //! order. Java's producer meets the same errors, and shows their classes.
 
-use anyhow::{Result, bail, ensure};
+use std::fs;
+
+use anyhow::{Context, Result, bail, ensure};
 use consumer_app::producer::{FatalError, Output, Producer, TransactionError};
 use consumer_app::{ErrorCode as Code, GroupMetadata, TopicPartition};
 use integration_tests::Client;
-use integration_tests::kafka::{Ending, Rounds};
+use integration_tests::kafka::{Cluster, Ending, Rounds};
 use kafka_protocol::messages::ApiKey::{
     AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, Produce, TxnOffsetCommit,
 };
@@ -62,6 +64,38 @@ fn transactions_stay_whole_under_protocol_version_1() -> Result<()> {
 #[test]
 fn abortable_error_of_a_commit_aborts_it() -> Result<()> {
     injection::run("4.4", &alike(EndTxn, Abortable, &[ABORTABLE]), transact)
+}
+
+/// kfake adds a write's partition to the transaction before it checks the write's epoch. After a
+/// timeout, that opens a transaction with the next epoch, so the producer's abort is fenced.
+#[test]
+fn limit_a_write_after_the_timeout_fences_java() -> Result<()> {
+    // kfake rejects the second write, and Java repeats it after the backoff.
+    let (api, code) = (Produce as i16, Code::NOT_ENOUGH_REPLICAS.0);
+    let fault = format!("-fault=late,{api},{code},1,1");
+    let logged = format!("-log-requests={}", EndTxn as i16);
+    let kafka = Cluster::builder().kfake(&[&fault, &logged]).start()?;
+    for topic in [INPUT, "late"] {
+        kafka.create_topic(topic, 1, 3, &[])?;
+    }
+    let properties = [
+        ("transactional.id", "late"),
+        ("transaction.timeout.ms", "3000"),
+        ("retry.backoff.ms", "4000"),
+        ("retry.backoff.max.ms", "4000"),
+        ("batch.size", "100"),
+    ];
+    let full_batch = (0, "x".repeat(100));
+    let rounds = Rounds {
+        topic: "late".into(),
+        rounds: vec![vec![full_batch; 2]],
+        properties: properties.map(|(key, to)| (key.into(), to.into())).into(),
+    };
+    assert_eq!(kafka.java_transact(&rounds, INPUT)?, [Ending::Fatal]);
+    let log = fs::read_to_string(kafka.kfake_log().context("no log")?)?;
+    let (_, after_timeout) = log.split_once("txn timeout abort").context("no timeout")?;
+    assert!(after_timeout.contains(r#""Commit":false"#), "{log}");
+    Ok(())
 }
 
 /// The clients differ in two ways. Java aborts after a missing ACL of a topic or group, whereas
