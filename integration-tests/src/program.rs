@@ -127,6 +127,11 @@ impl Program {
         }
     }
 
+    /// The text that the program has logged so far.
+    pub fn log(&self) -> Result<String> {
+        Ok(fs::read_to_string(&self.log)?)
+    }
+
     /// Closes the program's stdin, and requires a successful exit within `limit`.
     pub fn close(&mut self, limit: Duration) -> Result<()> {
         self.input = None;

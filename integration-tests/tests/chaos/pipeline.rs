@@ -163,8 +163,7 @@ impl Members<'_> {
     /// Sends SIGTERM, and requires a successful exit.
     pub(crate) fn stop(&mut self, slot: u8) -> Result<()> {
         self.check()?;
-        let mut member = self.running.remove(&slot).context("an empty slot")?;
-        member.stop(LIMIT)
+        self.take(slot)?.stop(LIMIT)
     }
 
     pub(crate) fn stop_all(&mut self) -> Result<()> {
@@ -177,8 +176,12 @@ impl Members<'_> {
     /// Sends SIGKILL, and requires that the member dies of it.
     pub(crate) fn kill(&mut self, slot: u8) -> Result<()> {
         self.check()?;
-        let mut member = self.running.remove(&slot).context("an empty slot")?;
-        member.kill()
+        self.take(slot)?.kill()
+    }
+
+    /// Empties a slot, and returns its member.
+    pub(crate) fn take(&mut self, slot: u8) -> Result<Member> {
+        self.running.remove(&slot).context("an empty slot")
     }
 
     /// Waits until all members have exited by themselves, and requires that they succeeded.

@@ -17,6 +17,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use consumer_app::producer::FatalError;
 use consumer_app::{Consumer, ConsumerBuilder, OffsetReset, TopicPartition};
 use integration_tests::kafka::{
     Builder, Cluster, Codec, ConsumeSpec, Isolation, Outcome, Partitioning, ProduceSpec,
@@ -30,7 +31,7 @@ use super::cluster;
 use super::groups::dead_letters;
 use super::groups::group::Group;
 use super::groups::shared::{COOPERATIVE, classic, consumer};
-use super::pipeline::{FREEZE, PROMPT_ABORTS, Pipeline};
+use super::pipeline::{FREEZE, Members, PROMPT_ABORTS, Pipeline};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const BROKERS: i32 = 3;
@@ -308,7 +309,7 @@ fn pipeline_is_exactly_once(protocol: &str) -> Result<()> {
         members.start(2)?;
         sleep(FREEZE);
         members.await_commit(&[2])?;
-        members.thaw(1)?;
+        thaw_or_restart(members, 1)?;
         for (slot, leader) in [1, 2, 1, 1, 2, 1].into_iter().zip((0..BROKERS).cycle()) {
             kafka.move_leader(OUTPUTS[0], 0, leader)?;
             // Both members commit, so no JoinGroup is pending.
@@ -344,4 +345,19 @@ async fn telemetry_registers_and_ends_with_a_terminating_push() -> Result<()> {
         sleep(Duration::from_millis(100));
     }
     Ok(())
+}
+
+/// A member that was frozen just before a write sends it after the transaction's timeout, and kfake
+/// then fences it. `limit_a_write_after_the_timeout_fences_java` shows that fault. The suites for
+/// Kafka require that the member continues.
+fn thaw_or_restart(members: &mut Members, slot: u8) -> Result<()> {
+    let Err(error) = members.thaw(slot) else {
+        return Ok(());
+    };
+    let log = members.take(slot)?.log()?;
+    if !log.contains(&FatalError::Fenced.to_string()) {
+        return Err(error);
+    }
+    println!("restarting the fenced member in slot {slot}");
+    members.start(slot)
 }
