@@ -200,9 +200,14 @@ impl Group {
     /// Stops the producer, waits until every record is delivered, and makes all members leave.
     pub(crate) fn end(mut self) -> Result<Outcome> {
         let produced = self.producer.end()?;
-        let begin = Instant::now();
+        let mut last_progress = Instant::now();
         loop {
+            let delivered = self.deliveries.len();
             self.take_records()?;
+            // On a busy machine, the backlog can take longer than the limit.
+            if self.deliveries.len() > delivered {
+                last_progress = Instant::now();
+            }
             let missing = self
                 .deliveries
                 .missing(&self.kafka.end_offsets(&self.name)?);
@@ -210,7 +215,7 @@ impl Group {
                 break;
             }
             ensure!(
-                begin.elapsed() < LIMIT,
+                last_progress.elapsed() < LIMIT,
                 "{}: of {produced} records {} were not delivered, including {:?}",
                 self.name,
                 missing.len(),
