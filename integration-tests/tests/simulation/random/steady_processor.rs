@@ -461,6 +461,14 @@ impl Run {
     }
 
     async fn call(self: Arc<Self>, records: Vec<Delivery>) -> Result<(), BoxError> {
+        tracing::debug!(
+            at = ?self.world.now(),
+            partition = records[0].partition(),
+            offset = records[0].offset(),
+            attempt = records[0].attempt(),
+            records = records.len(),
+            "call"
+        );
         if self.meets_outage(&records) {
             return Err(self.fail(&records).await);
         }
