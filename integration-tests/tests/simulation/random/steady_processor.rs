@@ -366,6 +366,8 @@ impl Run {
                 max_records,
                 max_wait,
             } => (max_wait, search + max_records.ilog2() * self.call_time),
+            // One slot cannot be halved, so new records take about every second call instead.
+            Entry::Batches { .. } if plan.slots() == 1 => (Duration::ZERO, 2 * search),
             Entry::Batches { .. } => (Duration::ZERO, search),
             Entry::Run | Entry::Actor | Entry::Stream => (Duration::ZERO, Duration::ZERO),
         };
