@@ -125,7 +125,7 @@ fn a_missing_java_or_maven_is_a_failure_that_says_what_to_install() -> Result<()
     drop(Cluster::builder().start()?);
     let message = without_tools(Path::new(REAL_KAFKA));
     assert!(
-        message.contains("`java` was not found: install a JDK of version 17"),
+        message.contains("`java` was not found: install a JDK of version 25"),
         "{message}"
     );
 
