@@ -2,6 +2,7 @@
 //! and allocations.
 
 mod compression;
+mod withdrawals;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;

@@ -156,14 +156,24 @@ impl Pipeline {
     /// Handles the failure of the first batch. If that is a probe and was out of order, the broker
     /// lacks the batch before it, and so all later ones too.
     pub(super) fn end_probe(&mut self, error: &ProduceError) {
-        let first = self.first().and_then(|first| first.sequence);
-        let (Some(search), Some(first)) = (&self.search, first) else {
-            return;
-        };
-        let is_probe = first != search.start;
-        if is_probe && error.rejection() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) {
+        if self.has_probe() && error.rejection() == Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) {
             self.rule_out_all();
         }
+    }
+
+    /// Whether the first batch is a probe, and so does not have the first unacknowledged number.
+    pub(super) fn has_probe(&self) -> bool {
+        let first = self.first().and_then(|first| first.sequence);
+        match (&self.search, first) {
+            (Some(search), Some(first)) => first != search.start,
+            _ => false,
+        }
+    }
+
+    /// Whether the search looks for a transmission that ends at this number.
+    pub(super) fn has_searched_end(&self, end: Sequence) -> bool {
+        let search = self.search.as_deref();
+        search.is_some_and(|search| search.ends.contains(&end))
     }
 
     /// Notes that no batch is in the log. The new epoch keeps out the late copies that could follow

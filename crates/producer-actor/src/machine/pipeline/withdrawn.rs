@@ -13,7 +13,7 @@
 //!
 //! The outputs stay in their batches meanwhile, so that withdrawals and failures need not know of
 //! substitutes. If too few remain for an unused length, a [search](super::search) tries the next
-//! batch as a probe.
+//! batch as a probe. A part that a search has sent gets substitutes like any other batch in doubt.
 //!
 //! An *output* is a record that a processor writes for one of its input records. The processor
 //! *withdraws* an output that must no longer be written, for example because its input partition
@@ -111,11 +111,8 @@ impl Pipeline {
             if earlier.is_last_unsent {
                 earlier.batches.pop();
             }
-            // A search and a substitute do not know each other's transmissions under the first
-            // number.
-            let can_substitute = self.search.is_none() && self.sent[0].sequence.is_some();
             match self.unused_length(&earlier.batches) {
-                Some(length) if can_substitute => self.add_substitute(pool, earlier, length),
+                Some(length) => self.add_substitute(pool, earlier, length),
                 // No substitute can be in the log, so a search can take over.
                 _ if earlier.batches.is_empty() => {
                     self.divide_first(pool, usize::MAX, usize::MAX)?
@@ -151,25 +148,31 @@ impl Pipeline {
         self.substitutes = Some(substitutes);
     }
 
-    /// A number of records for the next substitute, which neither the first batch nor an `earlier`
-    /// substitute has. If possible, the substitute does not end where a later batch begins, because
-    /// the broker would accept a late copy of that batch.
+    /// A number of records for the next substitute, which no other transmission in doubt has under
+    /// the first number. If possible, the substitute does not end where a later batch begins,
+    /// because the broker would accept a late copy of that batch.
     fn unused_length(&self, earlier: &[Batch]) -> Option<usize> {
-        let mut ends = Vec::with_capacity(self.sent.len());
-        let mut end = 0;
-        for sent in &self.sent {
-            end += sent.batch.len();
-            ends.push(end);
+        // The broker would reject a probe's substitute for the gap before it, which does not show
+        // that the number is taken.
+        if self.has_probe() {
+            return None;
         }
-        let first_length = ends[0];
-        let later_starts = &ends[..ends.len() - 1];
-        let is_used =
-            |length| length == first_length || earlier.iter().any(|batch| batch.len() == length);
+        let first = self.first()?;
+        let start = first.sequence?;
+        let is_used = |length| {
+            length == first.batch.len()
+                || earlier.iter().any(|batch| batch.len() == length)
+                || self.has_searched_end(start.after(length))
+        };
+        let ends_at_later_batch = |length: &usize| {
+            let end = Some(start.after(*length));
+            self.sent.iter().any(|sent| sent.sequence == end)
+        };
         let remaining = self.pending_tickets().count();
         let unused = (1..=remaining).filter(|length| !is_used(*length));
         // `false` sorts first, so this is the shortest length at which no batch begins, or else the
         // shortest.
-        unused.min_by_key(|length| later_starts.contains(length))
+        unused.min_by_key(ends_at_later_batch)
     }
 
     /// Begins the attempt for the latest substitute, if there is one. It counts as the attempt of
@@ -205,7 +208,8 @@ impl Pipeline {
             sent.attempt = Attempt::Due;
         }
         // The broker has the substitute under the first number, so it has none of the original
-        // batches.
+        // batches, and none that a search was looking for.
+        self.search = None;
         self.rule_out_all();
         Some(batch)
     }

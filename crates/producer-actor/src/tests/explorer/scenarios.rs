@@ -230,6 +230,16 @@ pub(super) const ALL: &[Scenario] = &[
         ..SAMPLE
     },
     Scenario {
+        name: "outputs, a withdrawal from a part in doubt",
+        caller: Processor,
+        records: "aIaaa",
+        batch_records: 4,
+        faults: 2,
+        interruptions: 1,
+        known_limits: &[RenumberedPart],
+        ..SAMPLE
+    },
+    Scenario {
         name: "outputs, one that becomes invalid",
         caller: Processor,
         records: "aIaa",
