@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use actor_kit::Spare;
-use buffer_actor::{Ask, Outcome, PartitionReply};
+use buffer_actor::{Ask, MaxWait, Outcome, PartitionReply};
 
 use super::{Answer, AnswerPartition, Effect, Job, RequestStep, SessionMachine, State};
 use crate::fetch_session::{AnswerHead, Verdict, Watermarks};
@@ -56,6 +56,11 @@ impl SessionMachine {
         let outcome = match verdict {
             Verdict::Accepted => {
                 self.rejections = 0;
+                // The buffer never sees a parked partition's result, so it would repeat the request
+                // at once until the other lane has its response.
+                if self.is_ended_by_parked(&response.partitions) && !has_records() {
+                    delay = delay.max(self.config.max_wait(now, MaxWait::Short, None));
+                }
                 // The metadata actor gets the new leaders before the buffer gets the response. The
                 // buffer reacts to leader errors by requesting a metadata refresh, and the new
                 // leaders should be known by then.
@@ -109,6 +114,15 @@ impl SessionMachine {
             Verdict::Accepted => None,
             Verdict::Rejected { reason, .. } => Some(reason),
         }
+    }
+
+    /// Whether a parked partition has an error or a redirect, at which a broker ends a long poll.
+    fn is_ended_by_parked<D>(&self, partitions: &[AnswerPartition<D>]) -> bool {
+        partitions
+            .iter()
+            .filter(|part| part.error_code != 0 || part.preferred_replica.is_some())
+            .filter_map(|part| part.partition)
+            .any(|partition| self.session.asked(partition).is_none())
     }
 
     fn replies<D>(

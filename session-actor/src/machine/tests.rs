@@ -437,6 +437,40 @@ fn throttled_lane_accepts_its_next_fetch_only_after_the_throttle_time() {
     assert_eq!(world.now - begin, Duration::from_millis(400));
 }
 
+/// Responds to a request in which the partition is parked, and returns how long the lane then
+/// accepts no further one.
+fn pause_after_parked(change: impl FnOnce(&mut AnswerPartition<u32>)) -> Duration {
+    let mut world = World::busy();
+    world.respond();
+    let mut parking = grant(2);
+    let ask = &mut Arc::make_mut(&mut parking.asks)[0];
+    (ask.parked, ask.max_bytes) = (true, 0);
+    world.start(Job::Fetch(parking));
+    world.length(100);
+    let mut response = response(9, 0);
+    change(&mut response.partitions[0]);
+    let begin = world.now;
+    let effects = world.run(|machine, now, effects| machine.answer(now, response, 100, effects));
+    assert!(matches!(effects[0], Effect::Done(..)), "{effects:?}");
+    if !effects.contains(&IDLE) {
+        assert_eq!(world.wait(), [IDLE]);
+    }
+    world.now - begin
+}
+
+/// The broker responds to these at once, for as long as the other lane's request lasts.
+#[test]
+fn error_or_redirect_of_a_parked_partition_causes_no_busy_loop() {
+    let out_of_range = kafka_types::ErrorCode::OFFSET_OUT_OF_RANGE.0;
+    let after_error = pause_after_parked(|part| part.error_code = out_of_range);
+    let after_redirect = pause_after_parked(|part| part.preferred_replica = Some(NodeId(2)));
+    assert_eq!(
+        [after_error, after_redirect],
+        [Duration::from_millis(50); 2]
+    );
+    assert_eq!(pause_after_parked(|_| ()), Duration::ZERO);
+}
+
 #[test]
 fn touch_is_sent_with_a_max_wait_of_zero_and_a_partition_byte_limit_of_zero() {
     let mut world = World::busy();
