@@ -4,7 +4,7 @@
 mod compression;
 mod withdrawals;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -17,7 +17,9 @@ use crate::machine::{
     CallId, Effect, Leaders, Metadata, Outgoing, Produced, ProducerId, ProducerMachine, Protocol,
     Rejection, Request, RequestId, Response, Session, TransactionCall,
 };
-use crate::{Member, Message, ProduceError, SendFailure, Transaction, TransactionConfig, Written};
+use crate::{
+    Member, Message, ProduceError, SendFailure, Ticket, Transaction, TransactionConfig, Written,
+};
 
 const NODE: NodeId = NodeId(1);
 
@@ -28,6 +30,7 @@ struct Harness {
     producer_id: Result<ProducerId, ErrorCode>,
     timestamp: i64,
     results: Vec<(u64, Result<(), SendFailure>)>,
+    failed_outputs: BTreeSet<Ticket>,
     warnings: usize,
     compressions: usize,
     /// The latest Metadata request, and the Produce requests without a response.
@@ -45,6 +48,7 @@ impl Harness {
             producer_id: Ok(ProducerId { id: 7, epoch: 0 }),
             timestamp: 0,
             results: Vec::new(),
+            failed_outputs: BTreeSet::new(),
             warnings: 0,
             compressions: 0,
             lookup: None,
@@ -63,6 +67,9 @@ impl Harness {
             match effect {
                 Effect::RequestMetadata(id, ..) => self.lookup = Some(*id),
                 Effect::Produce(id, ..) => self.in_flight.push_back(*id),
+                Effect::Settle(settled) if settled.has_failed() => {
+                    self.failed_outputs.extend(&settled.tickets);
+                }
                 _ => {}
             }
         }

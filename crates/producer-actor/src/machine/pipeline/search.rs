@@ -84,6 +84,9 @@ impl Pipeline {
         if first.batch.has_gaps() && self.epochs == Epochs::Coordinator {
             return Err(Undecidable);
         }
+        // What the substitutes have shown holds only for this batch's number. A probe has another,
+        // under which the broker could append withdrawn outputs.
+        self.substitutes = None;
         self.replace_first(pool, limit, first_records);
         match self.first().map(|first| first.fate) {
             Some(Fate::PartInDoubt) => self.move_first_to_start(pool),
@@ -171,7 +174,7 @@ impl Pipeline {
     }
 
     /// Whether the search looks for a transmission that ends at this number.
-    pub(super) fn has_searched_end(&self, end: Sequence) -> bool {
+    pub(super) fn is_end_in_doubt(&self, end: Sequence) -> bool {
         let search = self.search.as_deref();
         search.is_some_and(|search| search.ends.contains(&end))
     }

@@ -13,7 +13,7 @@
 //!
 //! The outputs stay in their batches meanwhile, so that withdrawals and failures need not know of
 //! substitutes. If too few remain for an unused length, a [search](super::search) tries the next
-//! batch as a probe. A part that a search has sent gets substitutes like any other batch in doubt.
+//! batch as a probe. A part of a search gets substitutes only if an attempt of its own is in doubt.
 //!
 //! An *output* is a record that a processor writes for one of its input records. The processor
 //! *withdraws* an output that must no longer be written, for example because its input partition
@@ -25,7 +25,7 @@
 use std::sync::Arc;
 
 use super::search::Undecidable;
-use super::{Attempt, Pipeline, Transmission};
+use super::{Attempt, Fate, Pipeline, Transmission};
 use crate::Ticket;
 use crate::machine::batch::{Batch, BatchId};
 use crate::machine::chunks::BatchPool;
@@ -150,7 +150,8 @@ impl Pipeline {
 
     /// A number of records for the next substitute, which no other transmission in doubt has under
     /// the first number. If possible, the substitute does not end where a later batch begins,
-    /// because the broker would accept a late copy of that batch.
+    /// because the broker would accept a late copy of that batch. `None` means that the first batch
+    /// must be divided instead, or given up.
     fn unused_length(&self, earlier: &[Batch]) -> Option<usize> {
         // The broker would reject a probe's substitute for the gap before it, which does not show
         // that the number is taken.
@@ -158,11 +159,17 @@ impl Pipeline {
             return None;
         }
         let first = self.first()?;
+        // No attempt of this part is in the log, so the search loses nothing by dividing it. The
+        // rejection of a substitute would end the search.
+        if first.fate == Fate::PartInDoubt {
+            return None;
+        }
+        // Without sequence numbers, a substitute could show nothing.
         let start = first.sequence?;
         let is_used = |length| {
             length == first.batch.len()
                 || earlier.iter().any(|batch| batch.len() == length)
-                || self.has_searched_end(start.after(length))
+                || self.is_end_in_doubt(start.after(length))
         };
         let ends_at_later_batch = |length: &usize| {
             let end = Some(start.after(*length));

@@ -49,7 +49,7 @@ fn a_batch_that_outgrows_the_request_limit_in_compression_is_split() {
 
 #[test]
 fn a_withdrawal_during_compression_leaves_the_other_outputs_unchanged() {
-    let ticket = |sequence: u8| crate::Ticket {
+    let ticket = |sequence: u8| Ticket {
         partition: 0,
         sequence: sequence.into(),
         write: 0,

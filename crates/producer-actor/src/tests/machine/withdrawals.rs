@@ -1,9 +1,10 @@
 //! Outputs that are withdrawn while the producer searches a batch in doubt for an invalid one.
 
+use std::ops::Range;
+
 use record_batch::{DecodeOptions, Decoder, FreshBuffers, entries};
 
 use super::*;
-use crate::Ticket;
 
 /// The outputs of the first batch. Each has its number as its value and in its ticket.
 const OUTPUTS: u8 = 16;
@@ -25,10 +26,10 @@ enum Withdrawal {
     Second,
 }
 
-/// A partition's leader, which rejects batches with the `invalid` output without naming that.
+/// A partition's leader, which rejects batches with an `invalid` output without naming that.
 #[derive(Default)]
 struct Leader {
-    invalid: u8,
+    invalid: Range<u8>,
     epoch: i16,
     /// The first sequence number and the length of each batch of the epoch.
     batches: Vec<(i32, i32)>,
@@ -38,7 +39,7 @@ struct Leader {
 impl Leader {
     fn append(&mut self, request: &[(TopicPartition, Bytes)]) -> ErrorCode {
         let values = values(&request[0].1);
-        if values.contains(&self.invalid) {
+        if values.iter().any(|value| self.invalid.contains(value)) {
             return ErrorCode::INVALID_RECORD;
         }
         let header = header(request);
@@ -75,13 +76,22 @@ fn ticket(output: u8) -> Ticket {
     }
 }
 
-/// The writer sends nothing after the `invalid` output has failed, until that is withdrawn.
-fn next_request(test: &mut Harness, invalid: u8) -> Vec<(TopicPartition, Bytes)> {
+fn admit(test: &mut Harness, outputs: Range<u8>) {
+    for output in outputs {
+        let value = Bytes::from(vec![output]);
+        let message = Message::new("out".into(), 0, None, Some(value), Vec::new());
+        (test.machine.writer).admit_output(ticket(output), message.view());
+    }
+}
+
+/// The writer sends nothing after an output has failed, until the processor has withdrawn it.
+fn next_request(test: &mut Harness) -> Vec<(TopicPartition, Bytes)> {
     let request = test.produce();
     if !request.is_empty() {
         return request;
     }
-    test.machine.writer.withdraw(&[ticket(invalid)].into());
+    let failed = std::mem::take(&mut test.failed_outputs);
+    test.machine.writer.withdraw(&failed);
     test.produce()
 }
 
@@ -90,14 +100,10 @@ fn next_request(test: &mut Harness, invalid: u8) -> Vec<(TopicPartition, Bytes)>
 fn write(invalid: u8, faults: &[(Fate, Withdrawal)]) -> (Vec<u8>, Vec<u8>) {
     let mut test = Harness::new();
     let mut leader = Leader {
-        invalid,
+        invalid: invalid..invalid + 1,
         ..Leader::default()
     };
-    for output in 0..OUTPUTS {
-        let value = Bytes::from(vec![output]);
-        let message = Message::new("out".into(), 0, None, Some(value), Vec::new());
-        (test.machine.writer).admit_output(ticket(output), message.view());
-    }
+    admit(&mut test, 0..OUTPUTS);
     // The batch is in doubt, and the rejection of its retry begins the search.
     for code in [ErrorCode::REQUEST_TIMED_OUT, ErrorCode::INVALID_RECORD] {
         let request = test.produce();
@@ -107,7 +113,7 @@ fn write(invalid: u8, faults: &[(Fate, Withdrawal)]) -> (Vec<u8>, Vec<u8>) {
     let mut expected = Vec::from_iter((0..OUTPUTS).filter(|output| *output != invalid));
     let mut remaining = expected.clone();
     let mut faults = faults.iter().copied();
-    while let request = next_request(&mut test, invalid)
+    while let request = next_request(&mut test)
         && !request.is_empty()
     {
         let (fate, withdrawal) = faults.next().unwrap_or((Fate::Answered, Withdrawal::None));
@@ -158,9 +164,70 @@ fn two_withdrawals_during_a_search_repeat_no_output() {
     }
 }
 
-/// Each withdrawal needs a longer substitute. The third could reach an earlier invalid output, and
-/// the limits page lists the duplicate that follows.
+/// Each withdrawal needs a longer substitute. If output 4 or 5 were invalid, the third substitute
+/// could have it, and the limits page lists the duplicate that follows.
 #[test]
 fn three_withdrawals_repeat_no_output_if_enough_valid_ones_remain() {
     check_all(6, 3);
+}
+
+/// Outputs 1 to 4 and 5 to 8 are two batches in doubt, of which the leader has the first `appended`.
+/// Output 9 has not been sent.
+fn two_batches_in_doubt(appended: usize) -> (Harness, Leader) {
+    let (mut test, mut leader) = (Harness::new(), Leader::default());
+    test.machine.writer.config.batch_size = 125;
+    admit(&mut test, 0..1);
+    let first = test.produce();
+    test.respond(&first, leader.append(&first));
+
+    admit(&mut test, 1..10);
+    let mut requests = Vec::new();
+    for effect in test.advance() {
+        if let Effect::Produce(.., mut batches, _) = effect {
+            let (partition, fields, parts) = batches.remove(0);
+            requests.push([(partition, fields.encode(&parts.concat()))]);
+        }
+    }
+    let sent = Vec::from_iter(requests.iter().map(|[(_, bytes)]| values(bytes)));
+    assert_eq!(sent, [[1, 2, 3, 4], [5, 6, 7, 8]]);
+    for request in &requests[..appended] {
+        leader.append(request);
+    }
+    for request in &requests {
+        test.respond(request, ErrorCode::REQUEST_TIMED_OUT);
+    }
+    (test, leader)
+}
+
+/// Lets the leader answer the next request. Returns `None` if there is none.
+fn answer(test: &mut Harness, leader: &mut Leader) -> Option<ErrorCode> {
+    let request = next_request(test);
+    if request.is_empty() {
+        return None;
+    }
+    let code = leader.append(&request);
+    test.respond(&request, code);
+    Some(code)
+}
+
+#[test]
+fn a_withdrawal_from_an_unsent_part_does_not_end_the_search() {
+    let (mut test, mut leader) = two_batches_in_doubt(2);
+    leader.invalid = 1..5;
+    // The producer halves the first batch, and has not sent outputs 3 and 4 as a part yet.
+    answer(&mut test, &mut leader);
+    test.machine.writer.withdraw(&[ticket(3)].into());
+    while answer(&mut test, &mut leader).is_some() {}
+    assert_eq!(leader.log, Vec::from_iter(0..10));
+}
+
+#[test]
+fn a_probe_omits_withdrawn_outputs_after_a_substitute_was_out_of_order() {
+    let (mut test, mut leader) = two_batches_in_doubt(1);
+    test.machine.writer.withdraw(&[1, 5].map(ticket).into());
+    let code = answer(&mut test, &mut leader);
+    assert_eq!(code, Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
+    leader.invalid = 1..5;
+    while answer(&mut test, &mut leader).is_some() {}
+    assert_eq!(leader.log, [0, 1, 2, 3, 4, 6, 7, 8, 9]);
 }
