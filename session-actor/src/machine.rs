@@ -95,8 +95,8 @@ enum State {
     Idle,
     /// The lane has a request, which stays in place while the step changes.
     Busy(Work, RequestStep),
-    /// The lane sends nothing until `until`. It waits either for a broker's throttle time, or for
-    /// the backoff after a connection failure or repeated unusable responses.
+    /// The lane sends nothing until `until`. It waits for a broker's throttle time, or backs off
+    /// after a connection failure, repeated unusable responses or a parked partition's error.
     Resting { until: Instant },
     /// The lane is closed permanently.
     Closed,
@@ -164,7 +164,8 @@ pub struct SessionMachine {
 
 /// The `max_wait_ms` of a Fetch request for which the buffer chose a short long poll
 /// (`MaxWait::Short`). A partition that becomes fetchable while both lanes are busy waits at most
-/// this long for a lane. When there is no data, at most 20 such requests are sent per second.
+/// this long for a lane. When there is no data, at most 20 such requests are sent per second. It
+/// is also the backoff after a parked partition's error.
 const SHORT_WAIT: Duration = Duration::from_millis(50);
 
 /// A response counts as late, and triggers a metadata refresh, once it has taken this much longer

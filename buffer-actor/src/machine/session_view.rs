@@ -30,8 +30,8 @@ enum Part {
     /// again at its previous offset.
     AtCredit,
     /// Lane 2 is fetching the partition, so lane 1 should park it: list it at its high watermark
-    /// with a byte limit of
-    /// 0. That watermark is not known yet, so lane 1 must wait for lane 2's response.
+    /// with a byte limit of 0. That watermark is not known yet, so lane 1 must wait for lane 2's
+    /// response.
     Unparkable,
     Ask(Ask),
 }

@@ -56,8 +56,9 @@ impl SessionMachine {
         let outcome = match verdict {
             Verdict::Accepted => {
                 self.rejections = 0;
-                // The buffer never sees a parked partition's result, so it would repeat the request
-                // at once until the other lane has its response.
+                // The buffer never sees a parked partition's result, so it grants the same request
+                // again. Without a backoff, that is a busy loop until the other lane has its
+                // response.
                 if self.is_ended_by_parked(&response.partitions) && !has_records() {
                     delay = delay.max(self.config.max_wait(now, MaxWait::Short, None));
                 }
@@ -116,7 +117,8 @@ impl SessionMachine {
         }
     }
 
-    /// Whether a parked partition has an error or a redirect, at which a broker ends a long poll.
+    /// Whether a parked partition has an error or a redirect. A broker returns most of those
+    /// without waiting for records.
     fn is_ended_by_parked<D>(&self, partitions: &[AnswerPartition<D>]) -> bool {
         partitions
             .iter()
