@@ -149,9 +149,9 @@ impl Pipeline {
     }
 
     /// A number of records for the next substitute, which no other transmission in doubt has under
-    /// the first number. If possible, the substitute does not end where a later batch begins,
-    /// because the broker would accept a late copy of that batch. `None` means that the first batch
-    /// must be divided instead, or given up.
+    /// the first number. The substitute must not end where a later batch begins, because the broker
+    /// would then accept a late copy of that batch. `None` means that the first batch must be
+    /// divided instead, or given up.
     fn unused_length(&self, earlier: &[Batch]) -> Option<usize> {
         // The broker would reject a probe's substitute for the gap before it, which does not show
         // that the number is taken.
@@ -171,15 +171,14 @@ impl Pipeline {
                 || earlier.iter().any(|batch| batch.len() == length)
                 || self.is_end_in_doubt(start.after(length))
         };
-        let ends_at_later_batch = |length: &usize| {
-            let end = Some(start.after(*length));
-            self.sent.iter().any(|sent| sent.sequence == end)
+        let ends_at_later_batch = |length| {
+            let end = Some(start.after(length));
+            // The parts of a search have not been sent under their numbers.
+            let mut transmitted = self.sent.iter().filter(|it| it.fate != Fate::PartInDoubt);
+            transmitted.any(|sent| sent.sequence == end)
         };
         let remaining = self.pending_tickets().count();
-        let unused = (1..=remaining).filter(|length| !is_used(*length));
-        // `false` sorts first, so this is the shortest length at which no batch begins, or else the
-        // shortest.
-        unused.min_by_key(ends_at_later_batch)
+        (1..=remaining).find(|length| !is_used(*length) && !ends_at_later_batch(*length))
     }
 
     /// Begins the attempt for the latest substitute, if there is one. It counts as the attempt of

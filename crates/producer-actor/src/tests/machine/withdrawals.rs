@@ -1,4 +1,5 @@
-//! Outputs that are withdrawn while the producer searches a batch in doubt for an invalid one.
+//! Outputs that are withdrawn from batches in doubt, also while the producer searches one of those
+//! for an invalid output.
 
 use std::ops::Range;
 
@@ -43,6 +44,9 @@ impl Leader {
             return ErrorCode::INVALID_RECORD;
         }
         let header = header(request);
+        if header.producer_epoch() < self.epoch {
+            return ErrorCode::INVALID_PRODUCER_EPOCH;
+        }
         if header.producer_epoch() > self.epoch {
             self.epoch = header.producer_epoch();
             self.batches.clear();
@@ -76,9 +80,9 @@ fn ticket(output: u8) -> Ticket {
     }
 }
 
-fn admit(test: &mut Harness, outputs: Range<u8>) {
+fn admit(test: &mut Harness, outputs: Range<u8>, value_bytes: usize) {
     for output in outputs {
-        let value = Bytes::from(vec![output]);
+        let value = Bytes::from(vec![output; value_bytes]);
         let message = Message::new("out".into(), 0, None, Some(value), Vec::new());
         (test.machine.writer).admit_output(ticket(output), message.view());
     }
@@ -103,7 +107,7 @@ fn write(invalid: u8, faults: &[(Fate, Withdrawal)]) -> (Vec<u8>, Vec<u8>) {
         invalid: invalid..invalid + 1,
         ..Leader::default()
     };
-    admit(&mut test, 0..OUTPUTS);
+    admit(&mut test, 0..OUTPUTS, 1);
     // The batch is in doubt, and the rejection of its retry begins the search.
     for code in [ErrorCode::REQUEST_TIMED_OUT, ErrorCode::INVALID_RECORD] {
         let request = test.produce();
@@ -171,16 +175,25 @@ fn three_withdrawals_repeat_no_output_if_enough_valid_ones_remain() {
     check_all(6, 3);
 }
 
-/// Outputs 1 to 4 and 5 to 8 are two batches in doubt, of which the leader has the first `appended`.
-/// Output 9 has not been sent.
-fn two_batches_in_doubt(appended: usize) -> (Harness, Leader) {
+type ProduceRequest = [(TopicPartition, Bytes); 1];
+
+/// Writes output 0, and then lets the requests for `batches` time out. The leader has none of them.
+/// A batch has one output or four. One further output follows, and has not been sent.
+fn in_doubt(batches: &[Range<u8>]) -> (Harness, Leader, Vec<ProduceRequest>) {
+    /// Holds four outputs with a value of one byte.
+    const BATCH_BYTES: usize = 125;
     let (mut test, mut leader) = (Harness::new(), Leader::default());
-    test.machine.writer.config.batch_size = 125;
-    admit(&mut test, 0..1);
+    test.machine.writer.config.batch_size = BATCH_BYTES;
+    admit(&mut test, 0..1, 1);
     let first = test.produce();
     test.respond(&first, leader.append(&first));
 
-    admit(&mut test, 1..10);
+    for batch in batches {
+        let value_bytes = if batch.len() == 1 { BATCH_BYTES } else { 1 };
+        admit(&mut test, batch.clone(), value_bytes);
+    }
+    let next = batches.last().unwrap().end;
+    admit(&mut test, next..next + 1, 1);
     let mut requests = Vec::new();
     for effect in test.advance() {
         if let Effect::Produce(.., mut batches, _) = effect {
@@ -188,15 +201,12 @@ fn two_batches_in_doubt(appended: usize) -> (Harness, Leader) {
             requests.push([(partition, fields.encode(&parts.concat()))]);
         }
     }
-    let sent = Vec::from_iter(requests.iter().map(|[(_, bytes)]| values(bytes)));
-    assert_eq!(sent, [[1, 2, 3, 4], [5, 6, 7, 8]]);
-    for request in &requests[..appended] {
-        leader.append(request);
-    }
-    for request in &requests {
+    assert_eq!(requests.len(), batches.len());
+    for (request, batch) in requests.iter().zip(batches) {
+        assert_eq!(values(&request[0].1), Vec::from_iter(batch.clone()));
         test.respond(request, ErrorCode::REQUEST_TIMED_OUT);
     }
-    (test, leader)
+    (test, leader, requests)
 }
 
 /// Lets the leader answer the next request. Returns `None` if there is none.
@@ -212,7 +222,9 @@ fn answer(test: &mut Harness, leader: &mut Leader) -> Option<ErrorCode> {
 
 #[test]
 fn a_withdrawal_from_an_unsent_part_does_not_end_the_search() {
-    let (mut test, mut leader) = two_batches_in_doubt(2);
+    let (mut test, mut leader, requests) = in_doubt(&[1..5, 5..9]);
+    leader.append(&requests[0]);
+    leader.append(&requests[1]);
     leader.invalid = 1..5;
     // The producer halves the first batch, and has not sent outputs 3 and 4 as a part yet.
     answer(&mut test, &mut leader);
@@ -223,11 +235,39 @@ fn a_withdrawal_from_an_unsent_part_does_not_end_the_search() {
 
 #[test]
 fn a_probe_omits_withdrawn_outputs_after_a_substitute_was_out_of_order() {
-    let (mut test, mut leader) = two_batches_in_doubt(1);
+    let (mut test, mut leader, requests) = in_doubt(&[1..5, 5..9]);
+    leader.append(&requests[0]);
     test.machine.writer.withdraw(&[1, 5].map(ticket).into());
     let code = answer(&mut test, &mut leader);
     assert_eq!(code, Some(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
     leader.invalid = 1..5;
     while answer(&mut test, &mut leader).is_some() {}
     assert_eq!(leader.log, [0, 1, 2, 3, 4, 6, 7, 8, 9]);
+}
+
+#[test]
+fn a_substitute_is_not_taken_for_a_batch_that_the_search_looks_for() {
+    let (mut test, mut leader, requests) = in_doubt(&[1..2, 2..6]);
+    leader.append(&requests[0]);
+    leader.invalid = 1..2;
+    test.machine.writer.withdraw(&[ticket(2)].into());
+    answer(&mut test, &mut leader);
+    let part = next_request(&mut test);
+    assert_eq!(values(&part[0].1), [3, 4, 5]);
+    test.respond(&part, ErrorCode::REQUEST_TIMED_OUT);
+    // A substitute of one output would have the numbers of the first batch.
+    test.machine.writer.withdraw(&[ticket(3)].into());
+    while answer(&mut test, &mut leader).is_some() {}
+    assert_eq!(leader.log, [0, 1, 4, 5, 6]);
+}
+
+#[test]
+fn a_late_request_cannot_follow_a_substitute() {
+    let (mut test, mut leader, requests) = in_doubt(&[1..2, 2..3, 3..4, 4..5]);
+    test.machine.writer.withdraw(&[1, 2].map(ticket).into());
+    // A substitute of outputs 3 and 4 would end where the batch of output 3 begins.
+    while answer(&mut test, &mut leader).is_some() {
+        leader.append(&requests[2]);
+    }
+    assert_eq!(leader.log, [0, 3, 4, 5]);
 }
