@@ -168,7 +168,6 @@ pub(super) const ALL: &[Scenario] = &[
         records: "aaaa",
         faults: 2,
         interruptions: 1,
-        known_limits: &[RenumberedPart],
         ..SAMPLE
     },
     Scenario {
@@ -177,7 +176,6 @@ pub(super) const ALL: &[Scenario] = &[
         records: "aaaa",
         faults: 1,
         interruptions: 2,
-        known_limits: &[RenumberedPart],
         ..SAMPLE
     },
     Scenario {
