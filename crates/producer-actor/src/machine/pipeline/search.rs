@@ -12,7 +12,9 @@
 //! If the broker has rejected every record of the batch, the next batch in doubt is sent unchanged,
 //! as a *probe*. The broker acknowledges it only if it has the batch before it. Otherwise the probe
 //! is out of order, and the gap has kept it and all later batches out of the log. This assumes that
-//! the broker does not accept a late copy of a record that it has just rejected.
+//! the broker does not accept a late copy of a record that it has just rejected. A probe also
+//! follows a batch whose outputs were all withdrawn. The broker can accept late copies of both
+//! until the next epoch's first batch arrives.
 //!
 //! A batch is *in doubt* if the broker may have appended it without the producer knowing. A *round*
 //! is one attempt for each batch in flight. A batch *has gaps* if some of its records have their

@@ -12,8 +12,9 @@
 //!   the broker acknowledges the one that it has.
 //!
 //! The outputs stay in their batches meanwhile, so that withdrawals and failures need not know of
-//! substitutes. If too few remain for an unused length, a [search](super::search) tries the next
-//! batch as a probe. A part of a search gets substitutes only if an attempt of its own is in doubt.
+//! substitutes. If too few remain for a usable length, a [search](super::search) takes over. That
+//! is impossible once a substitute is in doubt, and the outputs are then sent again in a new epoch.
+//! A part of a search gets substitutes only if an attempt of its own is in doubt.
 //!
 //! An *output* is a record that a processor writes for one of its input records. The processor
 //! *withdraws* an output that must no longer be written, for example because its input partition
@@ -151,7 +152,7 @@ impl Pipeline {
     /// A number of records for the next substitute, which no other transmission in doubt has under
     /// the first number. The substitute must not end where a later batch begins, because the broker
     /// would then accept a late copy of that batch. `None` means that the first batch must be
-    /// divided instead, or given up.
+    /// divided instead, or the whole pipeline given up.
     fn unused_length(&self, earlier: &[Batch]) -> Option<usize> {
         // The broker would reject a probe's substitute for the gap before it, which does not show
         // that the number is taken.
@@ -173,7 +174,7 @@ impl Pipeline {
         };
         let ends_at_later_batch = |length| {
             let end = Some(start.after(length));
-            // The parts of a search have not been sent under their numbers.
+            // A part without an attempt in doubt has no late copy.
             let mut transmitted = self.sent.iter().filter(|it| it.fate != Fate::PartInDoubt);
             transmitted.any(|sent| sent.sequence == end)
         };
