@@ -98,6 +98,8 @@ async fn dispatch_io_events() {
 async fn a_large_read_is_not_woken_for_each_segment() {
     const PIECE: usize = 20_000;
     let (mut reader, mut writer) = pair().await;
+    // On a slow machine, the progress timer would wake the reader too.
+    reader.next_progress = Some(Box::pin(sleep(Duration::MAX)));
     let count = Arc::new(Count(AtomicUsize::new(0)));
     let waker = Waker::from(Arc::clone(&count));
     let mut room = vec![0; MAX_MARK];
