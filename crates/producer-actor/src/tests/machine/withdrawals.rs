@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use actor_kit::{Sweep, sweep};
 use record_batch::{DecodeOptions, Decoder, FreshBuffers, entries};
 
 use super::*;
@@ -146,14 +147,14 @@ fn write(invalid: u8, faults: &[(Fate, Withdrawal)]) -> (Vec<u8>, Vec<u8>) {
 }
 
 /// Tries every fate and withdrawal for the search's first `requests`.
-fn check_all(invalid: u8, requests: u32) {
+fn check_all(sweep: &Sweep, invalid: u8, requests: u32) {
     let mut kinds = Vec::new();
     for fate in [Fate::Answered, Fate::Applied, Fate::Ignored] {
         for withdrawal in [Withdrawal::None, Withdrawal::First, Withdrawal::Second] {
             kinds.push((fate, withdrawal));
         }
     }
-    for case in 0..kinds.len().pow(requests) {
+    for case in sweep.one_in(4, 0..kinds.len().pow(requests)) {
         let digit = |place| case / kinds.len().pow(place) % kinds.len();
         let faults = Vec::from_iter((0..requests).map(|place| kinds[digit(place)]));
         let (log, expected) = write(invalid, &faults);
@@ -161,18 +162,18 @@ fn check_all(invalid: u8, requests: u32) {
     }
 }
 
-#[test]
-fn two_withdrawals_during_a_search_repeat_no_output() {
+sweep!(two_withdrawals_during_a_search_repeat_no_output);
+fn two_withdrawals_during_a_search_repeat_no_output(sweep: &Sweep) {
     for invalid in [0, 1, 2, 3, 4, 7, 8, OUTPUTS - 1] {
-        check_all(invalid, 2);
+        check_all(sweep, invalid, 2);
     }
 }
 
+sweep!(three_withdrawals_repeat_no_output_if_enough_valid_ones_remain);
 /// Each withdrawal needs a longer substitute. If output 4 or 5 were invalid, the third substitute
 /// could have it, and the limits page lists the duplicate that follows.
-#[test]
-fn three_withdrawals_repeat_no_output_if_enough_valid_ones_remain() {
-    check_all(6, 3);
+fn three_withdrawals_repeat_no_output_if_enough_valid_ones_remain(sweep: &Sweep) {
+    check_all(sweep, 6, 3);
 }
 
 type ProduceRequest = [(TopicPartition, Bytes); 1];
