@@ -1,8 +1,8 @@
 //! Tests of a lane's state machine, with scripted events and a simulated clock.
 
 use actor_kit::Derived;
-use buffer_actor::{Ask, FetchEpoch, Grant, Lane, MaxWait, PartitionId};
-use kafka_types::{NodeId, Topic};
+use buffer_actor::{Ask, FetchEpoch, Fetched, Flaw, Grant, Lane, MaxWait, PartitionId};
+use kafka_types::{ErrorCode, NodeId, Topic};
 use uuid::Uuid;
 
 use super::*;
@@ -18,6 +18,7 @@ struct World {
 }
 
 const PARTITION: PartitionId = PartitionId::new(0, 1);
+const SECOND_PARTITION: PartitionId = PartitionId::new(1, 1);
 
 const OPENED: Opened = Opened {
     ids_allowed: true,
@@ -35,14 +36,17 @@ fn start() -> Instant {
 impl World {
     fn new() -> Self {
         let mut table = PartitionTable::default();
-        table.insert(Located {
-            partition: PARTITION,
-            topic: Arc::new(Topic {
-                name: "t".into(),
-                id: Uuid::from_u128(1),
-            }),
-            index: 0,
+        let topic = Arc::new(Topic {
+            name: "t".into(),
+            id: Uuid::from_u128(1),
         });
+        for (partition, index) in [(PARTITION, 0), (SECOND_PARTITION, 1)] {
+            table.insert(Located {
+                partition,
+                topic: Arc::clone(&topic),
+                index,
+            });
+        }
         let config = SessionConfig {
             fetch_max_wait: Duration::from_millis(500),
             request_timeout: Duration::from_secs(30),
@@ -437,18 +441,28 @@ fn throttled_lane_accepts_its_next_fetch_only_after_the_throttle_time() {
     assert_eq!(world.now - begin, Duration::from_millis(400));
 }
 
-/// Responds to a request in which the partition is parked, and returns how long the lane then
-/// accepts no further one.
-fn pause_after_parked(change: impl FnOnce(&mut AnswerPartition<u32>)) -> Duration {
+/// Responds to a request for a parked partition and an active one, whose results `change` receives
+/// in that order. Returns how long the lane then accepts no further request.
+fn backoff_after_parked(change: impl FnOnce(&mut [AnswerPartition<u32>])) -> Duration {
     let mut world = World::busy();
     world.respond();
     let mut parking = grant(2);
-    let ask = &mut Arc::make_mut(&mut parking.asks)[0];
-    (ask.parked, ask.max_bytes) = (true, 0);
+    let asks = Arc::make_mut(&mut parking.asks);
+    asks.push(Ask {
+        partition: SECOND_PARTITION,
+        ..asks[0]
+    });
+    asks[0].parked = true;
+    asks[0].max_bytes = 0;
     world.start(Job::Fetch(parking));
     world.length(100);
+
     let mut response = response(9, 0);
-    change(&mut response.partitions[0]);
+    response.partitions.push(AnswerPartition {
+        partition: Some(SECOND_PARTITION),
+        ..response.partitions[0].clone()
+    });
+    change(&mut response.partitions);
     let begin = world.now;
     let effects = world.run(|machine, now, effects| machine.answer(now, response, 100, effects));
     assert!(matches!(effects[0], Effect::Done(..)), "{effects:?}");
@@ -458,17 +472,39 @@ fn pause_after_parked(change: impl FnOnce(&mut AnswerPartition<u32>)) -> Duratio
     world.now - begin
 }
 
+const OUT_OF_RANGE: i16 = ErrorCode::OFFSET_OUT_OF_RANGE.0;
+
 /// The broker responds to these at once, for as long as the other lane's request lasts.
 #[test]
 fn error_or_redirect_of_a_parked_partition_causes_no_busy_loop() {
-    let out_of_range = kafka_types::ErrorCode::OFFSET_OUT_OF_RANGE.0;
-    let after_error = pause_after_parked(|part| part.error_code = out_of_range);
-    let after_redirect = pause_after_parked(|part| part.preferred_replica = Some(NodeId(2)));
-    assert_eq!(
-        [after_error, after_redirect],
-        [Duration::from_millis(50); 2]
-    );
-    assert_eq!(pause_after_parked(|_| ()), Duration::ZERO);
+    let after_error = backoff_after_parked(|parts| parts[0].error_code = OUT_OF_RANGE);
+    assert_eq!(after_error, Duration::from_millis(50));
+    let after_redirect = backoff_after_parked(|parts| parts[0].preferred_replica = Some(NodeId(2)));
+    assert_eq!(after_redirect, Duration::from_millis(50));
+    assert_eq!(backoff_after_parked(|_| ()), Duration::ZERO);
+}
+
+#[test]
+fn error_of_a_parked_partition_does_not_delay_a_partition_with_records() {
+    let backoff = backoff_after_parked(|parts| {
+        parts[0].error_code = OUT_OF_RANGE;
+        parts[1].fetched = Some(Fetched {
+            bytes: 80,
+            next_offset: 5,
+            leader_epoch: Some(2),
+            largest_batch: 80,
+            flaw: Flaw::None,
+            data: 0,
+        });
+    });
+    assert_eq!(backoff, Duration::ZERO);
+}
+
+/// The buffer receives this error, and handles it for that partition alone.
+#[test]
+fn error_of_an_active_partition_does_not_delay_the_lane() {
+    let backoff = backoff_after_parked(|parts| parts[1].error_code = OUT_OF_RANGE);
+    assert_eq!(backoff, Duration::ZERO);
 }
 
 #[test]
