@@ -120,6 +120,10 @@ impl SessionMachine {
     /// Whether a parked partition has an error or a redirect. A broker returns most of those
     /// without waiting for records.
     fn is_ended_by_parked<D>(&self, partitions: &[AnswerPartition<D>]) -> bool {
+        // A touch asks for no partition's records, but a timer sends it, so it cannot form a loop.
+        if matches!(&self.state, State::Busy(work, _) if work.job == Job::Touch) {
+            return false;
+        }
         partitions
             .iter()
             .filter(|part| part.error_code != 0 || part.preferred_replica.is_some())

@@ -507,6 +507,19 @@ fn error_of_an_active_partition_does_not_delay_the_lane() {
     assert_eq!(backoff, Duration::ZERO);
 }
 
+/// The buffer may have granted the next request meanwhile.
+#[test]
+fn error_in_the_response_to_a_touch_does_not_delay_the_lane() {
+    let mut world = World::busy();
+    world.respond();
+    world.start(Job::Touch);
+    world.length(50);
+    let mut response = response(9, 0);
+    response.partitions[0].error_code = ErrorCode::FENCED_LEADER_EPOCH.0;
+    let effects = world.run(|machine, now, effects| machine.answer(now, response, 50, effects));
+    assert_eq!(effects, [IDLE]);
+}
+
 #[test]
 fn touch_is_sent_with_a_max_wait_of_zero_and_a_partition_byte_limit_of_zero() {
     let mut world = World::busy();
