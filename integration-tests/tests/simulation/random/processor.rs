@@ -28,6 +28,7 @@ use super::inputs::{InputId, Inputs, Order, TOPIC};
 use super::members::{Members, Process};
 use super::outputs::{DEFAULT_TOPIC_LIMIT, Logged, OutputId, Outputs};
 use super::states::RareState;
+use super::steady_processor::GRACE;
 use super::world::{Clock, GROUP, World};
 use crate::matrix::traffic::id_of;
 use crate::matrix::world::SECOND;
@@ -214,6 +215,11 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     let outage = async {
         let is_lasting = matches!(run.plan.trouble, Nature::Failing | Nature::Hanging);
         if is_lasting && run.plan.troubled != Rate::Never {
+            // On the real clock, the inputs end so soon that no key would fail for long enough to
+            // be given up early.
+            if run.plan.gives_up_when_full && world.clock == Clock::Real {
+                sleep(GRACE).await;
+            }
             sleep(LONGEST_OUTAGE.mul_f64(fastrand::f64())).await;
         }
         world.note("the dependency has recovered");

@@ -31,7 +31,7 @@ use crate::matrix::world::SECOND;
 
 const LETTERS: &str = "letters";
 /// For how long `give_up_when_full` lets a key fail before it gives up one of its records.
-const GRACE: Duration = Duration::from_secs(10);
+pub(super) const GRACE: Duration = Duration::from_secs(10);
 const DEFAULT_MAX_BACKOFF: Duration = Duration::from_secs(30);
 const DEFAULT_METADATA_BYTES: usize = 4_096;
 const DEFAULT_CONCURRENCY: usize = 16;
