@@ -142,9 +142,10 @@ impl Job<'_> {
             self.kafka
                 .produce_paced(topic.spec(&self.name, records), interval)
         };
-        // Java needs more fetches than the others, for its JIT compiler.
+        // Java's CPU time includes its JIT compiler, which must finish during the warm-up. On a
+        // slow machine, the compiler otherwise takes more time than the client.
         let warm_up = if self.peer.program == Program::Java {
-            15 * records
+            150 * records
         } else {
             3 * records
         };
