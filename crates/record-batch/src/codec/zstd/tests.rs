@@ -175,7 +175,7 @@ fn bomb_with_the_largest_window_costs_at_most_three_times_the_cap() {
 
 #[test]
 #[cfg(feature = "libzstd")]
-#[ignore = "a measurement for docs/benchmarks.md"]
+#[ignore = "a measurement; see integration-tests/README.md"]
 #[expect(clippy::disallowed_methods, reason = "measures real time")]
 fn speed_of_both_decoders() {
     type Decompress<'a> = &'a mut dyn FnMut(&[u8], &mut Vec<u8>) -> Result<(), CodecError>;
