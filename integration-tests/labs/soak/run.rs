@@ -295,9 +295,7 @@ impl Members {
         };
         // A close has a time limit, and no commit succeeds until a new coordinator has loaded its
         // groups. An acknowledgement is lost with its broker's connection.
-        let has_returned_error = guest.await_exit(Duration::ZERO, &[1]).is_ok();
-        let is_unconfirmed = has_returned_error && names_commit(&error.to_string());
-        if !is_unconfirmed || !self.restart.borrow().is_since(start) {
+        if !has_failed_to_commit(&mut guest)? || !self.restart.borrow().is_since(start) {
             return Err(error);
         }
         println!("{error:#}");
@@ -338,7 +336,15 @@ impl Members {
     }
 }
 
-/// Whether a member's log ends with the error of a commit or an acknowledgement.
+/// Whether a member has exited with the error of a commit or an acknowledgement.
+fn has_failed_to_commit(member: &mut Program) -> Result<bool> {
+    let has_returned_error = member.await_exit(Duration::ZERO, &[1]).is_ok();
+    // The error can be far from the end of the log, because `RUST_BACKTRACE` appends a backtrace.
+    let log = member.log()?;
+    Ok(has_returned_error && names_commit(&log))
+}
+
+/// Whether the last returned error in a member's log is that of a commit or an acknowledgement.
 fn names_commit(log: &str) -> bool {
     let Some((_, error)) = log.rsplit_once("\nError: ") else {
         return false;
@@ -456,5 +462,16 @@ mod tests {
         ] {
             assert_eq!(names_commit(log), is_excused, "{log}");
         }
+    }
+
+    #[test]
+    fn a_long_backtrace_does_not_hide_the_returned_error() -> Result<()> {
+        let script =
+            r"exec >&2; printf 'INFO stopped\nError: acknowledgement failed\n'; seq 100; exit 1";
+        let mut shell = std::process::Command::new("sh");
+        let mut guest = Program::start(shell.args(["-c", script]), GUEST)?;
+        assert!(guest.close(CLOSE).is_err());
+        assert!(has_failed_to_commit(&mut guest)?);
+        Ok(())
     }
 }
