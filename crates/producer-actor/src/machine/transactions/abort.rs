@@ -46,7 +46,9 @@ impl Transactions {
     /// Handles a newer epoch at the coordinator, which has either aborted the transaction or given
     /// the id to a successor.
     ///
-    /// In version 2 an abort succeeds after a mere timeout, so its rejection proves a successor.
+    /// In version 2 an abort succeeds after a mere timeout, so its rejection is taken to mean a
+    /// successor, as in Java. A coordinator that is being replaced can send the same rejection
+    /// (`docs/compatibility.md`).
     ///
     /// In version 1 the coordinator rejects the old epoch in both cases. But its own abort leaves
     /// an aborted transaction at the next epoch, where a repeated abort succeeds and changes
