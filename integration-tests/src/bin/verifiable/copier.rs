@@ -101,10 +101,12 @@ impl Copier<'_> {
         if has(CopierFault::ReversesRecords) {
             outputs.reverse();
         }
-        let mut last_receipt = None;
+        let mut receipts = Vec::new();
         for output in outputs {
             // After a failure, `commit` returns the cause.
-            last_receipt = transaction.enqueue_with_receipt(output).await.ok();
+            if let Ok(receipt) = transaction.enqueue_with_receipt(output).await {
+                receipts.push(receipt);
+            }
         }
         let aborts = self.options.enable_random_aborts && fastrand::u8(..3) == 0;
         if aborts && has(CopierFault::CommitsInsteadOfAborting) {
@@ -114,9 +116,13 @@ impl Copier<'_> {
         self.add_offsets(&mut transaction, records);
         if aborts {
             // An abort discards unsent records, so half of the aborts wait until all are written.
-            if let Some(receipt) = last_receipt
-                && fastrand::bool()
-            {
+            // The others wait for the first record, because Java's copier aborts only after a
+            // write. Before that, a coordinator that is being replaced can fence any client
+            // (`docs/compatibility.md`).
+            if fastrand::bool() {
+                receipts.truncate(1);
+            }
+            if let Some(receipt) = receipts.pop() {
                 drop(receipt.await);
             }
             transaction.abort().await?;
