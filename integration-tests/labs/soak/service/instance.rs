@@ -111,12 +111,10 @@ impl Instance {
         };
         self.program.await_exit(Duration::ZERO, &[1])?;
         // The error ends with the service's log.
-        let log = error.to_string();
-        match log.rsplit_once("the processor has failed") {
-            Some((_, cause)) if cause.contains("the final commit") => Ok(false),
-            // The member's session has expired during the outage.
-            Some((_, cause)) if cause.contains("offsets were not committed") => Ok(false),
-            _ => Err(error),
+        if names_final_commit(&error.to_string()) {
+            Ok(false)
+        } else {
+            Err(error)
         }
     }
 
@@ -142,6 +140,21 @@ impl Instance {
     }
 }
 
+/// Whether the service's log ends with the error of a failed final commit.
+fn names_final_commit(log: &str) -> bool {
+    let Some((_, cause)) = log.rsplit_once("the processor has failed") else {
+        return false;
+    };
+    let messages = [
+        "the final commit",
+        // This message replaces the first if the processor knows why its transactions fail.
+        "the final transaction timed out",
+        // The member's session has expired during the outage.
+        "offsets were not committed",
+    ];
+    messages.iter().any(|message| cause.contains(message))
+}
+
 /// One sample of an instance's resource use and progress.
 pub(super) struct Usage {
     /// Anonymous memory in KiB. It omits the executable's pages, which the kernel loads and evicts
@@ -159,5 +172,26 @@ impl fmt::Display for Usage {
             "{} KiB, {} descriptors, {} orders, {} retries",
             self.memory, self.descriptors, self.succeeded, self.retries
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_failed_final_commit_can_excuse_a_failed_stop() {
+        for (cause, is_excused) in [
+            ("the final commit of orders-2 failed", true),
+            ("group order-service: offsets were not committed", true),
+            (
+                "cannot write the outputs: the final transaction timed out",
+                true,
+            ),
+            ("cannot write the outputs: PRODUCER_FENCED (90)", false),
+        ] {
+            let log = format!("WARN the final commit\nError: the processor has failed\n{cause}");
+            assert_eq!(names_final_commit(&log), is_excused, "{cause}");
+        }
     }
 }
