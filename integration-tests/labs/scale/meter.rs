@@ -31,7 +31,7 @@ impl Meter {
     pub(crate) const fn span(self) -> Option<Span<'static>> {
         match self {
             Self::Instructions => Some(Span::FromStart),
-            Self::TopicCounters => Some(Span::Function("*::TopicCounters::add")),
+            Self::TopicCounters => Some(Span::Function("*::TopicCounters>::add")),
             _ => None,
         }
     }
