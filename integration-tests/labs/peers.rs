@@ -34,8 +34,7 @@ use programs::Programs;
 use setup::Setup;
 use topic::{TOPICS, Topic};
 
-/// Compares consumers on Apache Kafka. It takes about 20 minutes and needs an otherwise idle
-/// machine.
+/// Compares consumers on Apache Kafka. It takes about an hour and needs an otherwise idle machine.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     /// Runs a smoke test of a few minutes, with small topics, one round and fewer passes. Its
