@@ -27,6 +27,9 @@ const GAP: Duration = Duration::from_secs(10);
 const CATCH_UP: Duration = Duration::from_secs(90);
 const RECORD_INTERVAL: Duration = Duration::from_millis(10);
 const CALL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time for a login on a busy machine. A reset that comes sooner interrupts the login before
+/// the broker can reject it.
+const RESET_INTERVAL: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy)]
 enum Secret {
@@ -199,7 +202,7 @@ impl Deployment {
         while self.failed_logins()? <= earlier_failures {
             ensure!(began.elapsed() < CATCH_UP, "no login has failed");
             self.line.reset();
-            sleep(CALL_INTERVAL).await;
+            sleep(RESET_INTERVAL).await;
         }
         self.line.reset();
         Ok(())
