@@ -47,7 +47,7 @@ need_postgres() {
 }
 
 # The simulation's long tests that .ci/run runs in full. `.ci/full sweeps` runs all cases of the other sweeps.
-scenarios=(matrix::scenarios_that random::many_seeds)
+scenarios=(matrix::scenarios_that)
 
 # The tests against Apache Kafka that .ci/run selects, one line per suite. `.ci/full kafka` runs all others.
 quick=(

@@ -53,7 +53,7 @@ use self::suite::Suite;
 use self::world::Clock;
 use crate::seeds;
 
-/// The seeds of `.ci/run`.
+/// The number of seeds without `SEEDS`.
 const SAMPLE: u64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -162,7 +162,7 @@ fn each_workload_keeps_the_rules() {
 }
 
 #[test]
-#[ignore = "long; .ci/run runs the usual seeds, and .ci/full random new ones"]
+#[ignore = "long; .ci/full random runs it"]
 fn many_seeds_keep_the_rules_and_reach_the_rare_states() {
     let suite = Suite::new(Clock::Paused);
     suite.run(seeds::from_environment(SAMPLE));
