@@ -362,9 +362,8 @@ impl<S> Processor<S> {
         self
     }
 
-    /// The brokers' `offset.metadata.max.bytes`, up to 32,767. The default is 4,096, and release
-    /// 0.1.3 cannot read longer metadata. If a broker rejects this length, the processor warns and
-    /// shortens the metadata.
+    /// The brokers' `offset.metadata.max.bytes`, up to 32,767. The default is 4,096. If a broker
+    /// rejects this length, the processor warns and shortens the metadata.
     ///
     /// [A table](crate::processor#when-failed-records-fill-a-partition) compares the settings for a
     /// full partition.

@@ -167,12 +167,9 @@ fn a_message_is_stored_and_committed_like_a_record_from_any_task() {
         let commit = consumer.commit_record(&second);
         drop(second);
         commit.await.unwrap();
-        for record in &Vec::from_iter(records.iter().take(1)) {
-            // The released signatures accepted a `&&Record` by coercion.
-            let twice = &record;
-            consumer.store_offset(twice).unwrap();
-            consumer.commit_record(twice).await.unwrap();
-        }
+        let third = records.iter().next().unwrap();
+        consumer.store_offset(&third).unwrap();
+        consumer.commit_record(&third).await.unwrap();
         assert_eq!(distinct_commits(&broker), [1, 2, 3]);
         assert_eq!(broker.committed("g", "t", 0).unwrap().leader_epoch, 0);
         let constructed = Message::builder("t", "value").offset(50).build();

@@ -4,6 +4,9 @@
 mod imports;
 
 use std::collections::BTreeSet;
+use std::process::Command;
+
+use serde_json::Value;
 
 use self::imports::{Import, Root};
 
@@ -33,9 +36,18 @@ fn layer(name: &str) -> Option<usize> {
     LAYERS.iter().position(|layer| layer.contains(&name))
 }
 
+/// The workspace's members, as `cargo metadata` describes them.
+fn packages() -> Vec<Value> {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["metadata", "--no-deps", "--format-version=1"]);
+    let output = cargo.output().unwrap();
+    let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+    metadata["packages"].as_array().unwrap().clone()
+}
+
 #[test]
 fn crates_depend_only_on_lower_layers() {
-    for package in crate::names::packages() {
+    for package in packages() {
         let from = package["name"].as_str().unwrap();
         assert!(layer(from).is_some(), "add {from} to LAYERS");
         for dependency in package["dependencies"].as_array().unwrap() {

@@ -1,0 +1,4 @@
+//! The rules for the workspace as a whole.
+
+mod layers;
+mod version;
