@@ -53,7 +53,7 @@ scenarios=(matrix::scenarios_that)
 quick=(
     codecs::a_million_records_zstd records:: transactions::interleaved gaps:: offsets::list_offsets_matches quota::
     leaders::reading_continues elections::an_unclean_election elections::a_consumer_reads_from_the_follower recreated::
-    commit_loop:: processor::java_reads mixed::our_member overload:: resume:: safe_reset:: share:: static_members:: pattern::a_pattern_follows join_errors::
+    commit_loop:: processor::java_reads mixed::our_member overload:: resume:: first_start:: share:: static_members:: pattern::a_pattern_follows join_errors::
     each_sasl_mechanism wrong_password_or_ca mtls_requires repeated_reauthentication
     oracle::{range,roundrobin}_assigns
 )

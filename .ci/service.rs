@@ -10,7 +10,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut consumer = consumer_app::Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
         .group_id("billing")
-        .set("auto.offset.reset", "earliest")
         .build()
         .await?;
     consumer.subscribe(["orders"]).await?;

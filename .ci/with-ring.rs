@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::producer::Output;
-use consumer_app::{Consumer, ConsumerBuilder, OffsetReset};
+use consumer_app::{Consumer, ConsumerBuilder};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use test_broker::TestBroker;
@@ -63,8 +63,7 @@ async fn write(client: ConsumerBuilder, codec: &str) -> Result<()> {
 
 async fn read(client: ConsumerBuilder) -> Result<()> {
     let client = client
-        .group_id("billing")
-        .auto_offset_reset(OffsetReset::Earliest);
+        .group_id("billing");
     let mut consumer = client.build().await?;
     assert_eq!(partition_count(&consumer).await?, 1);
     consumer.subscribe(["orders"]).await?;

@@ -20,7 +20,7 @@ use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipi
 use actor_kit::{Alarm, Command, Cursor, Stop, Vital, earlier};
 use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use tokio::sync::{mpsc, oneshot};
-use tracing::{debug, warn};
+use tracing::{debug, info, warn};
 
 use self::outbox::Outbox;
 use self::replies::{Countdown, Replies};
@@ -153,12 +153,6 @@ impl BufferActor {
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
         self
-    }
-
-    /// Applies `auto.offset.reset.safe=true`.
-    #[doc(hidden)]
-    pub fn reset_safely(&mut self) {
-        self.machine.reset_safely();
     }
 
     /// Applies `isolation.level=read_committed`.
@@ -370,9 +364,22 @@ impl BufferActor {
                         position = offset,
                         common_end = end.map(|end| end.offset),
                         "the log was truncated below the position, and the leader lost records that were already read; \
-                         resuming at the divergence offset or, if it is unknown, by auto.offset.reset, unless a seek \
+                         resuming at the divergence offset or, if it is unknown, at the log start, unless a seek \
                          has chosen another position"
                     );
+                }
+                Effect::Reset {
+                    name,
+                    rejected,
+                    log_start,
+                } => log_reset(&name, rejected, log_start),
+                Effect::StartedAtOldest {
+                    name,
+                    offset,
+                    high_watermark,
+                } => {
+                    let records = high_watermark.abs_diff(offset);
+                    info!(partition = %name, offset, records, "the partition has no committed offset; starting at its oldest record");
                 }
                 Effect::Troubled {
                     name,
@@ -490,6 +497,14 @@ impl BufferActor {
         if let Some(session) = self.sessions.remove(&ticket) {
             session.do_send(MemoryDecision { ticket, keep });
         }
+    }
+}
+
+fn log_reset(partition: &TopicPartition, position: i64, log_start: i64) {
+    if log_start > position {
+        warn!(%partition, position, log_start, "the broker has deleted the records from the position to the log start before they were processed; resuming at the log start");
+    } else {
+        warn!(%partition, position, log_start, "the position is not in the log (OFFSET_OUT_OF_RANGE); resuming at the log start");
     }
 }
 

@@ -165,20 +165,6 @@ pub enum PartitionError {
         /// A text that names the failed request and its last error code.
         cause: String,
     },
-    /// The topic's id changed, because the topic was recreated or the bootstrap address now leads
-    /// to another cluster (KIP-516). The error warns that records of the new topic may be skipped.
-    /// It is returned once, before any record of that topic, and only under two values of
-    /// `auto.offset.reset`: with `latest` the consumer keeps its position if that is in range, and
-    /// with `by_duration` it resets the position. Seek to continue elsewhere.
-    #[error(
-        "{partition}: the topic id changed (the topic was recreated, or this is another cluster), so records may be skipped; seek to choose the offset, or poll again to continue"
-    )]
-    TopicIdChanged {
-        /// The partition.
-        partition: TopicPartition,
-        /// The partition's position when the change of the topic id was detected, if it had one.
-        position: Option<i64>,
-    },
 }
 
 impl PartitionError {
@@ -197,7 +183,6 @@ impl PartitionError {
             | Self::LeaderUnavailable { partition, .. }
             | Self::FetchFailed { partition, .. }
             | Self::LookupFailed { partition, .. }
-            | Self::TopicIdChanged { partition, .. }
             | Self::LookupRefused { partition, .. }
             | Self::UnexpectedError { partition, .. } => partition,
         }

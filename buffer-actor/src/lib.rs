@@ -32,9 +32,7 @@ mod watchdog;
 #[doc(hidden)]
 pub use actor::report::BufferReport;
 #[doc(hidden)]
-pub use actor::start::{
-    AwaitTakeovers, ChosenStarts, HeldStart, HoldStarts, ReleaseStarts, TakenOver, TopicStart,
-};
+pub use actor::start::{ChosenStarts, HeldStart, HoldStarts, ReleaseStarts, TopicStart};
 pub use actor::{BufferActor, Neighbours};
 #[doc(hidden)]
 pub use actor_kit::{

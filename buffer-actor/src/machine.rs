@@ -17,8 +17,7 @@
 //! - From the application or the coordinator: `assign`, `pause`, `seek`, `seek_back`,
 //!   `seek_behind`, `seek_to` and `skip_to`.
 //! - From the metadata actor or the coordinator: `position_found`, `validated`, `committed_found`,
-//!   `topic_id_changed`, `topics_recreated`, `report_error` and `wake_reader`.
-//! - From a processor: `expect_read_ahead` and `set_read_ahead`.
+//!   `topic_id_changed`, `cluster_changed`, `report_error` and `wake_reader`.
 //! - From the memory pool: `charge` and `release`.
 //! - From the timer: `timeout`.
 //!
@@ -72,10 +71,10 @@ mod partitions;
 mod passed_over;
 mod quick;
 mod quick_view;
-mod read_ahead;
 mod replica;
 mod report;
 mod reserve;
+mod reset;
 mod room;
 mod seek;
 mod session_view;
@@ -116,7 +115,7 @@ use self::take::Reader;
 use crate::error::PartitionError;
 use crate::fetch_sizes::FetchSizes;
 use crate::ids::{FetchEpoch, Lane, PartitionId, TicketId};
-use crate::model::{Ask, BufferConfig, Completed, Effect, Item, MaxWait, Origin, ResetPolicy};
+use crate::model::{Ask, BufferConfig, Completed, Effect, Item, MaxWait, Origin};
 use crate::small_map::SmallMap;
 
 /// The machine's effects, in the order in which to perform them. `D` is the type of the records,
@@ -167,6 +166,8 @@ pub struct BufferCounters {
     /// The number of times that a partition's part of a Fetch response was ignored as stale, for
     /// example because of a seek or a leader change while the request was in flight.
     pub stale_replies: u64,
+    /// The offsets that resets have passed, because the broker had deleted them.
+    pub deleted_offsets: u64,
 }
 
 /// The minimum backoff before the error "no position, and `auto.offset.reset` is `none`" is
@@ -178,12 +179,7 @@ const MIN_BACKOFF: Duration = Duration::from_millis(1);
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct BufferMachine<D> {
     config: BufferConfig,
-    /// Where a partition starts that has never had a position. `config.reset` applies to one that
-    /// has lost it.
-    first_start: ResetPolicy,
     start_mode: start::StartMode,
-    /// What a newly assigned partition knows about its previous owner.
-    first_read_ahead: read_ahead::ReadAhead,
     pub(crate) sizes: FetchSizes,
 
     partitions: Partitions<D>,
@@ -244,9 +240,7 @@ impl<D> BufferMachine<D> {
     pub fn new(config: BufferConfig, seed: u64) -> Self {
         Self {
             budget: Budget::new(config.buffer_memory),
-            first_start: config.reset,
             start_mode: start::StartMode::AtOnce,
-            first_read_ahead: read_ahead::ReadAhead::None,
             sizes: FetchSizes::new(&config),
             config,
             partitions: Partitions::new(),

@@ -60,15 +60,13 @@ pub struct Withdraw {
 #[rtype(result = "()")]
 pub struct LeadersChanged(pub Vec<PartitionId>);
 
-/// Metadata -> Buffer: the topics of these partitions were deleted and recreated under the same
-/// names (KIP-516).
+/// Metadata -> Buffer: the bootstrap servers now lead to a cluster with another id.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct TopicsRecreated(pub Vec<PartitionId>);
+pub struct ClusterChanged;
 
-/// Metadata -> Buffer: the id of these partitions' topic has changed. [`TopicsRecreated`] always
-/// means that this happened while they were assigned, whereas this message also covers a change
-/// that may have preceded the assignment.
+/// Metadata -> Buffer: the topic of these partitions was deleted and recreated under the same name
+/// (KIP-516).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]

@@ -33,13 +33,13 @@ pub struct BufferConfig {
     pub metadata_max_age: Duration,
     /// How long a partition may be fetchable without a request before the watchdog logs a warning.
     pub unasked_limit: Duration,
-    /// `auto.offset.reset`: where a partition without a valid position starts.
+    /// `auto.offset.reset`.
     pub reset: ResetPolicy,
     /// How to fetch from a node while some of its partitions have buffered records.
     pub policy: Policy,
 }
 
-/// The value of `auto.offset.reset`: where a partition without a valid position starts.
+/// The value of `auto.offset.reset`: where a partition starts that has never had a position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ResetPolicy {
     /// Start at the first offset of the log.
@@ -48,7 +48,7 @@ pub enum ResetPolicy {
     Latest,
     /// Start at the first record that is no older than this (KIP-1106), or at the end if none is.
     Since(Duration),
-    /// Report an error to the application.
+    /// Report an error to the application, also for a partition that has lost its position.
     None,
 }
 
@@ -459,6 +459,24 @@ pub enum Effect<D> {
         /// The divergence offset; `None` if the leader does not know the epoch of the fetched
         /// records.
         end: Option<EpochEnd>,
+    },
+    /// The shell must log a warning that the partition's position was out of range.
+    Reset {
+        /// The partition.
+        name: TopicPartition,
+        /// The position that the leader has rejected.
+        rejected: i64,
+        /// The offset at which the partition resumes.
+        log_start: i64,
+    },
+    /// The shell must log that a partition without an offset begins with a backlog.
+    StartedAtOldest {
+        /// The partition.
+        name: TopicPartition,
+        /// The offset at which it starts.
+        offset: i64,
+        /// The end of the backlog.
+        high_watermark: i64,
     },
     /// The shell must log a warning that a partition's fetch returned an error. The buffer handles
     /// that error without reporting it to the application.

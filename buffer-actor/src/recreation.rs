@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use crate::messages::IdChange;
-use crate::model::ResetPolicy;
 use crate::shared::CommitBinding;
 
 /// For how long the id of an unassigned topic is remembered. A topic can be recreated during a
@@ -25,7 +24,6 @@ pub(crate) struct Recreation {
     /// A Fetch of one of its partitions has succeeded under this assignment.
     pub(crate) was_fetched: bool,
     pub(crate) binding: CommitBinding,
-    pub(crate) reset: ResetPolicy,
 }
 
 /// What happens to a partition's position.
@@ -33,13 +31,19 @@ pub(crate) struct Recreation {
 pub(crate) enum Step {
     /// The position belongs to the new topic, and stays.
     Resume,
-    /// The position stays, without its leader epoch. That skips no more than a reset to the end
-    /// would, and nothing after a failover to a cluster with the same offsets.
-    Keep,
     /// The group's offset is looked up again. The coordinator may have returned it just before
     /// deleting it, or another member may have committed it to the new topic.
     LookUpAgain(Trust),
     Reset,
+}
+
+/// Where the partitions start after a failover to another cluster.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Restart {
+    /// At the group's offsets in that cluster, as a consumer that has just started would.
+    AtCommit,
+    /// The consumer has no group.
+    AtLogStart,
 }
 
 /// Which result of the second lookup belongs to the new topic.
@@ -61,12 +65,6 @@ impl Trust {
     }
 }
 
-/// Whether offsets of a deleted topic stay in use, because the policy would skip at least as many
-/// records.
-pub(crate) fn keeps_positions(reset: ResetPolicy) -> bool {
-    reset == ResetPolicy::Latest
-}
-
 impl Recreation {
     /// Whether the consumer may have read the deleted topic, so that the offsets which it knows
     /// from there are stale.
@@ -74,17 +72,10 @@ impl Recreation {
         self.change != IdChange::AroundAssignment || self.was_fetched
     }
 
-    /// Whether the policy may skip records of the new topic, so that the application must get an
-    /// error.
-    pub(crate) fn may_skip(self) -> bool {
-        self.was_read() && matches!(self.reset, ResetPolicy::Latest | ResetPolicy::Since(_))
-    }
-
     /// `is_at_commit` says that the position is the group's offset, and that no Fetch has succeeded
     /// from there.
     pub(crate) fn step(self, is_at_commit: bool) -> Step {
         match (self.was_read(), is_at_commit, self.binding) {
-            (true, ..) if keeps_positions(self.reset) => Step::Keep,
             (true, false, _) => Step::Reset,
             (false, false, _) => Step::Resume,
             (_, true, CommitBinding::ById) => Step::LookUpAgain(Trust::Any),
@@ -98,7 +89,7 @@ impl Recreation {
 mod tests {
     use super::CommitBinding::{ById, ByName};
     use super::IdChange::{AroundAssignment, WhileAssigned};
-    use super::Step::{Keep, LookUpAgain, Reset, Resume};
+    use super::Step::{LookUpAgain, Reset, Resume};
     use super::*;
 
     #[test]
@@ -115,32 +106,20 @@ mod tests {
             LookUpAgain(Trust::Any),
             LookUpAgain(Trust::Unseen),
         ];
-        for (reset, read, skips) in [
-            (ResetPolicy::Earliest, resetting, false),
-            (ResetPolicy::None, resetting, false),
-            (ResetPolicy::Since(Duration::ZERO), resetting, true),
-            (ResetPolicy::Latest, [Keep; 4], true),
+        for (change, was_fetched, steps) in [
+            (AroundAssignment, false, unread),
+            (AroundAssignment, true, resetting),
+            (WhileAssigned, false, resetting),
+            (WhileAssigned, true, resetting),
         ] {
-            for (change, was_fetched, steps, may_skip) in [
-                (AroundAssignment, false, unread, false),
-                (AroundAssignment, true, read, skips),
-                (WhileAssigned, false, read, skips),
-                (WhileAssigned, true, read, skips),
-            ] {
-                let cases = [(false, ById), (false, ByName), (true, ById), (true, ByName)];
-                for ((is_at_commit, binding), step) in cases.into_iter().zip(steps) {
-                    let case = Recreation {
-                        change,
-                        was_fetched,
-                        binding,
-                        reset,
-                    };
-                    assert_eq!(
-                        (case.step(is_at_commit), case.may_skip()),
-                        (step, may_skip),
-                        "{case:?}"
-                    );
-                }
+            let cases = [(false, ById), (false, ByName), (true, ById), (true, ByName)];
+            for ((is_at_commit, binding), step) in cases.into_iter().zip(steps) {
+                let case = Recreation {
+                    change,
+                    was_fetched,
+                    binding,
+                };
+                assert_eq!(case.step(is_at_commit), step, "{case:?}");
             }
         }
     }

@@ -25,7 +25,6 @@ mod jump;
 mod lease;
 mod moved_ends;
 mod next_commit;
-mod notices;
 mod progress;
 mod rewinds;
 mod settled;
@@ -52,7 +51,6 @@ pub use self::moved_ends::MovedEnds;
 use self::progress::{CommitRules, Progress, ProgressGuard};
 pub use self::settled::Stamp;
 pub use self::topic_id::CommitBinding;
-use self::unstored::Unstored;
 use crate::consumed::{Consumed, ConsumedByTopic, Portion};
 use crate::ids::FetchEpoch;
 use crate::messages::SeekTo;
@@ -345,8 +343,6 @@ struct Inner {
     changes: AtomicU64,
     /// See [`SharedState::jumps`].
     jumps: AtomicU64,
-    /// The errors that `poll` has yet to return.
-    notices: notices::Notices,
     takes: TakeSlot,
     commands: Commands,
 }
@@ -388,35 +384,17 @@ impl SharedState {
         Some(state)
     }
 
-    /// Records that the partition's topic id has changed. If the position was reset, the last
+    /// Records that the partition's topic was recreated. If the position was reset, the last
     /// committed offset is marked as stale, so that a later assignment does not resume from an
     /// offset of the deleted topic.
     pub(crate) fn topic_id_changed(&self, state: &PartitionState) {
-        let mut progress = state.lock();
-        // The buffer has already reacted to the new id: it has either kept the position or reset
-        // it.
-        let cause = match progress.offsets.given {
-            Some(_) => JumpCause::TopicIdChange,
-            None => JumpCause::NewTopic,
-        };
-        progress.report_jump(cause);
-        // The leader epochs of the old topic cannot validate a seek in the new one.
-        progress.delivered_end = None;
-        // The next commit must read the partition, even if its offset is the same.
-        progress.entry.change();
-        if cause == JumpCause::NewTopic {
-            // The group's offset and the delivered records belong to the deleted topic.
-            progress.group_offset.forget_inherited();
-            progress.unstored = Unstored::NONE;
-            // A seek to the end may have kept an offset of the deleted topic.
-            progress.rewind();
+        if let Some(offset) = state.begin_new_topic() {
+            self.mark_stale_commit(&state.name, offset);
         }
-        match (progress.offsets.given, progress.group_offset.last_commit()) {
-            // The position was kept, but its leader epoch may not exist in the new topic.
-            (Some(_), _) => progress.has_foreign_epochs = true,
-            (None, Some(offset)) => self.mark_stale_commit(&state.name, offset),
-            (None, None) => {}
-        }
+    }
+
+    pub(crate) fn forget_stale_commits(&self) {
+        self.0.stale_commits.clear();
     }
 
     /// Whether this consumer committed `offset` to a deleted topic of the same name.

@@ -16,7 +16,7 @@ use actix::{
     Supervisor, WrapFuture,
 };
 use consumer_app::processor::{BoxError, Delivery, Join, Permanent, Shutdown};
-use consumer_app::{Consumer, OffsetReset, Rebalanced};
+use consumer_app::{Consumer, Rebalanced};
 use tokio::time::sleep;
 
 #[derive(Default)]
@@ -84,7 +84,6 @@ async fn main() -> anyhow::Result<()> {
     let kafka = Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
         .group_id("billing")
-        .auto_offset_reset(OffsetReset::Earliest)
         .set("isolation.level", "read_committed")
         .rebalance_listener(ledger.clone().recipient::<Rebalanced>())
         .processor(["payments"])

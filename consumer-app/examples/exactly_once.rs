@@ -4,9 +4,9 @@
 mod demo;
 
 use anyhow::{Result, ensure};
+use consumer_app::Consumer;
 use consumer_app::processor::{Delivery, Output};
 use consumer_app::testing::{ApiKey, Fault};
-use consumer_app::{Consumer, OffsetReset};
 
 async fn receipt(payment: Delivery) -> Result<[Output; 1]> {
     ensure!(
@@ -29,7 +29,6 @@ async fn main() -> Result<()> {
     Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
         .group_id("billing")
-        .auto_offset_reset(OffsetReset::Earliest)
         .processor(["payments"])
         .exactly_once()
         .until_end() // A service would use `shutdown_on_signals` instead.

@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use consumer_app::{
-    Consumer, Error, GroupError, OffsetReset, RebalanceContext, RebalanceListener, Record,
-    TopicPartition,
+    Consumer, Error, GroupError, RebalanceContext, RebalanceListener, Record, TopicPartition,
 };
 use tokio::time::Instant;
 
@@ -69,7 +68,6 @@ async fn main() -> Result<()> {
     let mut consumer = Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
         .group_id("billing")
-        .auto_offset_reset(OffsetReset::Earliest)
         .set("isolation.level", "read_committed")
         .set("enable.auto.commit", "false")
         .enable_auto_offset_store(false)

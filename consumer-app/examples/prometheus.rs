@@ -12,7 +12,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use consumer_app::{Consumer, OffsetReset, ShutdownSignal};
+use consumer_app::{Consumer, ShutdownSignal};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -34,7 +34,6 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .bootstrap_servers(&brokers)
         .group_id("prometheus-example")
         .client_id("example")
-        .auto_offset_reset(OffsetReset::Earliest)
         .build()
         .await?;
     tokio::spawn(consumer.export_metrics(Duration::from_secs(5)));

@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use consumer_app::{Consumer, OffsetReset};
+use consumer_app::Consumer;
 
 async fn sum(consumer: &mut Consumer) -> Result<i64> {
     let partitions = consumer.partitions_for("payments").await?;
@@ -35,7 +35,6 @@ async fn main() -> Result<()> {
     broker.add_partitions("payments", 3)?; // an empty partition signals its end too
     let mut consumer = Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
-        .auto_offset_reset(OffsetReset::Earliest)
         .set("isolation.level", "read_committed")
         .enable_partition_eof(true)
         .build()

@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 use actix_rt::ArbiterHandle;
 use buffer_actor::Policy;
-use consumer_config::internal::{ConfigExt, Sources, add_validation_errors, is_set, secure};
+use consumer_config::internal::{ConfigExt, Sources, add_validation_errors, secure};
+use coordinator_actor::FirstStart;
 use coordinator_actor::assign::Assignor;
 use kafka_wire::connect::{Connect, TcpConnect, TcpOptions};
 use kafka_wire::sasl::{PasswordSource, TokenSource};
@@ -70,9 +71,34 @@ pub struct ConsumerBuilder {
     policy: Policy,
     membership: Membership,
     listener: Option<Arc<dyn Callbacks>>,
+    committer: Committer,
     /// Whether it comes from the module `testing`.
     #[cfg(feature = "test-util")]
     pub(crate) is_for_test: bool,
+}
+
+/// Who decides what is committed.
+#[derive(Clone, Copy, Default)]
+enum Committer {
+    /// The application, or the consumer under `enable.auto.commit`.
+    #[default]
+    Configured,
+    Processor,
+}
+
+impl Committer {
+    fn first_start(self, config: &ConsumerConfig) -> FirstStart {
+        let is_moving = matches!(
+            config.auto_offset_reset(),
+            OffsetReset::Latest | OffsetReset::ByDuration(_)
+        );
+        match self {
+            _ if !is_moving => FirstStart::Fixed,
+            // A consumer that never commits expects to start at the end in each run.
+            Self::Configured if !config.enable_auto_commit() => FirstStart::Uncommitted,
+            Self::Configured | Self::Processor => FirstStart::Committed,
+        }
+    }
 }
 
 impl Consumer {
@@ -146,7 +172,8 @@ impl ConsumerBuilder {
         self.set("client.id", id)
     }
 
-    /// `auto.offset.reset`: where a partition without a valid position starts.
+    /// `auto.offset.reset`: where a group, or a consumer without one, first starts on a topic. The
+    /// default is the oldest record. See [`OffsetReset`].
     ///
     /// ```
     /// # use std::time::Duration;
@@ -154,7 +181,7 @@ impl ConsumerBuilder {
     /// use consumer_app::OffsetReset;
     ///
     /// # fn example() {
-    /// let from_start = Consumer::builder().auto_offset_reset(OffsetReset::Earliest);
+    /// let only_new = Consumer::builder().auto_offset_reset(OffsetReset::Latest);
     /// let last_hour = OffsetReset::ByDuration(Duration::from_secs(3600));
     /// let recent = Consumer::builder().auto_offset_reset(last_hour);
     /// # }
@@ -205,7 +232,7 @@ impl ConsumerBuilder {
     /// # use consumer_app::{Consumer, OffsetReset};
     /// # fn example() {
     /// // A cache must not receive requests before it is loaded.
-    /// let builder = Consumer::builder().auto_offset_reset(OffsetReset::Earliest).ready_when_caught_up(true);
+    /// let builder = Consumer::builder().ready_when_caught_up(true);
     /// # }
     /// ```
     #[must_use]
@@ -503,8 +530,7 @@ impl ConsumerBuilder {
     }
 
     /// Leaves the commits and half of `buffer.memory` to a processor, whose listener wraps the
-    /// application's. A processor has no counterpart in Java to imitate, so it uses the safe reset
-    /// unless the application has chosen a reset.
+    /// application's.
     pub(crate) fn for_processor(
         mut self,
         listener: impl FnOnce(Option<Arc<dyn Callbacks>>) -> Arc<dyn Callbacks>,
@@ -512,12 +538,8 @@ impl ConsumerBuilder {
         self.config.commit_manually();
         self.config.halve_buffer_memory();
         self.listener = Some(listener(self.listener.take()));
-        if is_set(&self.config, "auto.offset.reset")
-            || is_set(&self.config, "auto.offset.reset.safe")
-        {
-            return self;
-        }
-        self.set_flag("auto.offset.reset.safe", true)
+        self.committer = Committer::Processor;
+        self
     }
 
     pub(crate) fn check(mut self) -> Result<Plan> {
@@ -558,6 +580,7 @@ impl ConsumerBuilder {
         let connector = transport(self.connector, options);
         let connector = secure(connector, &config, self.sources)?;
         Ok(Plan {
+            first_start: self.committer.first_start(&config),
             config,
             policy: self.policy,
             connector,

@@ -32,12 +32,11 @@ const STREAM_WAIT: Duration = Duration::from_secs(60);
 ///
 /// ```no_run
 /// use std::time::Duration;
-/// use consumer_app::{Consumer, OffsetReset, TopicPartition};
+/// use consumer_app::{Consumer, TopicPartition};
 ///
 /// # async fn example() -> consumer_app::Result<()> {
 /// let mut consumer = Consumer::builder()
 ///     .bootstrap_servers("localhost:9092")
-///     .auto_offset_reset(OffsetReset::Earliest)
 ///     .build()
 ///     .await?;
 /// consumer.assign([TopicPartition::new("orders", 0)]).await?;

@@ -362,8 +362,8 @@ impl Error {
     /// those.
     ///
     /// It is true for every [`Unreachable`](Self::Unreachable), for a partition whose topic or ACL
-    /// is missing, and for the partition errors `RecordTooLarge`, `CorruptMessage`, `NoProgress`
-    /// and `TopicIdChanged`. Among the [`GroupError`]s it is true for `TimedOut`,
+    /// is missing, and for the partition errors `RecordTooLarge`, `CorruptMessage` and
+    /// `NoProgress`. Among the [`GroupError`]s it is true for `TimedOut`,
     /// `RebalanceInProgress`, `PartitionsRevoked`, `Refused` for a full group, and `OffsetRefused`
     /// and `OffsetsUnreadable` with a retriable error code, because the group's state may change by
     /// the next call.

@@ -17,8 +17,8 @@ use std::sync::Arc;
 
 use actix::{Addr, AsyncContext, Context};
 use buffer_actor::{BufferActor, EndWatch, Memory, Policy, SharedState};
-use coordinator_actor::CoordinatorActor;
 use coordinator_actor::assign::AssignError;
+use coordinator_actor::{CoordinatorActor, FirstStart};
 use fetch_actor::{FetchActor, LaneHandle};
 use kafka_wire::connect::{Connect, Patience};
 use kafka_wire::control::LinkOptions;
@@ -54,6 +54,7 @@ pub(crate) struct Plan {
     pub(crate) membership: Membership,
     /// Whether the reader calls a rebalance listener.
     pub(crate) has_listener: bool,
+    pub(crate) first_start: FirstStart,
 }
 
 impl Plan {
@@ -95,6 +96,7 @@ pub(crate) struct Ports {
     /// The share actor; `None` outside a share group. In one, the buffer and the planner have no
     /// partitions.
     pub(crate) share: Option<Addr<ShareActor>>,
+    pub(crate) first_start: FirstStart,
     pub(crate) shared: SharedState,
     pub(crate) status: Status,
     pub(crate) memory: Memory,
@@ -148,6 +150,7 @@ pub(crate) fn prepare<R>(mut plan: Plan, route: R) -> (Wiring<R>, Contexts) {
         metadata: contexts.metadata.address(),
         coordinator: has_consumer_group.then(|| contexts.coordinator.address()),
         share: is_share.then(|| contexts.share.address()),
+        first_start: plan.first_start,
         shared: SharedState::default(),
         status: Status::default(),
         memory: Memory::new(config.buffer_memory()),

@@ -7,14 +7,13 @@
 //! ```no_run
 //! use std::time::Duration;
 //! use consumer_app::processor::{BoxError, Delivery};
-//! use consumer_app::{Consumer, OffsetReset};
+//! use consumer_app::Consumer;
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), BoxError> {
 //!     Consumer::builder()
 //!         .bootstrap_servers("localhost:9092")
 //!         .group_id("billing")
-//!         .auto_offset_reset(OffsetReset::Earliest) // A new group begins with the existing orders.
 //!         .processor(["orders"])
 //!         .concurrency(64)
 //!         .handler_timeout(Duration::from_secs(10)) // A call that hangs is cancelled and retried.
@@ -37,14 +36,13 @@
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use consumer_app::{Consumer, OffsetReset};
+//! use consumer_app::Consumer;
 //!
 //! #[tokio::main]
 //! async fn main() -> consumer_app::Result<()> {
 //!     let mut consumer = Consumer::builder()
 //!         .bootstrap_servers("localhost:9092")
 //!         .group_id("billing")
-//!         .auto_offset_reset(OffsetReset::Earliest)
 //!         .enable_auto_offset_store(false) // Commits cover only the offsets that you store.
 //!         .build()
 //!         .await?;

@@ -2,14 +2,13 @@
 //!
 //! ```no_run
 //! use consumer_app::processor::{Delivery, Order};
-//! use consumer_app::{Consumer, OffsetReset};
+//! use consumer_app::Consumer;
 //!
 //! # async fn charge(_: Option<&[u8]>, _: Option<&[u8]>) -> std::io::Result<()> { Ok(()) }
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! Consumer::builder()
 //!     .bootstrap_servers("localhost:9092")
 //!     .group_id("billing")
-//!     .auto_offset_reset(OffsetReset::Earliest)
 //!     .processor(["orders"])
 //!     .order(Order::Key)
 //!     .concurrency(64)
@@ -119,8 +118,7 @@ pub use crate::reports::{
 /// # Continue with a processor
 impl ConsumerBuilder {
     /// Continues with a [`Processor`] for these topics, which requires `group.id`. The processor
-    /// makes all commits, whatever `enable.auto.commit` and `enable.auto.offset.store` say. Unless
-    /// `auto.offset.reset` is set, `auto.offset.reset.safe` defaults to `true`.
+    /// makes all commits, whatever `enable.auto.commit` and `enable.auto.offset.store` say.
     ///
     /// ```
     /// # use consumer_app::Consumer;

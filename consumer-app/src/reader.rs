@@ -292,9 +292,6 @@ impl Reader {
             if let Some(error) = self.rebalances.as_ref().and_then(Rebalances::take_retried) {
                 return Err(error.into());
             }
-            if let Some(error) = self.shared.take_notice() {
-                return Err(error.into());
-            }
             self.held_memory
                 .warn_if_due(now, &self.memory, &self.shared);
             let is_unconfirmed = self

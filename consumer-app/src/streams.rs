@@ -86,8 +86,8 @@ impl Consumer {
 /// If the stream is dropped before its end, as when its task panics, the consumer yields a new one
 /// after a second, which repeats the unprocessed records. It does not while you have
 /// [paused](crate::ConsumerHandle::pause) the partition. The new stream honours a seek, also one
-/// from another thread. If the first unprocessed record has been deleted, `auto.offset.reset`
-/// applies, as it would after a restart.
+/// from another thread. If the first unprocessed record has been deleted, it resumes at the log
+/// start.
 #[must_use = "a partition's records are delivered only while its stream is polled"]
 pub struct PartitionStream {
     slot: Arc<Slot>,

@@ -27,7 +27,7 @@ pub use self::harness::{Harness, snapshot};
 pub use self::registry::TestRegistry;
 use crate::connect::{Connect, ConnectFuture, Stream};
 pub use crate::message::MessageBuilder;
-use crate::{Consumer, ConsumerBuilder, OffsetReset};
+use crate::{Consumer, ConsumerBuilder};
 
 /// The messages of all actors, and the most common types in them.
 pub mod messages {
@@ -46,11 +46,15 @@ pub fn broker(topic: &str, partitions: i32) -> TestBroker {
     builder.start_in_memory().expect("invalid test topic")
 }
 
-/// A builder that connects to `broker` in memory and reads from the earliest offset. Under [`run`],
-/// every method that starts a client or a processor starts it in the test's `LocalSet`, so that its
-/// actors share the paused clock.
+/// A builder that connects to `broker` in memory, and otherwise has the defaults of production.
+/// Under [`run`], every method that starts a client or a processor starts it in the test's
+/// `LocalSet`, so that its actors share the paused clock.
 pub fn builder(broker: &TestBroker) -> ConsumerBuilder {
-    connected(broker).auto_offset_reset(OffsetReset::Earliest)
+    let mut builder = Consumer::builder();
+    builder.is_for_test = true;
+    builder
+        .bootstrap_servers(&broker.bootstrap_servers())
+        .connector(Arc::new(Pipe::new(broker)))
 }
 
 /// Like [`builder`], for a member of the share group `group`. It makes the group read from the
@@ -60,15 +64,7 @@ pub fn share_builder(broker: &TestBroker, group: &str) -> ConsumerBuilder {
         group,
         ShareGroupConfig::default().offset_reset(ShareOffsetReset::Earliest),
     );
-    connected(broker).group_id(group)
-}
-
-fn connected(broker: &TestBroker) -> ConsumerBuilder {
-    let mut builder = Consumer::builder();
-    builder.is_for_test = true;
-    builder
-        .bootstrap_servers(&broker.bootstrap_servers())
-        .connector(Arc::new(Pipe::new(broker)))
+    builder(broker).group_id(group)
 }
 
 /// Connects to a [`TestBroker`] in memory. Connections to unknown addresses and stopped nodes are

@@ -12,6 +12,7 @@ mod groups {
     pub(crate) mod crashes;
     pub(crate) mod dead_letters;
     pub(crate) mod fence;
+    pub(crate) mod first_start;
     pub(crate) mod group;
     pub(crate) mod join_errors;
     pub(crate) mod late_rejoin;
@@ -26,7 +27,6 @@ mod groups {
     pub(crate) mod restarts;
     pub(crate) mod resume;
     pub(crate) mod revoked;
-    pub(crate) mod safe_reset;
     pub(crate) mod service;
     pub(crate) mod share;
     pub(crate) mod share_compacted;

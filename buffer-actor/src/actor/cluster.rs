@@ -1,5 +1,5 @@
 //! The buffer's handlers for messages about the cluster: looked-up positions, leader changes,
-//! partition errors and recreated topics.
+//! partition errors, recreated topics and a change of the cluster.
 
 use std::sync::Arc;
 
@@ -8,13 +8,12 @@ use actor_kit::Cursor;
 use kafka_types::ClusterSnapshot;
 
 use super::BufferActor;
-use crate::error::PartitionError;
 use crate::messages::{
-    CommittedFound, EpochsEnd, IdChange, LeadersChanged, PositionEpochs, PositionsFound,
-    ReportError, TopicIdChanged, TopicsRecreated, WakeReader,
+    ClusterChanged, CommittedFound, EpochsEnd, LeadersChanged, PositionEpochs, PositionsFound,
+    ReportError, TopicIdChanged, WakeReader,
 };
 use crate::model::CommittedOffset;
-use crate::recreation::Trust;
+use crate::recreation::{Restart, Trust};
 
 impl BufferActor {
     /// Copies each partition's topic id from the metadata in `cluster` to its shared state. If an
@@ -43,12 +42,28 @@ impl Handler<LeadersChanged> for BufferActor {
     }
 }
 
-impl Handler<TopicsRecreated> for BufferActor {
+impl Handler<ClusterChanged> for BufferActor {
     type Result = ();
 
-    fn handle(&mut self, message: TopicsRecreated, ctx: &mut Context<Self>) {
-        let message = TopicIdChanged::new(message.0, IdChange::WhileAssigned);
-        Handler::handle(self, message, ctx);
+    fn handle(&mut self, _: ClusterChanged, ctx: &mut Context<Self>) {
+        let states = self.states.iter().flatten();
+        let positions: Vec<_> = states
+            .map(|(_, state)| (Arc::clone(state), state.offsets().given))
+            .collect();
+        let restart = match self.neighbours.look_up_committed {
+            Some(_) => Restart::AtCommit,
+            None => Restart::AtLogStart,
+        };
+        Self::handle(self, ctx, |machine, now, effects| {
+            machine.cluster_changed(now, restart, effects);
+        });
+        for (state, position) in positions {
+            state.remember_predecessor(position);
+            state.begin_new_topic();
+            self.shared.count_jump();
+        }
+        // A replicator may have copied any offset, so one that equals an earlier commit is valid.
+        self.shared.forget_stale_commits();
     }
 }
 
@@ -61,22 +76,10 @@ impl Handler<TopicIdChanged> for BufferActor {
         let positions: Vec<_> = states
             .map(|state| (Arc::clone(state), state.offsets().given))
             .collect();
-        let errors = positions
-            .iter()
-            .map(|(state, position)| PartitionError::TopicIdChanged {
-                partition: state.name().clone(),
-                position: *position,
-            });
-        let errors: Vec<_> = errors.collect();
         let shared = self.shared.clone();
         let binding = shared.commit_binding();
         let (recreation, looked_up) = Self::handle(self, ctx, |machine, now, effects| {
-            let new = machine.topic_id_changed(now, &partitions, change, binding, effects);
-            if new.0.may_skip() {
-                shared.add_notices(errors);
-                machine.wake_reader(effects);
-            }
-            new
+            machine.topic_id_changed(now, &partitions, change, binding, effects)
         });
         for (id, trust) in looked_up {
             if let Some(state) = self.state(id)
@@ -136,7 +139,7 @@ impl Handler<CommittedFound> for BufferActor {
                 let is_stale = |found: CommittedOffset| {
                     self.shared.is_stale_commit(state.name(), found.offset)
                 };
-                if found.is_some_and(is_stale) && !self.machine.keeps_positions() {
+                if found.is_some_and(is_stale) {
                     *found = Some(CommittedOffset::MISSING);
                 }
                 state.note_commit_lookup();

@@ -106,9 +106,8 @@ impl Handler<Seek> for BufferActor {
                     return machine.seek_back(now, &name, to, effects);
                 }
                 // A forward seek keeps the buffered records from the target offset on, instead of
-                // fetching them again. It does not do so after the topic id has changed, because
-                // those records may belong to the old topic.
-                if let Some(state) = state.filter(|state| !state.has_foreign_epochs())
+                // fetching them again.
+                if let Some(state) = state
                     && state.offsets().given < Some(offset)
                     && machine.skip_to(&name, offset, state.take_lease(), effects)
                 {

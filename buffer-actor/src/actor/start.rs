@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use actix::{Context, Handler, Message};
-use kafka_types::TopicPartition;
 use tokio::sync::mpsc::UnboundedSender;
 use uuid::Uuid;
 
@@ -43,17 +42,6 @@ pub struct HoldStarts(pub UnboundedSender<HeldStart>);
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ReleaseStarts(pub Vec<HeldStart>);
-
-/// Makes the buffer wait for [`TakenOver`] before it resets a newly assigned partition.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-pub struct AwaitTakeovers;
-
-/// The partitions whose commits a processor has read. Each has the offset up to which its previous
-/// owner had read, if that is after the committed offset.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-pub struct TakenOver(pub Vec<(TopicPartition, Option<i64>)>);
 
 /// What a member has found out about a topic before it joined.
 #[derive(Debug)]
@@ -143,23 +131,5 @@ impl Handler<ChosenStarts> for BufferActor {
 
     fn handle(&mut self, message: ChosenStarts, _: &mut Context<Self>) {
         self.chosen_starts = message;
-    }
-}
-
-impl Handler<AwaitTakeovers> for BufferActor {
-    type Result = ();
-
-    fn handle(&mut self, _: AwaitTakeovers, _: &mut Context<Self>) {
-        self.machine.expect_read_ahead();
-    }
-}
-
-impl Handler<TakenOver> for BufferActor {
-    type Result = ();
-
-    fn handle(&mut self, message: TakenOver, _: &mut Context<Self>) {
-        for (name, end) in message.0 {
-            self.machine.set_read_ahead(&name, end);
-        }
     }
 }

@@ -31,19 +31,20 @@ impl<D> BufferMachine<D> {
             self.unassign(id);
         }
         self.forget_unassigned();
-        let reset = self.first_position();
+        let first = self.config.reset.first_position();
         let added = self
             .partitions
             .insert_all(new.into_iter().map(|(name, start)| {
-                let position = match start {
-                    Start::Offset(offset) => Position::At(offset),
-                    Start::Committed => Position::Committed,
-                    Start::Reset => reset,
-                };
                 self.last_epoch += 1;
                 let size = self.sizes.new_partition(name.topic());
                 let epoch = FetchEpoch(self.last_epoch);
-                Partition::new(name, epoch, position, size, self.first_read_ahead)
+                let mut partition = Partition::new(name, epoch, Position::Committed, size);
+                match start {
+                    Start::Offset(offset) => partition.position = Position::At(offset),
+                    Start::Committed => {}
+                    Start::Reset => partition.start_without_offset(first),
+                }
+                partition
             }));
         let begun = Vec::from_iter(added.iter().map(|(id, _)| *id));
         if gone.is_empty() && added.is_empty() {

@@ -1,5 +1,5 @@
 //! Applies what other actors report about the cluster: looked-up positions, leader changes,
-//! partition errors and recreated topics.
+//! partition errors, recreated topics and a change of the cluster.
 
 use std::time::Instant;
 
@@ -10,8 +10,8 @@ use super::{BufferMachine, Effects};
 use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::messages::IdChange;
-use crate::model::{CommittedOffset, Effect, Item, Lookup, ResetTo, Sought};
-use crate::recreation::{Recreation, Step, Trust, keeps_positions};
+use crate::model::{CommittedOffset, Effect, Lookup, ResetTo, Sought};
+use crate::recreation::{Recreation, Restart, Step, Trust};
 use crate::shared::CommitBinding;
 
 impl<D> BufferMachine<D> {
@@ -40,14 +40,6 @@ impl<D> BufferMachine<D> {
             if partition.epoch != epoch || !matches!(partition.position, Position::Wanted(_)) {
                 continue;
             }
-            if let Some(lookup) = partition.log_start_lookup.take() {
-                if lookup.rejected_offset >= offset {
-                    self.reset_instead_of_log_start(id, effects);
-                    continue;
-                }
-                // Retention can pass this offset too before it is fetched.
-                partition.read_ahead.include(offset);
-            }
             partition.position = Position::At(offset);
             partition.eager = true;
             effects.push(Effect::Position {
@@ -56,6 +48,7 @@ impl<D> BufferMachine<D> {
                 offset: Some(offset),
                 leader_epoch: partition.offset_epoch,
             });
+            self.report_reset(id, offset, effects);
             self.check_partition(id);
         }
         self.settle(effects);
@@ -69,8 +62,8 @@ impl<D> BufferMachine<D> {
         found: impl IntoIterator<Item = (PartitionId, FetchEpoch, Option<CommittedOffset>)>,
         effects: &mut Effects<D>,
     ) {
-        let first = self.first_position();
-        let reset = self.reset_position();
+        let first = self.config.reset.first_position();
+        let reset = self.config.reset.reset_position();
         for (id, epoch, committed) in found {
             let Some(partition) = self.partitions.get_mut(id) else {
                 continue;
@@ -98,10 +91,10 @@ impl<D> BufferMachine<D> {
                     self.check_partition(id);
                 }
                 None => {
-                    partition.position = match committed {
+                    partition.start_without_offset(match committed {
                         Some(CommittedOffset::MISSING) => reset,
                         _ => first,
-                    };
+                    });
                     self.hold_start(id);
                     self.begin(now, id, effects);
                     self.notice_data(now, id, effects);
@@ -124,11 +117,6 @@ impl<D> BufferMachine<D> {
             // A failed offset lookup or validation is not reported if the partition no longer needs
             // its result, for example because a seek has set the position.
             if matches!(error, PartitionError::LookupFailed { .. }) && !self.awaits_lookup(id) {
-                return;
-            }
-            if matches!(error, PartitionError::TopicAuthorizationFailed { .. })
-                && self.is_first_denial_of_log_start(id)
-            {
                 return;
             }
             self.report(id, error);
@@ -207,14 +195,12 @@ impl<D> BufferMachine<D> {
             change,
             was_fetched,
             binding,
-            reset: self.config.reset,
         };
         let mut looked_up = Vec::new();
         let mut reset = Vec::new();
         for &id in partitions {
             match recreation.step(self.is_unfetched_commit(id)) {
                 Step::Resume => {}
-                Step::Keep => self.forget_leader_epochs(id),
                 Step::LookUpAgain(trust) => {
                     self.jump_partition(now, id, Position::Committed, None, effects);
                     looked_up.push((id, trust));
@@ -230,8 +216,23 @@ impl<D> BufferMachine<D> {
         (recreation, looked_up)
     }
 
-    pub(crate) fn keeps_positions(&self) -> bool {
-        keeps_positions(self.config.reset)
+    /// Starts all partitions again in another cluster, where their offsets may name other records.
+    pub(crate) fn cluster_changed(
+        &mut self,
+        now: Instant,
+        restart: Restart,
+        effects: &mut Effects<D>,
+    ) {
+        let position = match restart {
+            Restart::AtCommit => Position::Committed,
+            Restart::AtLogStart => self.config.reset.reset_position(),
+        };
+        let all = Vec::from_iter(self.partitions.iter().map(|(id, _)| id));
+        for id in all {
+            self.jump_partition(now, id, position, None, effects);
+        }
+        self.notice_change(effects);
+        self.settle(effects);
     }
 
     /// Whether the partition's position is the group's offset, and no Fetch has succeeded from
@@ -241,24 +242,6 @@ impl<D> BufferMachine<D> {
             partition.high_watermark < 0
                 && (partition.is_from_commit.0 || partition.position == Position::Committed)
         })
-    }
-
-    /// Clears the leader epochs recorded for a partition after its topic id changed, because epochs
-    /// of the old topic cannot be validated against the new topic's log.
-    fn forget_leader_epochs(&mut self, id: PartitionId) {
-        self.diverged.remove(&id);
-        let Some(partition) = self.partitions.get_mut(id) else {
-            return;
-        };
-        partition.offset_epoch = None;
-        partition.validity = Validity::Valid;
-        partition.eager = true;
-        for item in &mut partition.queue {
-            if let Item::Data(completed) = item {
-                completed.from_epoch = None;
-            }
-        }
-        self.check_partition(id);
     }
 
     /// Resets the partitions of topics that were deleted and recreated under the same name
@@ -271,7 +254,7 @@ impl<D> BufferMachine<D> {
         effects: &mut Effects<D>,
     ) {
         for id in partitions {
-            self.jump_partition(now, id, self.reset_position(), None, effects);
+            self.jump_partition(now, id, self.config.reset.reset_position(), None, effects);
             self.hold_start(id);
         }
         self.notice_change(effects);

@@ -198,6 +198,9 @@ impl<D> BufferMachine<D> {
             partition.high_watermark = reply.high_watermark;
             partition.last_stable_offset = reply.last_stable_offset;
             partition.log_start_offset = reply.log_start_offset;
+            if partition.reset_cause.0.is_some() {
+                partition.report_start(offset, effects);
+            }
         }
         if reply.preferred_replica.is_some() {
             // The leader has redirected the consumer to a follower and returned no records. Its
@@ -366,11 +369,11 @@ impl<D> BufferMachine<D> {
                 }
             }
             // The position is not reset while the partition has undelivered records, so that the
-            // application still receives them, nor before a processor has read the commit. Until
-            // then, the out-of-range offset is retried with backoff.
+            // application still receives them. Until then, the out-of-range offset is retried with
+            // backoff.
             ErrorCode::OFFSET_OUT_OF_RANGE
                 if self.config.reset != ResetPolicy::None
-                    && self.partitions.get(id).is_some_and(Partition::defers_reset) =>
+                    && self.partitions.get(id).is_some_and(Partition::has_unread) =>
             {
                 self.back_off(now, id, BackoffKind::Maximum);
                 if let Some(partition) = self.partitions.get_mut(id) {
@@ -378,11 +381,6 @@ impl<D> BufferMachine<D> {
                 }
             }
             ErrorCode::OFFSET_OUT_OF_RANGE if self.config.reset != ResetPolicy::None => {
-                effects.push(Effect::Troubled {
-                    name,
-                    error_code,
-                    offset,
-                });
                 self.reset(now, id, offset, effects);
                 return;
             }
@@ -434,20 +432,5 @@ impl<D> BufferMachine<D> {
             }
         }
         self.notice_data(now, id, effects);
-    }
-
-    /// Resets the position after OFFSET_OUT_OF_RANGE for `offset`. If the partition's previous
-    /// fetch also failed, the next fetch backs off, so that repeated resets do not form a busy
-    /// loop.
-    fn reset(&mut self, now: Instant, id: PartitionId, offset: i64, effects: &mut Effects<D>) {
-        let failures = self.partitions.get(id).map_or(0, |found| found.failures);
-        self.leave_rejected_offset(now, id, offset, effects);
-        if let Some(partition) = self.partitions.get_mut(id) {
-            partition.failures = failures.max(1);
-        }
-        if failures > 0 {
-            self.back_off(now, id, BackoffKind::Exponential);
-        }
-        self.notice_change(effects);
     }
 }

@@ -7,7 +7,7 @@ use actor_kit::Derived;
 use kafka_types::{NodeId, TopicPartition};
 
 use super::FetchFailures;
-use super::read_ahead::{LogStartLookup, ReadAhead};
+use super::reset::ResetCause;
 use crate::fetch_sizes::PartitionSize;
 use crate::ids::{FetchEpoch, PartitionId, TicketId};
 use crate::model::{Effect, EpochEnd, Item, Origin, ResetTo};
@@ -111,9 +111,7 @@ pub(super) struct Partition<D> {
     pub(super) is_from_commit: Derived<bool>,
     /// The position is the result of a reset, and must be [committed first](super::start).
     pub(super) awaits_commit: Derived<bool>,
-    pub(super) read_ahead: ReadAhead,
-    /// Set while the position is looked up at the log start because of `read_ahead`.
-    pub(super) log_start_lookup: Option<LogStartLookup>,
+    pub(super) reset_cause: Derived<Option<ResetCause>>,
     pub(super) paused: bool,
     pub(super) size: PartitionSize,
     /// The request that has custody in the current epoch.
@@ -200,7 +198,6 @@ impl<D> Partition<D> {
         epoch: FetchEpoch,
         position: Position,
         size: PartitionSize,
-        read_ahead: ReadAhead,
     ) -> Self {
         Self {
             name,
@@ -211,8 +208,7 @@ impl<D> Partition<D> {
             validity: Validity::Valid,
             is_from_commit: Derived(false),
             awaits_commit: Derived(false),
-            read_ahead,
-            log_start_lookup: None,
+            reset_cause: Derived(None),
             paused: false,
             size,
             custody: Custody::Free,
@@ -286,11 +282,6 @@ impl<D> Partition<D> {
         self.is_buffered() || self.held_by_reader
     }
 
-    /// Whether a position that is out of range must not be reset yet.
-    pub(super) fn defers_reset(&self) -> bool {
-        self.has_unread() || self.read_ahead == ReadAhead::Unknown
-    }
-
     /// Builds the effect that reports a known truncation, for a jump of the position.
     pub(super) fn truncation(&self) -> Option<Effect<D>> {
         let Position::At(offset) = self.position else {
@@ -353,7 +344,7 @@ impl<D> Partition<D> {
         self.position = position;
         self.is_from_commit.0 = false;
         self.awaits_commit.0 = false;
-        self.log_start_lookup = None;
+        self.reset_cause.0 = None;
         self.offset_epoch = None;
         self.validity = Validity::Valid;
         self.blocked = false;

@@ -8,9 +8,7 @@ use super::partition::{Position, Validity};
 use super::{BackoffKind, BufferMachine, Effects, NotAssigned};
 use crate::error::PartitionError;
 use crate::ids::PartitionId;
-use crate::model::{
-    CommittedOffset, Effect, Lookup, LookupCommitted, ResetPolicy, ResetTo, Sought,
-};
+use crate::model::{CommittedOffset, Effect, Lookup, LookupCommitted, ResetTo, Sought};
 
 impl<D> BufferMachine<D> {
     /// Sets the position of an assigned partition to `offset`. Its buffered records and its request
@@ -175,31 +173,6 @@ impl<D> BufferMachine<D> {
         }
         if !mutated!(self, SeekLooksNotAgain) {
             self.check_partition(id);
-        }
-    }
-
-    /// Makes a partition that loses its position resume at the log start, unless the policy is to
-    /// report an error.
-    pub(crate) fn reset_safely(&mut self) {
-        if self.config.reset != ResetPolicy::None {
-            self.config.reset = ResetPolicy::Earliest;
-        }
-    }
-
-    pub(super) const fn reset_position(&self) -> Position {
-        Self::position_by(self.config.reset)
-    }
-
-    pub(super) const fn first_position(&self) -> Position {
-        Self::position_by(self.first_start)
-    }
-
-    const fn position_by(policy: ResetPolicy) -> Position {
-        match policy {
-            ResetPolicy::Earliest => Position::Wanted(ResetTo::Earliest),
-            ResetPolicy::Latest => Position::Wanted(ResetTo::Latest),
-            ResetPolicy::Since(age) => Position::Wanted(ResetTo::Since(age)),
-            ResetPolicy::None => Position::Missing,
         }
     }
 }

@@ -6,7 +6,7 @@
 use super::partition::Position;
 use super::{BufferMachine, Effects};
 use crate::ids::{FetchEpoch, PartitionId};
-use crate::model::{CommittedOffset, Effect, ResetPolicy};
+use crate::model::{CommittedOffset, Effect};
 
 /// When a partition is fetched after a reset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -27,14 +27,6 @@ impl<D> BufferMachine<D> {
             && let Some(partition) = self.partitions.get_mut(id)
         {
             partition.awaits_commit.0 = true;
-        }
-    }
-
-    /// Holds a partition whose position was invalid, unless the next owner would reset it to the
-    /// same offset.
-    pub(super) fn hold_reset(&mut self, id: PartitionId) {
-        if self.config.reset != ResetPolicy::Earliest {
-            self.hold_start(id);
         }
     }
 

@@ -149,7 +149,7 @@ impl<D> BufferMachine<D> {
     }
 
     /// Resumes each truncated partition whose buffered records have all been delivered. It
-    /// continues at the divergence offset or, if that is unknown, by the reset policy.
+    /// continues at the divergence offset or, if that is unknown, at the log start.
     pub(super) fn resume_after_divergence(&mut self, now: Instant, effects: &mut Effects<D>) {
         if self.diverged.is_empty() {
             return;
@@ -176,14 +176,12 @@ impl<D> BufferMachine<D> {
             }
             let (position, offset_epoch) = match end {
                 Some(end) => (Position::At(end.offset), Some(end.leader_epoch)),
-                None => (self.reset_position(), None),
+                None => (self.config.reset.reset_position(), None),
             };
             let was_held = partition.awaits_commit.0;
             self.jump_partition(now, id, position, offset_epoch, effects);
             if was_held {
                 self.hold_start(id);
-            } else if end.is_none() {
-                self.hold_reset(id);
             }
             self.notice_change(effects);
         }

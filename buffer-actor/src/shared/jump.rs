@@ -31,13 +31,9 @@ pub enum JumpCause {
     /// The consumer looked the position up: it is a committed offset, the result of a reset, or the
     /// divergence offset of a truncated log.
     Lookup,
-    /// The topic's id changed, and the position was kept, as for a standby cluster with the same
-    /// offsets.
-    TopicIdChange,
     /// The application called a seek method.
     Seek,
-    /// The topic's id changed, and the position was reset. Earlier offsets name records of another
-    /// topic.
+    /// The topic's id or the cluster changed. Earlier offsets name records of another log.
     NewTopic,
 }
 

@@ -86,15 +86,4 @@ impl NextCommit {
             *self = Self::None;
         }
     }
-
-    /// Removes the offset's leader epoch, and keeps its state.
-    pub(super) const fn forget_epoch(&mut self) {
-        if let Self::New(next)
-        | Self::Read(next)
-        | Self::Overruled(next)
-        | Self::Acknowledged(next) = self
-        {
-            next.leader_epoch = None;
-        }
-    }
 }

@@ -93,9 +93,6 @@ pub(super) struct Progress {
     undecoded: Vec<i64>,
     /// A delivered batch proved corrupt: nothing after it is delivered before a seek.
     is_blocked: bool,
-    /// The topic id has changed since the last seek or reset, so the position's leader epoch may
-    /// belong to the old topic.
-    pub(super) has_foreign_epochs: bool,
     pub(super) group_offset: GroupOffset,
     pub(super) topic_ids: TopicIds,
     /// Why the position last jumped, for example by a seek or a reset. It is `None` once
@@ -150,7 +147,6 @@ impl Progress {
             timestamps: RecordTimestamps::new(),
             undecoded: Vec::new(),
             is_blocked: false,
-            has_foreign_epochs: false,
             group_offset: GroupOffset::UNKNOWN,
             topic_ids: TopicIds::UNKNOWN,
             unreported_jump: None,
@@ -209,11 +205,6 @@ impl Progress {
         // automatic commits back.
         self.undecoded.clear();
         self.is_blocked = false;
-        if std::mem::take(&mut self.has_foreign_epochs) {
-            // The stored offset's leader epoch may be the old topic's, which the partition's next
-            // owner could not validate.
-            self.next_commit.forget_epoch();
-        }
         // `Lookup` ranks lowest, so a cause that `begin_seek` has noted stays.
         self.report_jump(JumpCause::Lookup);
 
@@ -234,7 +225,7 @@ impl Progress {
     /// Before the first delivery, the position's epoch comes from a commit, and may not have been
     /// validated by a leader.
     const fn has_delivered_epochs(&self) -> bool {
-        self.uncommitted.end > 0 && !self.has_foreign_epochs && !self.is_truncated
+        self.uncommitted.end > 0 && !self.is_truncated
     }
 
     /// Where the latest delivery ended, if a seek to its records must keep their leader epoch.
@@ -621,13 +612,6 @@ impl PartitionState {
         let has_offset =
             progress.store == Store::Automatic || progress.next_commit.pending().is_some();
         !uncommitted.is_empty() && has_offset
-    }
-
-    /// Whether the position's leader epoch may belong to the previous topic, after a change of the
-    /// topic id. A commit must then omit the epoch, because the partition's next owner could not
-    /// validate it.
-    pub fn has_foreign_epochs(&self) -> bool {
-        self.lock().has_foreign_epochs
     }
 
     /// Whether the group has revoked the partition.

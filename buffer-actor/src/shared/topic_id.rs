@@ -17,6 +17,7 @@ use actor_kit::Cursor;
 use kafka_types::{TopicMetadata, TopicPartition};
 use uuid::Uuid;
 
+use super::unstored::Unstored;
 use super::{JumpCause, PartitionState, SharedState};
 use crate::ids::FetchEpoch;
 use crate::model::CommittedOffset;
@@ -152,6 +153,23 @@ impl PartitionState {
         }
     }
 
+    /// Forgets what was delivered from the former topic, after the buffer has reacted to the new
+    /// one. Returns the last commit if the position was reset.
+    pub(crate) fn begin_new_topic(&self) -> Option<i64> {
+        let mut progress = self.lock();
+        progress.report_jump(JumpCause::NewTopic);
+        // The leader epochs of the old topic cannot validate a seek in the new one.
+        progress.delivered_end = None;
+        progress.group_offset.forget_inherited();
+        progress.unstored = Unstored::NONE;
+        // A seek to the end may have kept an offset of the old topic.
+        progress.rewind();
+        match progress.offsets.given {
+            Some(_) => None,
+            None => progress.group_offset.last_commit(),
+        }
+    }
+
     /// Notes that the committed offset is being looked up again. `trust` decides which results
     /// belong to the new topic.
     pub(crate) fn begin_second_lookup(&self, trust: Trust) {
@@ -194,8 +212,7 @@ impl PartitionState {
     pub(crate) fn remember_predecessor(&self, position: Option<i64>) {
         let progress = &mut *self.lock();
         let ids = &mut progress.topic_ids;
-        // If the partition still has a position, the buffer has kept it instead of resetting it, so
-        // the application's offsets count as those of the new topic.
+        // A position that the buffer has not reset belongs to the new topic already.
         if progress.offsets.given.is_none()
             && let Some(topic_id) = ids.current
             && let Some(position) = position

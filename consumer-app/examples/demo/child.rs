@@ -48,9 +48,8 @@ impl Child {
     pub(crate) fn start(broker: &TestBroker) -> Result<Self> {
         let directory = tempfile::tempdir()?;
         let servers = broker.bootstrap_servers();
-        let settings = format!(
-            "bootstrap.servers={servers}\ngroup.id=billing\nclient.id=example\nauto.offset.reset=earliest\n"
-        );
+        let settings =
+            format!("bootstrap.servers={servers}\ngroup.id=billing\nclient.id=example\n");
         std::fs::write(directory.path().join(CONFIG), settings)?;
         let mut process = Command::new(std::env::current_exe()?)
             .current_dir(&directory)

@@ -29,7 +29,7 @@ async fn insert(rows: Vec<Delivery>) -> Result<()> {
 async fn main() -> Result<()> {
     if child::is_configured() {
         let config = ConsumerConfig::from_properties_file("consumer.properties")?;
-        let builder = Consumer::builder().set("auto.offset.reset", "earliest");
+        let builder = Consumer::builder();
         return Ok(sink::run(builder.config(&config)).await?);
     }
     assert!(child::code_lines(include_str!("sink.rs")) <= 10);

@@ -66,6 +66,7 @@ pub(crate) fn group_config(plan: &Plan) -> Option<GroupConfig> {
         request_timeout: config.request_timeout(),
         api_timeout: config.default_api_timeout(),
         bootstrap: bootstrap(config),
+        first_start: plan.first_start,
     })
 }
 

@@ -82,9 +82,6 @@ impl<R: Route> Wiring<R> {
         if config.commits_like_librdkafka() {
             actor.commit_like_librdkafka();
         }
-        if config.auto_offset_reset_safe() {
-            actor.reset_safely();
-        }
         if consumer_config::internal::is_set(config, "session.timeout.ms") {
             actor.assume_session_timeout(config.session_timeout());
         }
@@ -108,9 +105,6 @@ impl<R: Route> Wiring<R> {
         let memory = ports.memory.clone();
         let shared = ports.shared.clone();
         let mut actor = BufferActor::new(config, fastrand::u64(..), memory, shared, neighbours);
-        if self.plan.config.auto_offset_reset_safe() {
-            actor.reset_safely();
-        }
         if !consumer_config::internal::is_set(&self.plan.config, "max.partition.fetch.bytes") {
             actor.size_fetches_automatically();
         }
@@ -214,6 +208,7 @@ impl<R: Route> Wiring<R> {
             found: route.to(&ports.buffer),
             epochs_end: route.to(&ports.buffer),
             recreated: route.to(&ports.buffer),
+            cluster_changed: route.to(&ports.buffer),
             report: route.to(&ports.buffer),
             wake_reader: match &ports.share {
                 Some(share) => route.to(share),

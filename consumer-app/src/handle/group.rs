@@ -125,7 +125,7 @@ impl ConsumerHandle {
             self.ports
                 .metadata
                 .do_send(NameTopics::new(subscribe.named.clone()));
-            if !self.starts_safely() {
+            if !self.commits_starts() {
                 return Either::Left(self.command(coordinator, subscribe));
             }
             self.ports.buffer.do_send(ChosenStarts::default());

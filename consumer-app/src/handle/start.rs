@@ -1,8 +1,7 @@
 //! A group's start position is decided once, and is durable before a record is delivered.
 //!
-//! This concerns `latest` and `by_duration`, whose result changes with time. It applies to a
-//! processor, and to every consumer with `auto.offset.reset.safe`. The buffer holds a partition
-//! after such a reset, until its position is committed here. With that key, a member also
+//! This concerns `latest` and `by_duration`, whose result changes with time. The buffer holds a
+//! partition after such a start, until its position is committed here. A member also
 //! [chooses](choice) the positions of a new topic before it joins.
 
 pub(super) mod choice;
@@ -13,15 +12,15 @@ use actix::fut::wrap_future;
 use actix::{AsyncContext, Context, Handler};
 use actor_kit::Backoff;
 use buffer_actor::{HeldStart, HoldStarts, ReleaseStarts};
-use coordinator_actor::BoundOffset;
 use coordinator_actor::messages::RenewOffsets;
+use coordinator_actor::{BoundOffset, FirstStart};
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::time::sleep;
 use tracing::warn;
 
 use crate::facade::FacadeActor;
 use crate::status::Mode;
-use crate::{ConsumerHandle, Error, GroupError, OffsetAndMetadata, OffsetReset};
+use crate::{ConsumerHandle, Error, GroupError, OffsetAndMetadata};
 
 const BACKOFF: Backoff = Backoff {
     base: Duration::from_millis(5),
@@ -41,7 +40,7 @@ pub(crate) struct HeldStarts {
 impl HeldStarts {
     /// Makes the buffer hold partitions from now on; `None` if the reset policy needs no commit.
     pub(crate) fn new(consumer: &ConsumerHandle) -> Option<Self> {
-        consumer.has_moving_start().then(|| {
+        consumer.commits_starts().then(|| {
             let (sender, reported) = unbounded_channel();
             consumer.ports.buffer.do_send(HoldStarts(sender));
             Self {
@@ -83,24 +82,13 @@ impl HeldStarts {
 }
 
 impl ConsumerHandle {
-    /// Whether it has a group, and a later reset would choose a later position.
-    fn has_moving_start(&self) -> bool {
-        self.ports.coordinator.is_some()
-            && matches!(
-                self.config.auto_offset_reset(),
-                OffsetReset::Latest | OffsetReset::ByDuration(_)
-            )
-    }
-
-    pub(crate) fn starts_safely(&self) -> bool {
-        self.config.auto_offset_reset_safe() && self.has_moving_start()
+    pub(crate) fn commits_starts(&self) -> bool {
+        self.ports.coordinator.is_some() && self.ports.first_start == FirstStart::Committed
     }
 
     /// Commits and renews the start positions in the background, until a processor takes that over.
     pub(crate) fn keep_starts(&self) {
-        if self.starts_safely()
-            && let Some(starts) = HeldStarts::new(self)
-        {
+        if let Some(starts) = HeldStarts::new(self) {
             self.ports.facade.do_send(KeepStarts(starts));
         }
     }

@@ -66,6 +66,8 @@ pub struct Metrics {
     pub paused_fetches_dropped: u64,
     /// Responses read although `buffer.memory` was full.
     pub overdrawn_replies: u64,
+    /// Offsets that were skipped, because the broker had deleted them before they were read.
+    pub offsets_deleted_unread: u64,
     /// The delivered records and bytes, by topic. A topic is removed one minute after its last
     /// partition is unassigned; it still counts in the consumer's totals.
     pub topics: BTreeMap<Arc<str>, ConsumedCounts>,
@@ -245,6 +247,7 @@ impl Sources {
             discarded_replies: buffer.counters.discarded_replies,
             paused_fetches_dropped: buffer.counters.dropped_paused,
             overdrawn_replies: buffer.counters.overdrawn_replies,
+            offsets_deleted_unread: buffer.counters.deleted_offsets,
             expired,
             topics: topics
                 .into_iter()

@@ -391,6 +391,7 @@ static DEFINITIONS: &[MetricDefinition] = &[
     own("buffer-memory-depleted-seconds-total", Counter, "s", "Time that requests and responses waited for memory.", Client(|m| seconds(m.budget_depleted))),
     own("read-ahead-depleted-seconds-total", Counter, "s", "Time that fetch sessions were idle because a partition reached its prefetch limit: the application is slower than the brokers.", Client(|m| seconds(m.credit_depleted))),
     own("unasked-partitions", Gauge, "partitions", "Fetchable partitions without a request for at least `2 * fetch.max.wait.ms + request.timeout.ms`. Above 0 is a bug in this client, and logs a warning.", Client(|m| Some(m.unasked_partitions as f64))),
+    own("offsets-deleted-unread-total", Counter, "records", "Offsets that were skipped, because retention or DeleteRecords had passed the position. The log names them.", Client(|m| Some(m.offsets_deleted_unread as f64))),
     own("replies-discarded-total", Counter, "responses", "Responses discarded after waiting too long for memory.", Client(|m| Some(m.discarded_replies as f64))),
     own("paused-fetches-dropped-total", Counter, "fetches", "Buffered fetches of paused partitions evicted under memory pressure; they are refetched.", Client(|m| Some(m.paused_fetches_dropped as f64))),
     own("replies-overdrawn-total", Counter, "responses", "Responses read although `buffer.memory` was full.", Client(|m| Some(m.overdrawn_replies as f64))),

@@ -61,10 +61,8 @@ impl Read {
         let consumer = &self.consumer;
         let name = self.state.name();
         match self.state.offsets().leader_epoch {
-            Some(epoch) if !self.state.has_foreign_epochs() => {
-                Either::Left(consumer.seek_with_epoch(name, self.first(), epoch))
-            }
-            _ => Either::Right(consumer.seek(name, self.first())),
+            Some(epoch) => Either::Left(consumer.seek_with_epoch(name, self.first(), epoch)),
+            None => Either::Right(consumer.seek(name, self.first())),
         }
     }
 }

@@ -176,14 +176,9 @@ impl Part {
 
     /// The undelivered rest, for the buffer to keep while the partition is paused.
     pub(super) fn into_remainder(self) -> Completed {
-        let from_epoch = if self.state.has_foreign_epochs() {
-            None
-        } else {
-            self.leader_epoch
-        };
         Completed {
             from: self.position,
-            from_epoch,
+            from_epoch: self.leader_epoch,
             ..self.completed
         }
     }

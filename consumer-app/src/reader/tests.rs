@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use actix::Addr;
-use buffer_actor::messages::{Assign, Seek, SeekTo, TopicsRecreated};
+use buffer_actor::messages::{Assign, Seek, SeekTo};
 use buffer_actor::{
     BatchBuffers, BufferActor, Completed, FetchedRecords, Origin, PartitionId, Start, TicketId,
 };
@@ -37,9 +37,7 @@ fn tp(partition: i32) -> TopicPartition {
 impl Fixture {
     /// Assigns partitions 0 and 1 at offset 0, and leases two records of each to the reader.
     async fn new() -> Self {
-        let builder = builder(&broker("t", 2))
-            .set("max.poll.records", "3")
-            .set("auto.offset.reset", "latest");
+        let builder = builder(&broker("t", 2)).set("max.poll.records", "3");
         let wiring = Harness::buffer(builder).wiring;
         let mut test = Self {
             reader: Reader::new(&wiring.ports, &wiring.plan.config),
@@ -200,23 +198,6 @@ fn a_returned_lease_keeps_its_position_and_last_leader_epoch() {
         };
         let left = part.into_remainder();
         assert_eq!((left.from, left.from_epoch), (1, Some(7)));
-    });
-}
-
-/// An eviction would copy that epoch to the fetch position, and the new topic's leader could not
-/// validate it.
-#[test]
-fn a_returned_lease_has_no_leader_epoch_after_a_topic_id_change() {
-    run(async {
-        let mut test = Fixture::new().await;
-        gather(&mut test.reader).unwrap().unwrap();
-        let Some(Leased::Part(part)) = test.reader.parts.pop_front() else {
-            panic!("three of four records were delivered");
-        };
-        let changed = TopicsRecreated(vec![part.partition()]);
-        test.buffer.send(changed).await.unwrap();
-        let left = part.into_remainder();
-        assert_eq!((left.from, left.from_epoch), (1, None));
     });
 }
 

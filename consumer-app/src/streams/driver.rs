@@ -278,8 +278,8 @@ impl Driver {
         if let Some(first) = unstored.or(position) {
             // With its leader epoch, the position is validated even if no record was delivered yet.
             let to = match now.leader_epoch {
-                Some(epoch) if !partition.has_foreign_epochs() => SeekTo::Behind(first, epoch),
-                _ => SeekTo::Offset(first),
+                Some(epoch) => SeekTo::Behind(first, epoch),
+                None => SeekTo::Offset(first),
             };
             let partition = partition.name().clone();
             // If another thread's seek or a reset comes first, the next review starts from its

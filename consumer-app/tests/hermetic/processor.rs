@@ -79,7 +79,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use consumer_app::processor::{BoxError, Delivery, Processor, ProcessorError, ProcessorHandle};
-use consumer_app::testing::Pipe;
 use consumer_app::{Consumer, ConsumerBuilder};
 use futures_util::future::BoxFuture;
 use test_broker::{ProducerRecord, TestBroker};
@@ -147,13 +146,6 @@ fn letters(broker: &TestBroker) -> i64 {
 
 fn member(broker: &TestBroker) -> ConsumerBuilder {
     builder(broker).group_id("g")
-}
-
-/// A builder without the settings of the test kit, such as `earliest`.
-fn unconfigured(broker: &TestBroker) -> ConsumerBuilder {
-    Consumer::builder()
-        .bootstrap_servers(&broker.bootstrap_servers())
-        .connector(Arc::new(Pipe::new(broker)))
 }
 
 fn processor(broker: &TestBroker) -> Processor {

@@ -1,6 +1,8 @@
 //! `auto.offset.reset`: where reading starts, and what happens when an offset is out of range.
 
-mod safe;
+mod defaults;
+mod failover;
+mod first_start;
 mod topic_ids;
 
 use std::time::Duration;
@@ -49,12 +51,12 @@ fn each_reset_policy_selects_its_start_offset() {
 
 /// The position is below the log start offset or above the log end offset.
 #[test]
-fn out_of_range_resets_by_the_policy() {
+fn a_position_that_is_out_of_range_resumes_at_the_log_start() {
     for (policy, position, begins) in [
         ("earliest", 2, 4),
         ("earliest", 50, 4),
-        ("latest", 2, 10),
-        ("latest", 50, 10),
+        ("latest", 2, 4),
+        ("latest", 50, 4),
     ] {
         run(async {
             let broker = broker_with(&[10, 0]);

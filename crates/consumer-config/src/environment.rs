@@ -121,9 +121,8 @@ impl ConsumerConfig {
     }
 }
 
-/// Whether the key is the Java consumer's or this crate's own. The monitoring keys and the safe
-/// reset do not count, because applications may already have variables with similar names, such as
-/// `KAFKA_AUTO_OFFSET_RESET_MODE`.
+/// Whether the key is the Java consumer's or this crate's own. The monitoring keys do not
+/// count, because applications may already have variables with similar names.
 pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
     let mut others = compat::producer::KEYS
         .iter()
@@ -131,8 +130,7 @@ pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
         .chain(super::registry::KEYS)
         .chain(super::monitoring::KEYS)
         .chain(super::producer::KEYS);
-    key.name != "auto.offset.reset.safe"
-        && !key.is_deferred()
+    !key.is_deferred()
         && !dialect::is_librdkafka_only(key.name)
         && others.all(|other| other.name != key.name)
 }

@@ -41,13 +41,9 @@ section! {
     /// Maximum records returned by one `poll`.
     "max.poll.records" => pub max_poll_records: i32 = Number::int(1), 500;
 
-    /// Where to start in a partition without a valid position.
-    "auto.offset.reset" => pub auto_offset_reset: OffsetReset = Reset, OffsetReset::Latest;
-
-    /// Whether `latest` and `by_duration` apply only to a topic for which the group has no offsets.
-    /// Any other partition without a valid position starts at the log start. A processor defaults
-    /// to `true` unless `auto.offset.reset` is set.
-    "auto.offset.reset.safe" => pub auto_offset_reset_safe: bool = LibrdkafkaFlag, false;
+    /// Where a group, or a consumer without one, first starts on a topic. Any other partition
+    /// without a valid position starts at its oldest record, or returns an error under `none`.
+    "auto.offset.reset" => pub auto_offset_reset: OffsetReset = Reset, OffsetReset::Earliest;
 
     /// `read_committed` hides records of open and aborted transactions. It is the default for a
     /// librdkafka configuration.

@@ -3,7 +3,20 @@
 use std::fmt;
 use std::time::Duration;
 
-/// Where to begin in a partition that has no valid position, `auto.offset.reset`.
+/// Where a group, or a consumer without one, first starts on a topic: `auto.offset.reset`.
+///
+/// Any other partition without a valid position starts at its oldest record, except under
+/// [`None`](Self::None):
+///
+/// - one whose position is out of range, because of retention, a truncation or **a seek past the
+///   end**;
+/// - one that was added, or whose topic was created or recreated, after the member subscribed;
+/// - one without an offset, if another partition of its topic has one. Another client may have
+///   left a group in that state.
+///
+/// A group commits the start that `Latest` or `ByDuration` has chosen, so that all members and
+/// later runs use the same one. A plain consumer with `enable.auto.commit=false` does not. Each of
+/// its partitions without an offset follows this setting, unless the member saw it appear.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum OffsetReset {

@@ -20,10 +20,6 @@ const REJECTED_INSIDE: &[(&str, &str)] = &[
         "isolation.level",
         "remove it, and set share.isolation.level on the share group with kafka-configs.sh",
     ),
-    (
-        "auto.offset.reset.safe",
-        "the broker chooses where a share group starts; remove it",
-    ),
     ("enable.auto.commit", NO_OFFSETS),
     ("enable.auto.offset.store", NO_OFFSETS),
     (

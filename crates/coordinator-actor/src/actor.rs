@@ -162,13 +162,6 @@ impl CoordinatorActor {
         self.machine.assume_session_timeout(timeout);
     }
 
-    /// Applies `auto.offset.reset.safe=true`.
-    #[doc(hidden)]
-    pub fn reset_safely(&mut self) {
-        self.machine.reset_safely();
-        self.holdings.reset_safely();
-    }
-
     /// Makes commits carry only offsets that were consumed or stored, and fail promptly for an
     /// unknown topic.
     #[doc(hidden)]

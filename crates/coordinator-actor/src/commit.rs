@@ -73,12 +73,8 @@ impl BoundOffset {
         let offsets = states.into_iter().filter_map(|state| {
             let topic_id = state.topic_id();
             let next = offset(state)?;
-            let leader_epoch = match next.leader_epoch {
-                Some(epoch) if !state.has_foreign_epochs() => Some(epoch),
-                _ => None,
-            };
             let next = OffsetAndMetadata {
-                leader_epoch,
+                leader_epoch: next.leader_epoch,
                 ..next.offset.into()
             };
             Some((state.name().clone(), Self { next, topic_id }))

@@ -42,6 +42,22 @@ pub struct GroupConfig {
     /// `bootstrap.servers`, which receive FindCoordinator before metadata is available or when no
     /// known broker responds.
     pub bootstrap: Vec<Address>,
+    /// How the group starts on a topic for which it has no offsets.
+    pub first_start: FirstStart,
+}
+
+/// How a group starts on a topic for which it has no offsets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FirstStart {
+    /// `earliest` or `none`. Every partition without an offset is treated alike, so nothing needs
+    /// to be committed or looked up.
+    Fixed,
+    /// `latest` or `by_duration`, whose result moves with time. The start of all partitions is
+    /// committed, so a partition without an offset beside others was added since.
+    Committed,
+    /// The same in a consumer that leaves all commits to the application. A missing offset then
+    /// proves nothing, so only a partition that this member saw appear counts as added.
+    Uncommitted,
 }
 
 /// `group.protocol`, which decides where the assignment is computed.

@@ -17,7 +17,7 @@ pub(crate) use self::binding::{Committer, IdSupport};
 pub(crate) use self::commits::{Prepared, Settlement};
 use self::renewals::{Renewals, Tenure};
 use crate::commit::{BoundOffset, BoundOffsets, GroupOffset, Lookups};
-use crate::config::{GroupConfig, GroupProtocol};
+use crate::config::{FirstStart, GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::model::{CallId, Fetched, Offsets, RebalanceEvent};
 
@@ -49,9 +49,7 @@ pub(crate) struct Holdings {
     is_classic: bool,
     /// A commit carries only stored offsets, rather than the position of every partition.
     stores_manually: bool,
-    /// `auto.offset.reset.safe`, under which an expired offset would make the group start at the
-    /// end again.
-    resets_safely: bool,
+    first_start: FirstStart,
     /// A commit carries only offsets that were consumed or stored.
     is_like_librdkafka: bool,
 }
@@ -71,7 +69,7 @@ impl Holdings {
             last_call: None,
             is_classic,
             stores_manually: false,
-            resets_safely: false,
+            first_start: config.first_start,
             is_like_librdkafka: false,
         }
     }
@@ -282,10 +280,6 @@ impl Holdings {
         self.stores_manually || self.is_like_librdkafka
     }
 
-    pub(crate) const fn reset_safely(&mut self) {
-        self.resets_safely = true;
-    }
-
     pub(crate) const fn store_offsets_manually(&mut self) {
         self.stores_manually = true;
     }
@@ -309,7 +303,9 @@ impl Holdings {
                 Some(Tenure::Member)
             };
         }
-        let needs_renewals = self.omits_quiet() || self.resets_safely;
+        // If its committed start expired, the group would start at the end again.
+        let keeps_start = self.first_start == FirstStart::Committed;
+        let needs_renewals = self.omits_quiet() || keeps_start;
         if !needs_renewals {
             return None;
         }
@@ -317,7 +313,7 @@ impl Holdings {
         if state.is_revoked() {
             return None;
         }
-        if self.is_like_librdkafka && !self.resets_safely {
+        if self.is_like_librdkafka && !keeps_start {
             Some(Tenure::Reader)
         } else {
             Some(Tenure::Manual)
@@ -417,9 +413,6 @@ impl Holdings {
             if let Some(state) = self.shared.owned(name)
                 && (topic_id.is_none() || *topic_id == state.topic_id())
             {
-                if next.leader_epoch.is_some() && state.has_foreign_epochs() {
-                    next.leader_epoch = None;
-                }
                 state.begin_explicit_commit(CommittedOffset {
                     offset: next.offset,
                     leader_epoch: next.leader_epoch,

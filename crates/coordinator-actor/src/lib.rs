@@ -24,7 +24,7 @@ pub use actor::{CoordinatorActor, LinkOptions, Neighbours};
 pub use changes::Changes;
 #[doc(hidden)]
 pub use commit::{BoundOffset, BoundOffsets, CommitOutcome};
-pub use config::{GroupConfig, GroupProtocol};
+pub use config::{FirstStart, GroupConfig, GroupProtocol};
 pub use error::GroupError;
 #[doc(hidden)]
 pub use holdings::given;

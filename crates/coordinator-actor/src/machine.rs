@@ -49,6 +49,7 @@ mod commits;
 mod consumer;
 mod context;
 mod finder;
+mod first_start;
 mod group_inputs;
 mod health;
 mod known_identity;
@@ -60,7 +61,6 @@ mod ownership;
 mod parts;
 mod report;
 mod requests;
-mod safe_reset;
 #[cfg(test)]
 mod tests;
 mod write_back;
@@ -223,10 +223,6 @@ impl CoordinatorMachine {
 
     pub(crate) fn assume_session_timeout(&mut self, timeout: Duration) {
         self.member.assume_session_timeout(timeout);
-    }
-
-    pub(crate) fn reset_safely(&mut self) {
-        self.committed.safe_reset = Some(safe_reset::SafeReset::default());
     }
 
     pub(crate) const fn await_metadata(&mut self) {

@@ -113,6 +113,9 @@ impl<L: AsRef<[NodeId]>> FromIterator<L> for Replicas {
 /// The known brokers, topics and leaders. Each snapshot replaces the previous one entirely.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ClusterSnapshot {
+    /// The cluster's id, which changes at a failover to another cluster. Some Kafka-compatible
+    /// services have none.
+    pub cluster_id: Option<Arc<str>>,
     /// The address of each broker.
     pub brokers: BTreeMap<NodeId, Address>,
     /// The `broker.rack` of each broker that has one.

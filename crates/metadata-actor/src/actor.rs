@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use actix::{Actor, ActorContext, Context, Handler, Recipient};
 use actor_kit::{Alarm, Vital};
 use buffer_actor::messages::{
-    AssignmentChanged, EpochsEnd, LookUp, MetadataStale, PositionEpochs, PositionsFound,
-    ReportError, TopicIdChanged, WakeReader,
+    AssignmentChanged, ClusterChanged, EpochsEnd, LookUp, MetadataStale, PositionEpochs,
+    PositionsFound, ReportError, TopicIdChanged, WakeReader,
 };
 use kafka_types::{Address, ErrorCode, Peer};
 use kafka_wire::WireError;
@@ -73,6 +73,8 @@ pub struct Neighbours {
     pub epochs_end: Recipient<EpochsEnd>,
     /// The buffer's address for notifications that a topic's id has changed.
     pub recreated: Recipient<TopicIdChanged>,
+    /// The buffer's address for notifications of a failover to another cluster.
+    pub cluster_changed: Recipient<ClusterChanged>,
     /// The buffer's address for partition errors that `poll` returns.
     pub report: Recipient<ReportError>,
     /// The buffer's address for waking a waiting `poll`, so that it returns a failure that this
@@ -228,10 +230,14 @@ impl MetadataActor {
             Effect::Found(found) => self.neighbours.found.do_send(PositionsFound(found)),
             Effect::EpochsEnd(ends) => self.neighbours.epochs_end.do_send(EpochsEnd(ends)),
             Effect::Recreated(topic, partitions, change) => {
-                warn!(target: LOG, %topic, "the topic id changed: the topic was recreated, or this is another cluster");
+                warn!(target: LOG, %topic, "the topic id changed, so the topic was recreated");
                 self.neighbours
                     .recreated
                     .do_send(TopicIdChanged::new(partitions, change));
+            }
+            Effect::ClusterChanged { former, current } => {
+                warn!(target: LOG, ?former, ?current, "the cluster id changed; starting at the group's offsets in the new cluster, or else at the oldest records");
+                self.neighbours.cluster_changed.do_send(ClusterChanged);
             }
             Effect::Report(partition, error) => {
                 self.neighbours

@@ -144,6 +144,7 @@ pub(super) fn view(
         RequestedTopics::Ids(_) | RequestedTopics::All => topics,
     };
     Ok(MetadataView {
+        cluster_id: response.cluster_id.as_deref().map(Arc::from),
         brokers,
         racks,
         topics,

@@ -120,6 +120,8 @@ pub(super) enum Effect {
     /// Notify the buffer that the id of this topic changed. The list has the topic's assigned
     /// partitions.
     Recreated(Arc<str>, Vec<PartitionId>, IdChange),
+    /// Notify the buffer that the response came from a cluster with another id.
+    ClusterChanged { former: Arc<str>, current: Arc<str> },
     /// Send the buffer a partition error for `poll` to return.
     Report(TopicPartition, PartitionError),
     /// Report to the application that the cluster is unreachable. Either no broker has responded

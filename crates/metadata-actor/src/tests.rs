@@ -72,6 +72,7 @@ fn view(leaders: &[(i32, i32)]) -> MetadataView {
         })
         .collect();
     MetadataView {
+        cluster_id: None,
         brokers: vec![(NodeId(1), address(1)), (NodeId(2), address(2))],
         racks: BTreeMap::new(),
         topics: vec![TopicView {

@@ -15,6 +15,7 @@ use uuid::Uuid;
 /// A decoded Metadata response.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MetadataView {
+    pub(crate) cluster_id: Option<Arc<str>>,
     pub(crate) brokers: Vec<(NodeId, Address)>,
     pub(crate) racks: BTreeMap<NodeId, Arc<str>>,
     pub(crate) topics: Vec<TopicView>,

@@ -91,9 +91,6 @@ pub struct Tracker {
     /// Under transactions, the end of the offsets whose outputs are committed. Every commit must
     /// keep the ranges below it.
     written_end: i64,
-    /// The position at a change of the topic id that kept it. What finished below it may belong to
-    /// the previous topic.
-    foreign_end: i64,
     /// Offsets arrive in any order, so a lower one may be new.
     is_unordered: bool,
 }
@@ -147,7 +144,6 @@ impl Tracker {
             // What was known about the offsets from there on must not apply to the new records.
             self.overtakers.rewind(from);
             self.written_end = self.written_end.min(from);
-            self.foreign_end = self.foreign_end.min(from.max(0));
             self.restored_epoch = None;
         } else {
             // The new position may have no epoch, but a commit must still name the highest epoch of
@@ -156,15 +152,9 @@ impl Tracker {
             let epoch = self.position.and_then(|known| known.leader_epoch);
             self.restored_epoch = self.restored_epoch.max(epoch);
         }
-        if cause == JumpCause::TopicIdChange {
-            // The records before the position may be those of the previous topic. If a commit
-            // listed them as finished, the next owner would skip the new topic's records at those
-            // offsets.
-            self.foreign_end = to.offset;
-        }
         // The keys of the offsets that the jump has passed are unknown. An entry that began before
         // them would make the next owner deliver the passed records of its key (K3).
-        if known < Some(to.offset) || cause == JumpCause::TopicIdChange {
+        if known < Some(to.offset) {
             self.overtakers.add_unknown(to.offset);
         }
         // An application that seeks expects every record from there on, and a commit for another
@@ -426,13 +416,6 @@ impl Tracker {
     /// Whether this reception of the record has neither finished nor been rewound.
     pub fn is_unfinished(&self, receipt: Receipt) -> bool {
         self.unfinished.get(receipt.number).is_some()
-    }
-
-    /// Whether a checkpoint would not list records that finish out of order, because they may
-    /// belong to a previous topic.
-    pub(crate) fn omits_ranges(&self) -> bool {
-        self.first()
-            .is_some_and(|first| first.offset < self.foreign_end)
     }
 
     /// Registers a failure of an unfinished record, and keeps the time of its first. Another host's

@@ -9,7 +9,7 @@ use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
 use consumer_app::config::GroupProtocol;
 use consumer_app::inspector::Inspector;
 use consumer_app::processor::{Delivery, Output, Permanent, with_state};
-use consumer_app::{Consumer, ConsumerConfig, OffsetReset, Producer};
+use consumer_app::{Consumer, ConsumerConfig, Producer};
 use deadpool_postgres::{Manager, ManagerConfig, Pool, RecyclingMethod, tokio_postgres::NoTls};
 use serde::{Deserialize, Serialize};
 use tokio::{net::TcpListener, sync::oneshot, time::timeout};
@@ -76,7 +76,6 @@ async fn main() -> Result<()> {
     };
     let processor = member
         .group_id("order-service")
-        .auto_offset_reset(OffsetReset::Earliest)
         .config(&kafka)
         .processor(["orders"])
         .exactly_once()

@@ -168,7 +168,10 @@ impl World {
                     entry.paused = paused;
                 }
             }
-            Effect::Watermarks { .. } | Effect::Troubled { .. } => {}
+            Effect::Watermarks { .. }
+            | Effect::Troubled { .. }
+            | Effect::Reset { .. }
+            | Effect::StartedAtOldest { .. } => {}
         }
     }
 

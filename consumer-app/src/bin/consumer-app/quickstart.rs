@@ -9,7 +9,7 @@ mod progress;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
-use consumer_app::{Consumer, OffsetReset};
+use consumer_app::Consumer;
 use tracing::info;
 
 use self::check::Check;
@@ -66,7 +66,6 @@ async fn fill_and_read(records: u64) -> anyhow::Result<()> {
     let mut consumer = Consumer::builder()
         .bootstrap_servers(broker.bootstrap_servers())
         .group_id("quickstart")
-        .auto_offset_reset(OffsetReset::Earliest)
         .build()
         .await?;
     let read = read(&mut consumer, &mut check, &progress).await;

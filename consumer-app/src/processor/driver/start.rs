@@ -7,8 +7,8 @@ use std::convert::Infallible;
 use std::future::Pending;
 use std::sync::Arc;
 
+use buffer_actor::WaitingTopics;
 use buffer_actor::messages::DivideBudget;
-use buffer_actor::{AwaitTakeovers, WaitingTopics};
 use processor_machine::{Source, Stop};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
@@ -168,10 +168,7 @@ impl<S> Processor<S> {
                         _ => handle.ports.buffer.do_send(delayed_topics(&self.settings)),
                     }
                 }
-                // Where a reset leads depends on the commit's metadata, so the buffer resets a new
-                // partition only after the processor has read that.
-                handle.ports.buffer.do_send(AwaitTakeovers);
-                // After a reset to `latest` or `by_duration`, a partition waits until the driver
+                // After a start at `latest` or `by_duration`, a partition waits until the driver
                 // has committed its position.
                 let starts = HeldStarts::new(&handle).map(Box::new);
                 topics::subscribe(&handle, &self.settings.routes).await?;

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use buffer_actor::TakenOver;
 use processor_machine::{Checkpoint, Finished, Position, RouteId, Tracker};
 use tokio::time::sleep;
 use tracing::warn;
@@ -112,22 +111,7 @@ fn adopt(shared: &Shared, partitions: &[TopicPartition], mut stored: Stored) {
             tracker,
         });
     }
-    report_read_ahead(shared, &restored);
     assign(shared, restored);
-}
-
-/// Reports to the buffer how far each partition's previous owner had read. The buffer needs that to
-/// reset a partition whose committed offset is out of range.
-fn report_read_ahead(shared: &Shared, partitions: &[RestoredPartition]) {
-    let ends = partitions.iter().map(|partition| {
-        let end = partition.tracker.read_ahead().map(|offsets| offsets.end);
-        (partition.name.clone(), end)
-    });
-    shared
-        .consumer
-        .ports
-        .buffer
-        .do_send(TakenOver(ends.collect()));
 }
 
 /// Lets the scheduler take the records of these partitions, unless the shutdown has begun.

@@ -280,7 +280,6 @@ impl<S> Processor<S> {
     /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), BoxError> {
     /// builder
     ///     .group_id("billing-redrive")
-    ///     .auto_offset_reset(consumer_app::OffsetReset::Earliest)
     ///     .processor(["orders.dlq"])
     ///     .redrive()
     ///     .dead_letter_topic("orders.dlq")

@@ -21,30 +21,15 @@ pub(crate) fn follow_jump(state: &mut State, partition: &PartitionState) -> bool
         return true;
     };
     let Some(to) = jump.to else { return false };
-    if jump.cause == JumpCause::Lookup {
-        warn_of_deleted_record(state, partition.name(), to.offset);
-    }
     // Kafka has deleted the group's offset with the former topic, so the position must be committed
     // even if it has the same value.
-    if matches!(jump.cause, JumpCause::NewTopic | JumpCause::TopicIdChange) {
+    if jump.cause == JumpCause::NewTopic {
         state.commits.stored.remove(partition.name());
     }
     state
         .scheduler
         .follow(partition.name(), to.into(), jump.cause);
     true
-}
-
-/// Warns if the consumer resumes at `offset` because the record at the committed offset is gone.
-fn warn_of_deleted_record(state: &State, partition: &TopicPartition, offset: i64) {
-    // `read_ahead` exists if the previous owner had finished records after its commit. It begins at
-    // the committed offset, whose record was then unfinished.
-    if let Some(tracker) = state.scheduler.tracker(partition)
-        && let Some(read_ahead) = tracker.read_ahead()
-        && offset > read_ahead.start
-    {
-        warn!(%partition, committed = read_ahead.start, offset, "the broker has deleted an unfinished record; resuming at the log start");
-    }
 }
 
 /// Compares a new partition's restored ranges with its log end, once that is known. Ranges beyond

@@ -1,7 +1,7 @@
 use std::time::Duration;
 use consumer_app::processor::{BoxError, Delivery, Permanent};
 use consumer_app::testing::TestBroker;
-use consumer_app::{Consumer, OffsetReset};
+use consumer_app::Consumer;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -11,7 +11,6 @@ async fn main() -> Result<(), BoxError> {
     Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
         .group_id("billing")
-        .auto_offset_reset(OffsetReset::Earliest)
         .processor(["orders"])
         .handler_timeout(Duration::from_secs(10))
         .retry_for(Duration::from_secs(3600))

@@ -348,10 +348,7 @@ fn a_member_neither_reads_nor_commits_a_recreated_topic_before_it_is_assigned() 
             broker.inject(loading.on(ApiKey::ConsumerGroupHeartbeat));
             recreate(&broker);
             for _ in 0..10 {
-                // Under `latest`, one poll reports the new id.
-                if let Ok(records) = consumer.poll(SECOND).await {
-                    assert!(records.is_empty());
-                }
+                assert!(consumer.poll(SECOND).await.unwrap().is_empty());
             }
             assert_eq!(listener.calls(), [("lost", vec![0])]);
             assert_eq!(committed(&broker, 0), None);
@@ -364,8 +361,7 @@ fn a_member_neither_reads_nor_commits_a_recreated_topic_before_it_is_assigned() 
             }
             produce(&broker, 0, 1);
             tally.take(&consumer.poll(SECOND * 5).await.unwrap());
-            let expected = if reset == "latest" { 1 } else { 16 };
-            assert_eq!((tally.different(), tally.repeated()), (expected, vec![]));
+            assert_eq!((tally.different(), tally.repeated()), (16, vec![]));
         });
     }
 }

@@ -245,21 +245,18 @@ fn a_shutdown_with_the_broker_down_names_the_final_commit_and_its_partitions() {
 #[test]
 fn a_commit_that_settles_after_a_recreation_does_not_hide_an_equal_position() {
     for version in [9, 10] {
-        for is_safe in [false, true] {
-            each_of(&Protocol::CLASSIC, |protocol| async move {
-                let broker = older_broker(1, ApiKey::OffsetCommit, 2..=version);
-                let delay = Fault::delay(SECOND * 8).on(ApiKey::OffsetCommit);
-                broker.inject(delay.after_applying().times(1));
-                let builder = automatic(&broker, protocol).set("auto.offset.reset", "latest");
-                let builder = builder.set("auto.offset.reset.safe", &is_safe.to_string());
-                let _service = Service::start(builder.processor(["t"]), |_| hang_if(true));
-                until(|| committed(&broker, 0) == 0).await;
-                broker.recreate_topic("t").unwrap();
-                append(&broker, 0, 0..5, 1);
-                sleep(SECOND * 15).await;
-                assert_eq!(committed(&broker, 0), 0, "v{version}, safe: {is_safe}");
-            });
-        }
+        each_of(&Protocol::CLASSIC, |protocol| async move {
+            let broker = older_broker(1, ApiKey::OffsetCommit, 2..=version);
+            let delay = Fault::delay(SECOND * 8).on(ApiKey::OffsetCommit);
+            broker.inject(delay.after_applying().times(1));
+            let builder = automatic(&broker, protocol).set("auto.offset.reset", "latest");
+            let _service = Service::start(builder.processor(["t"]), |_| hang_if(true));
+            until(|| committed(&broker, 0) == 0).await;
+            broker.recreate_topic("t").unwrap();
+            append(&broker, 0, 0..5, 1);
+            sleep(SECOND * 15).await;
+            assert_eq!(committed(&broker, 0), 0, "v{version}");
+        });
     }
 }
 

@@ -150,12 +150,13 @@ fn an_idle_partition_commits_its_start_every_five_seconds_so_that_a_restart_skip
             succeed,
         );
         sleep(SECOND * 28).await;
+        // The first commit precedes the join.
         assert_eq!(
             (
                 committed(&broker, 0),
                 broker.requests_of(ApiKey::OffsetCommit).len()
             ),
-            (10, 6)
+            (10, 1 + 6)
         );
         assert_eq!(service.stop().await.len(), 0);
     });

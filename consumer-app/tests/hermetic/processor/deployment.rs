@@ -2,7 +2,6 @@
 
 mod readme;
 
-use consumer_app::OffsetReset;
 use consumer_app::health::ProblemKind;
 
 use super::*;

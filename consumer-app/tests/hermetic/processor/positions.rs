@@ -2,8 +2,7 @@
 
 use consumer_app::testing::{ApiKey, Fault, ResponseError};
 use consumer_app::{
-    ConsumerConfig, OffsetAndMetadata, OffsetReset, RebalanceContext, RebalanceListener,
-    TopicPartition,
+    OffsetAndMetadata, OffsetReset, RebalanceContext, RebalanceListener, TopicPartition,
 };
 
 use super::*;
@@ -45,13 +44,16 @@ async fn handled_by(processor: Processor) -> Vec<i64> {
 }
 
 #[test]
-fn p09_a_reset_is_committed_so_that_a_restart_skips_nothing() {
+fn p09_an_offset_that_is_out_of_range_resumes_at_the_log_start_once() {
     for out_of_range in [5, 500] {
         run(async {
             let broker = keyed(1, 20, 20);
             broker.set_committed("g", "t", 0, out_of_range).unwrap();
             broker.delete_records("t", 0, 10).unwrap();
-            assert_eq!(handled_by(from_latest(&broker)).await.len(), 0);
+            assert_eq!(
+                handled_by(from_latest(&broker)).await,
+                Vec::from_iter(10..20)
+            );
             assert_eq!(committed(&broker, 0), 20);
             append(&broker, 0, 0..3, 1);
             assert_eq!(handled_by(from_latest(&broker)).await, [20, 21, 22]);
@@ -166,7 +168,7 @@ fn a_takeover_during_a_long_election_resumes_at_the_log_start() {
 
 /// The consumer's own lookup of the committed offset succeeds, and its Fetch fails first.
 #[test]
-fn a_reset_waits_until_the_processor_has_read_the_commit() {
+fn a_reset_before_the_processor_has_read_the_commit_keeps_its_finished_offsets() {
     for delayed_lookups in 1..=2 {
         run(async {
             let broker = with_unfinished_records().await;
@@ -183,22 +185,17 @@ fn a_reset_waits_until_the_processor_has_read_the_commit() {
 
 #[test]
 fn a_denied_lookup_of_the_log_start_skips_nothing() {
-    for denials in [1, 2] {
-        run(async {
-            let broker = with_unfinished_records().await;
-            broker.delete_records("t", 0, 10).unwrap();
-            append(&broker, 0, 20..22, 1);
-            let denied = Fault::error(ResponseError::TopicAuthorizationFailed);
-            let denied = denied.on(ApiKey::ListOffsets).partition("t", 0);
-            broker.inject(denied.times(denials));
-            if denials == 2 {
-                let stopped = from_latest(&broker).local().run(succeed).await;
-                let error = stopped.unwrap_err().to_string();
-                assert!(error.contains("TOPIC_AUTHORIZATION_FAILED"), "{error}");
-            }
-            assert_eq!(handled_by(from_latest(&broker)).await, [15, 20, 21]);
-        });
-    }
+    run(async {
+        let broker = with_unfinished_records().await;
+        broker.delete_records("t", 0, 10).unwrap();
+        append(&broker, 0, 20..22, 1);
+        let denied = Fault::error(ResponseError::TopicAuthorizationFailed);
+        broker.inject(denied.on(ApiKey::ListOffsets).partition("t", 0).times(1));
+        let stopped = from_latest(&broker).local().run(succeed).await;
+        let error = stopped.unwrap_err().to_string();
+        assert!(error.contains("TOPIC_AUTHORIZATION_FAILED"), "{error}");
+        assert_eq!(handled_by(from_latest(&broker)).await, [15, 20, 21]);
+    });
 }
 
 #[test]
@@ -229,7 +226,7 @@ fn a_takeover_follows_a_log_start_that_moves_after_its_lookup() {
 
 /// The commit has no leader epoch, as after its translation for a mirror.
 #[test]
-fn a_commit_beyond_the_log_end_follows_the_reset_policy_although_its_owner_had_read_ahead() {
+fn a_commit_beyond_the_log_end_resumes_at_the_log_start() {
     run(async {
         let broker = with_unfinished_records().await;
         let metadata = broker.committed("g", "t", 0).unwrap().metadata;
@@ -242,7 +239,7 @@ fn a_commit_beyond_the_log_end_follows_the_reset_policy_although_its_owner_had_r
         tool.commit_offsets(offsets).await.unwrap();
         broker.truncate("t", 0, 0).unwrap();
         append(&broker, 0, 0..1, 1);
-        assert_eq!(handled_by(from_latest(&broker)).await.len(), 0);
+        assert_eq!(handled_by(from_latest(&broker)).await, [0]);
         assert_eq!(committed(&broker, 0), 1);
     });
 }
@@ -298,60 +295,47 @@ fn p09_finished_offsets_of_a_deleted_topic_do_not_hide_records_of_its_successor(
 }
 
 #[test]
-fn no_call_starts_before_the_position_of_a_reset_is_committed() {
+fn no_call_starts_before_a_start_at_the_end_is_committed() {
     for guarantee in [std::convert::identity, Processor::exactly_once] {
-        for is_out_of_range in [false, true] {
-            run(async {
-                let broker = pipeline::cluster(TestBroker::builder(), 1, 10);
-                if is_out_of_range {
-                    broker.set_committed("g", "t", 0, 50).unwrap();
-                }
-                for api in [ApiKey::OffsetCommit, ApiKey::TxnOffsetCommit] {
-                    broker.inject(Fault::delay(SECOND * 3).on(api));
-                }
-                let processor = member(&broker)
-                    .set("auto.offset.reset", "latest")
-                    .processor(["t"]);
-                let (own, processor) = (
-                    broker.clone(),
-                    guarantee(processor).commit_interval(SECOND * 3600),
-                );
-                let service = pipeline::start(processor.max_attempts(1), move |_| {
-                    fail_if(committed(&own, 0) != 10)
-                });
-                sleep(SECOND * 2).await;
-                pipeline::extend(&broker, 0, 10..11);
-                sleep(SECOND * 8).await;
-                assert_eq!(service.stop().await.offsets(0), [10]);
+        run(async {
+            let broker = pipeline::cluster(TestBroker::builder(), 1, 10);
+            for api in [ApiKey::OffsetCommit, ApiKey::TxnOffsetCommit] {
+                broker.inject(Fault::delay(SECOND * 3).on(api));
+            }
+            let processor = member(&broker)
+                .set("auto.offset.reset", "latest")
+                .processor(["t"]);
+            let (own, processor) = (
+                broker.clone(),
+                guarantee(processor).commit_interval(SECOND * 3600),
+            );
+            let service = pipeline::start(processor.max_attempts(1), move |_| {
+                fail_if(committed(&own, 0) != 10)
             });
-        }
+            sleep(SECOND * 2).await;
+            pipeline::extend(&broker, 0, 10..11);
+            sleep(SECOND * 8).await;
+            assert_eq!(service.stop().await.offsets(0), [10]);
+        });
     }
 }
 
 #[test]
-fn an_added_partition_is_read_from_its_start_unless_a_reset_is_chosen() {
-    let chosen = |key, value| ConsumerConfig::from_pairs([(key, value)]).unwrap();
-    for (config, first) in [
-        (ConsumerConfig::default(), 0),
-        (ConsumerConfig::librdkafka(), 0),
-        (chosen("auto.offset.reset", "latest"), 5),
-        (chosen("auto.offset.reset.safe", "false"), 5),
-    ] {
+fn an_added_partition_is_read_from_its_start() {
+    for (reset, first) in [(OffsetReset::Earliest, 0), (OffsetReset::Latest, 5)] {
         run(async {
             let broker = keyed(1, 5, 5);
-            let builder = unconfigured(&broker)
-                .config(&config)
+            let builder = member(&broker)
+                .auto_offset_reset(reset)
                 .set("metadata.max.age.ms", "5000");
-            let service = Service::start(builder.group_id("g").processor(["t"]), succeed);
+            let service = Service::start(builder.processor(["t"]), succeed);
             sleep(SECOND * 12).await;
             broker.add_partitions("t", 2).unwrap();
             append(&broker, 1, [0; 5], 1);
             until(|| committed(&broker, 1) == 5).await;
             let journal = service.stop().await;
-            assert_eq!(
-                [journal.offsets(0), journal.offsets(1)],
-                [Vec::new(), Vec::from_iter(first..5)]
-            );
+            assert_eq!(journal.offsets(0), Vec::from_iter(first..5));
+            assert_eq!(journal.offsets(1), Vec::from_iter(0..5));
         });
     }
 }

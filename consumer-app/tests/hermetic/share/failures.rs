@@ -230,6 +230,7 @@ fn settings_and_calls_of_the_other_group_type_are_errors() {
     run(async {
         let broker = broker(1);
         let error = builder(&broker)
+            .set("auto.offset.reset", "earliest")
             .set("isolation.level", "read_committed")
             .spawn_share_local()
             .unwrap_err()

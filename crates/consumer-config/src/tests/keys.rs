@@ -18,7 +18,6 @@ compression.type | | x |
 max.request.size | | x |
 partitioner | | x |
 metadata.cluster.check.enable | false | true | 1
-auto.offset.reset.safe | false | true | latest
 transaction.timeout.ms | | x |
 transactional.id | | x |
 schema.registry.url | | x -> [hidden] |
@@ -73,7 +72,7 @@ fetch.max.wait.ms | 500 | 0 ~ 2147483647 | -1 ~ 2147483648
 fetch.max.bytes | 52428800 | 0 ~ 2147483647 | -1 ~ 50MB
 max.partition.fetch.bytes | 1048576 | 0 ~ 2147483647 | -1
 max.poll.records | 500 | 1 ~ 2147483647 | 0 ~ -1
-auto.offset.reset | latest | latest ~ earliest ~ none ~ by_duration:PT1H -> by_duration:PT3600S ~ by_duration:pt0.5s -> by_duration:PT0.500000000S ~ EARLIEST -> earliest ~ beginning -> earliest ~ largest -> latest | oldest ~ by_duration: ~ by_duration:1h ~ by_duration:-PT1H ~ BY_DURATION:PT1H
+auto.offset.reset | earliest | latest ~ earliest ~ none ~ by_duration:PT1H -> by_duration:PT3600S ~ by_duration:pt0.5s -> by_duration:PT0.500000000S ~ EARLIEST -> earliest ~ beginning -> earliest ~ largest -> latest | oldest ~ by_duration: ~ by_duration:1h ~ by_duration:-PT1H ~ BY_DURATION:PT1H
 isolation.level | read_uncommitted | read_committed ~ read_uncommitted ~ READ_COMMITTED -> read_committed | committed ~ ∅
 enable.partition.eof | false | true ~ false ~ 1 -> true ~ F -> false | 2 ~ yes
 check.crcs | true | false ~ TRUE -> true | no

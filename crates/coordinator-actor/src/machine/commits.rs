@@ -357,8 +357,8 @@ impl Commits {
     }
 
     /// Fails the queued offsets of partitions that were lost with their deleted topic. A position
-    /// that was kept under `auto.offset.reset=latest` has the id of the new topic, and would
-    /// overwrite the commits of that topic's owner.
+    /// that was reset meanwhile has the id of the new topic, and would overwrite the commits of
+    /// that topic's owner.
     pub(super) fn drop_lost_with_topic(
         &mut self,
         partitions: &BTreeSet<&TopicPartition>,

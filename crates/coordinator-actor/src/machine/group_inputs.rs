@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Instant;
 
-use kafka_types::{ClusterSnapshot, Peer, TopicPartition};
+use kafka_types::{ClusterSnapshot, ErrorCode, Peer, TopicPartition};
 
 use super::{CoordinatorMachine, bootstrap_peer};
 use crate::assign::{AssignError, Assignments};
@@ -30,8 +30,17 @@ impl CoordinatorMachine {
         let bootstrap = self.config.bootstrap.iter().cloned().map(bootstrap_peer);
         self.finder.set_seeds(peers.chain(bootstrap).collect());
         let before = std::mem::replace(&mut self.cluster, cluster);
+        let is_failover = match (&before.cluster_id, &self.cluster.cluster_id) {
+            (Some(former), Some(current)) => former != current,
+            _ => false,
+        };
         self.handle(now, effects, |parts, context| {
             parts.commits.drop_deleted(&before, parts.ended, context);
+            // The new cluster does not know this member. If it waited for a heartbeat to show that,
+            // it would deliver records meanwhile, and again after it has rejoined.
+            if is_failover {
+                parts.apply_error(ErrorCode::UNKNOWN_MEMBER_ID, None, context);
+            }
             parts.member.cluster_changed(context);
         });
         self.report_rejected_topics(effects);

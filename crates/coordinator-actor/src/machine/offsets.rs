@@ -17,7 +17,8 @@ use kafka_wire::WireError;
 use super::commits::{Commits, EarlierCommits};
 use super::context::{Context, Retry};
 use super::finder::rejection_error;
-use super::safe_reset::{self, SafeReset};
+use super::first_start::{self, SeenTopics};
+use crate::config::FirstStart;
 use crate::error::GroupError;
 use crate::model::{
     CallId, Effect, Fetched, Identity, OffsetAndMetadata, Request, RequestId, Response, TopicIds,
@@ -35,7 +36,7 @@ pub(super) struct CommittedOffsets {
     was_for_all: bool,
     /// The coordinator did not know a topic id of the last request.
     had_unknown_id: bool,
-    pub(super) safe_reset: Option<SafeReset>,
+    seen: SeenTopics,
     pub(super) start: LookupStart,
 }
 
@@ -205,7 +206,7 @@ impl CommittedOffsets {
             .values()
             .filter(|wanted| wanted.needs_siblings);
         let siblings =
-            safe_reset::siblings(uncommitted.map(|wanted| &wanted.name), context.cluster);
+            first_start::siblings(uncommitted.map(|wanted| &wanted.name), context.cluster);
         let deferred: BTreeSet<_> = positions
             .clone()
             .filter(|name| self.start.defers(name, context.cluster))
@@ -341,7 +342,8 @@ impl CommittedOffsets {
     fn found(&mut self, fetched: &Fetched, context: &mut Context<'_>) -> bool {
         let mut again = false;
         let mut positions = Vec::new();
-        let committed_topics = LazyCell::new(|| safe_reset::committed_topics(fetched));
+        let first_start = context.config.first_start;
+        let committed_topics = LazyCell::new(|| first_start::committed_topics(fetched));
         self.positions
             .retain(|partition, wanted| match fetched.get(&wanted.name) {
                 _ if !wanted.is_requested => true,
@@ -359,14 +361,16 @@ impl CommittedOffsets {
                         offset: offset.offset,
                         leader_epoch: offset.leader_epoch,
                     });
-                    if let Some(safe_reset) = &mut self.safe_reset {
-                        let is_added = safe_reset.observe(&wanted.name, context.cluster);
-                        if is_added || committed_topics.contains(wanted.name.topic()) {
-                            committed.get_or_insert(CommittedOffset::MISSING);
-                        } else if !wanted.needs_siblings {
-                            wanted.needs_siblings = true;
-                            return true;
-                        }
+                    let is_added = first_start != FirstStart::Fixed
+                        && self.seen.observe(&wanted.name, context.cluster);
+                    let reads_siblings = first_start == FirstStart::Committed;
+                    if is_added
+                        || (reads_siblings && committed_topics.contains(wanted.name.topic()))
+                    {
+                        committed.get_or_insert(CommittedOffset::MISSING);
+                    } else if reads_siblings && !wanted.needs_siblings {
+                        wanted.needs_siblings = true;
+                        return true;
                     }
                     positions.push((*partition, wanted.epoch, committed));
                     false

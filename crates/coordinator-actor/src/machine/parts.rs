@@ -222,7 +222,7 @@ impl Parts<'_> {
 
     /// Acts on the error code of an OffsetCommit or OffsetFetch response: rediscovers the
     /// coordinator, or passes a membership error to the group protocol.
-    fn apply_error(
+    pub(super) fn apply_error(
         &mut self,
         error: ErrorCode,
         failed: Option<WireError>,

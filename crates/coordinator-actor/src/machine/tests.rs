@@ -59,6 +59,7 @@ fn in_a_poll(now: Instant) -> LastPoll {
 
 fn config(protocol: GroupProtocol) -> GroupConfig {
     GroupConfig {
+        first_start: crate::FirstStart::Fixed,
         group_id: "billing".into(),
         instance_id: None,
         protocol,

@@ -12,7 +12,7 @@ use kafka_types::{ClusterSnapshot, ErrorCode};
 use super::super::failure::report_interval;
 use super::super::listing::list;
 use super::super::request_queue::TopicSelector;
-use super::super::topic_ids::TopicId;
+use super::super::topic_ids::{TopicId, TopicIdHistory};
 use super::super::unavailable::{ReportDelays, partition_error};
 use super::super::view::{MetadataView, TopicView, merge_topic};
 use super::{Effect, MetadataMachine};
@@ -27,6 +27,7 @@ impl MetadataMachine {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let kind = self.requests.succeeded();
+        self.follow_cluster(&view, kind, effects);
         // A pattern subscription discovers new topics only when all topics are requested, every
         // `metadata.max.age.ms`. While there is such a subscription, a response for only some
         // topics must not restart that timer.
@@ -42,6 +43,7 @@ impl MetadataMachine {
         }
         let wanted = self.names();
         let mut next = ClusterSnapshot {
+            cluster_id: view.cluster_id,
             brokers: view.brokers.into_iter().collect(),
             racks: view.racks,
             topics: BTreeMap::new(),
@@ -50,6 +52,7 @@ impl MetadataMachine {
         // A broker that is starting, or that rejects the request, returns an empty broker list. The
         // snapshot then keeps the brokers that it already had.
         if next.brokers.is_empty() {
+            next.cluster_id.clone_from(&self.snapshot.cluster_id);
             next.brokers.clone_from(&self.snapshot.brokers);
             next.racks.clone_from(&self.snapshot.racks);
         }
@@ -171,6 +174,34 @@ impl MetadataMachine {
             self.requests.want(TopicSelector::Names);
         }
         complete && !retries_subscription && !has_previous_id
+    }
+
+    /// Forgets the former cluster after a failover. Its topic ids and leader epochs say nothing
+    /// about the new one, whose topics would otherwise count as recreated and be read again.
+    fn follow_cluster(
+        &mut self,
+        view: &MetadataView,
+        kind: TopicSelector,
+        effects: &mut Vec<Effect>,
+    ) {
+        let (Some(former), Some(current)) = (&self.snapshot.cluster_id, &view.cluster_id) else {
+            return;
+        };
+        if former == current || view.brokers.is_empty() {
+            return;
+        }
+        effects.push(Effect::ClusterChanged {
+            former: Arc::clone(former),
+            current: Arc::clone(current),
+        });
+        self.topic_ids = TopicIdHistory::default();
+        self.snapshot = Arc::default();
+        if kind != TopicSelector::All && self.watch.topics().all {
+            self.requests.want(TopicSelector::All);
+        }
+        if kind == TopicSelector::Ids {
+            self.requests.want(TopicSelector::Names);
+        }
     }
 
     pub(super) fn id_changed(&self, topic: Arc<str>, change: IdChange, effects: &mut Vec<Effect>) {

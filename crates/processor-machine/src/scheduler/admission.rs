@@ -380,15 +380,12 @@ impl<T> Scheduler<T> {
         };
         // The consumer may have delivered records after a job's end, which were dropped. Following
         // its position would commit them although no handler has seen them.
-        if tracker.next_offset() == Some(bound)
-            && to.offset >= bound
-            && matches!(cause, JumpCause::Lookup | JumpCause::TopicIdChange)
+        if tracker.next_offset() == Some(bound) && to.offset >= bound && cause == JumpCause::Lookup
         {
             return tracker.follow(Position::new(bound, to.leader_epoch), cause);
         }
         // After a rewind, offsets that were already read are read again, possibly from another log.
-        let is_rewind = tracker.next_offset() > Some(to.offset)
-            || matches!(cause, JumpCause::NewTopic | JumpCause::TopicIdChange);
+        let is_rewind = tracker.next_offset() > Some(to.offset) || cause == JumpCause::NewTopic;
         tracker.follow(to, cause);
         // The consumer never delivered the deferred record. After the jump, that record is either
         // skipped or offered as a new one.

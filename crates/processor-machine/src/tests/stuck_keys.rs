@@ -460,26 +460,6 @@ fn too_many_stuck_keys_leave_the_holes_of_version_1() {
 }
 
 #[test]
-fn k5_a_change_of_the_topic_id_discards_the_entries_and_makes_none_for_earlier_records() {
-    let (mut tracker, key) = (Tracker::default(), |offset| offset % 2);
-    run(&mut tracker, 0..8000, 1, key);
-    let mut tracker = restore(&commit(&tracker));
-    run(&mut tracker, 0..4000, 1, key);
-    tracker.follow(Position::new(4000, None), JumpCause::TopicIdChange);
-    assert_eq!(
-        (
-            commit(&tracker).position.offset,
-            &*commit(&tracker).metadata
-        ),
-        (0, "")
-    );
-    assert_eq!(run(&mut tracker, 4000..8000, 1, key).len(), 4000);
-    let expected = (0..8000).filter(|offset| *offset < 4000 || offset % 2 == 0);
-    let delivered = run(&mut restore(&commit(&tracker)), 0..8000, 0, key);
-    assert_eq!(delivered, Vec::from_iter(expected));
-}
-
-#[test]
 fn the_memory_for_finished_keys_is_bounded_by_the_unfinished_records() {
     let mut tracker = Tracker::default();
     let first = receive(&mut tracker, 0, &Record::new(0, 0)).unwrap();

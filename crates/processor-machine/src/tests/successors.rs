@@ -202,13 +202,10 @@ fn a_rewind_forgets_what_was_known_about_its_offsets() {
     let mut tracker = Tracker::default();
     let stuck = process(&mut tracker, 0..10);
     tracker.finish_for_good(stuck[&8]);
-    tracker.follow(at(10), JumpCause::TopicIdChange);
-    assert!(tracker.omits_ranges());
 
     tracker.follow(at(0), JumpCause::Seek);
     receive(&mut tracker, 0, None);
     receive(&mut tracker, 5, None);
-    assert!(!tracker.omits_ranges());
     assert!(!tracker.is_unfinished(stuck[&0]));
     let transaction = tracker.commit_after(std::iter::empty(), Some).unwrap();
     assert_eq!(transaction.finished.ranges, []);

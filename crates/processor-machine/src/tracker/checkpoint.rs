@@ -208,10 +208,9 @@ impl Tracker {
             );
         }
         let leader_epoch = next.leader_epoch.max(self.restored_epoch);
-        // The offsets between the holes have finished. Those below `foreign_end` are not listed,
-        // because they may belong to a previous topic with the same name.
+        // The offsets between the holes have finished.
         let between = std::iter::from_fn(|| {
-            let start = holes.next()?.end.max(self.foreign_end);
+            let start = holes.next()?.end;
             Some(start..holes.peek().map_or(next.offset, |hole| hole.start))
         });
         let all = between.chain(self.restored.ranges_from(next.offset));

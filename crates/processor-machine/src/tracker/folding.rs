@@ -54,10 +54,9 @@ struct Candidate<'a> {
 }
 
 impl Tracker {
-    /// Keeps the fold of the present state, unless an earlier owner's ranges or another topic's
-    /// offsets are part of it.
+    /// Keeps the fold of the present state, unless an earlier owner's ranges are part of it.
     pub(super) fn keep_fold(&self) {
-        if self.fold.get().is_some() || !self.restored.is_empty() || self.omits_ranges() {
+        if self.fold.get().is_some() || !self.restored.is_empty() {
             return;
         }
         if let Some(fold) = self.current_fold() {

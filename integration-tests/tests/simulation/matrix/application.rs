@@ -106,15 +106,9 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
         };
         builder = builder.set("security.protocol", "SASL_PLAINTEXT");
     }
-    let is_safe_by_default = scenario.api.is_processor() && !scenario.api.is_share();
     builder = match scenario.start {
-        Start::NewGroup if scenario.api.is_share() => builder,
-        Start::NewGroup => builder.auto_offset_reset(OffsetReset::Earliest),
+        Start::NewGroup => builder,
         Start::Resumed | Start::AtEnd => builder.auto_offset_reset(OffsetReset::Latest),
-        Start::ResumedSafely | Start::AtEndSafely if is_safe_by_default => builder,
-        Start::ResumedSafely | Start::AtEndSafely => builder
-            .auto_offset_reset(OffsetReset::Latest)
-            .set("auto.offset.reset.safe", "true"),
     };
     if scenario.api.is_share() {
         return builder;

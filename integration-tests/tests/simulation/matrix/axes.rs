@@ -56,16 +56,11 @@ axes! {
     identity: Identity { Dynamic, Static, }
     start: Start {
         NewGroup,
-        /// The group has committed offsets, and `auto.offset.reset` is `latest`, which turns a lost
-        /// offset into lost records.
+        /// The group has committed offsets, and `auto.offset.reset` is `latest`, which must not
+        /// apply to a lost offset.
         Resumed,
-        /// The same with `auto.offset.reset.safe`. A processor sets neither key, because this is
-        /// its default.
-        ResumedSafely,
         /// A new group with `latest`, whose members start together on topics that have a history.
         AtEnd,
-        /// The same with `auto.offset.reset.safe`.
-        AtEndSafely,
     }
     /// The network between the members and the brokers.
     link: Link {
@@ -438,16 +433,22 @@ pub(super) fn rules() -> Vec<Rule> {
         Rule::meaningless(share, of([Topic::Mirrored])),
         Rule::meaningless(jobs, of([Topic::Mirrored])),
         Rule::meaningless(of([Load::Transactional]), of([Topic::Mirrored])),
-        // Without the safe reset, a consumer starts as Java's does. A job that starts at the end
-        // has no work.
-        Rule::meaningless(of([Poll, Recv, Streams, StoringStreams]), of([Start::AtEnd])),
-        Rule::meaningless(jobs, of([Start::AtEnd, Start::AtEndSafely])),
+        // A job that starts at the end has no work.
+        Rule::meaningless(jobs, of([Start::AtEnd])),
         // A job would have ended by then.
         Rule::meaningless(jobs, of([Onset::Later])),
     ]
 }
 
 impl Scenario {
+    /// Whether a start that `latest` has chosen is committed. A loop needs automatic commits for
+    /// that, so a new group at the end has them besides its own.
+    pub(super) fn commits_start(self) -> bool {
+        let is_manual =
+            matches!(self.api, Api::Poll | Api::Recv) && self.commits != Commits::Automatic;
+        !is_manual || self.start.is_at_end()
+    }
+
     /// Whether the handler's trouble concerns a dependency or a slot that all records need.
     pub(super) fn shares_handler(&self) -> bool {
         // A poll loop has one thread, and a sink one write at a time.
@@ -527,11 +528,7 @@ impl Life {
 
 impl Start {
     pub(super) const fn is_at_end(self) -> bool {
-        matches!(self, Self::AtEnd | Self::AtEndSafely)
-    }
-
-    pub(super) const fn is_safe(self) -> bool {
-        matches!(self, Self::ResumedSafely | Self::AtEndSafely)
+        matches!(self, Self::AtEnd)
     }
 }
 

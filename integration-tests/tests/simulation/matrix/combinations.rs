@@ -57,7 +57,7 @@ fn features() -> Vec<(&'static str, Vec<Values>)> {
         ("routes", vec![of([Subscription::RouteNames, Subscription::RoutePatterns, Subscription::RouteBoth])]),
         ("`until_end`, `redrive`", vec![of([Life::Job, Life::JobOfThree, Life::Redrive])]),
         ("`ready_when_caught_up`", vec![of([Life::Ready])]),
-        ("`auto.offset.reset`", vec![of([Start::Resumed, Start::ResumedSafely])]),
+        ("`auto.offset.reset`", vec![of([Start::Resumed])]),
     ]
 }
 

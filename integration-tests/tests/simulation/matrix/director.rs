@@ -21,7 +21,7 @@ use tokio::sync::{Mutex, SetOnce};
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::sleep;
 
-use super::axes::{Broker, Handler, Onset, Scenario, Start, Topic};
+use super::axes::{Broker, Handler, Onset, Scenario};
 use super::history::{End, History, Input, Record, Trouble};
 use super::members::{Members, SLOTS};
 use super::observer::Observer;
@@ -30,7 +30,7 @@ use super::traffic::INTERVAL;
 use super::trouble::{broker, member, operator, topic};
 use super::twin;
 use super::world::{
-    DRAIN_TIMEOUT, GROUP, MAX_BACKOFF, RETENTION, SECOND, SESSION_TIMEOUT, TROUBLED_OUTPUTS, World,
+    DRAIN_TIMEOUT, MAX_BACKOFF, RETENTION, SECOND, SESSION_TIMEOUT, TROUBLED_OUTPUTS, World,
 };
 
 pub(super) const TROUBLE: Duration = Duration::from_secs(46);
@@ -303,9 +303,6 @@ impl Stage {
                 break;
             }
         }
-        world
-            .until(2 * SECOND, SECOND, || !self.awaits_reset_to_end())
-            .await;
         world.history().burst = Some(world.now());
         let burst = world.write_burst();
         let is_finished = || {
@@ -314,22 +311,6 @@ impl Stage {
                 .all(|record| record.finish.is_some())
         };
         world.until(BURST_TIME, SECOND, is_finished).await;
-    }
-
-    /// A member learns of a deletion only when it fetches again. Its reset to `latest` would then
-    /// skip the burst, as Kafka defines.
-    fn awaits_reset_to_end(&self) -> bool {
-        let World {
-            scenario, broker, ..
-        } = &*self.world;
-        let (topic, partition) = (Input::Troubled.topic(), Input::Troubled.partition());
-        scenario.topic == Topic::DeletedRecords
-            && matches!(scenario.start, Start::Resumed | Start::AtEnd)
-            && broker
-                .committed(GROUP, topic, partition)
-                .is_some_and(|committed| {
-                    committed.offset < broker.offsets(topic, partition).unwrap().log_start_offset
-                })
     }
 
     async fn settle(&self) {

@@ -26,7 +26,7 @@ macro_rules! limits {
 }
 
 limits! {
-    /// A reset to the end skips records. Reason: the user's choice, or Java's default.
+    /// With `latest`, a group's first start on a topic skips its records. Reason: the user's choice.
     ResetToLatest = "reset-to-latest" [1, 4],
     /// A transaction can commit an offset of the deleted topic. Reason: a limit of Kafka.
     RecreatedInput = "recreated-input" [1, 4],

@@ -18,7 +18,7 @@ use std::fmt::Display;
 pub(super) use self::bounded_cost::running_bytes;
 pub(super) use self::explained::STALL;
 pub(super) use self::recovery::BURST_TIME;
-use super::axes::{Api, Client, Cluster, Start, Topic};
+use super::axes::{Client, Cluster, Start, Topic};
 use super::history::{History, Input, Record};
 use super::limits::Limit;
 use super::world::SECOND;
@@ -170,29 +170,10 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
     let scenario = history.scenario;
     let has_new_log = record.input == Input::Extra
         && matches!(scenario.topic, Topic::InputMissing | Topic::Recreated);
-    let was_overtaken = record.input == Input::Troubled && scenario.topic == Topic::DeletedRecords;
     // The position is reset at an unknown time before the burst.
     let is_early = history
         .burst
         .is_none_or(|burst| record.committed < Some(burst));
-    // A member that has received a record of the new log has its position, and commits it unless it
-    // fails. One whose application stores offsets commits nothing before the first of those.
-    let has_stored_nothing = || {
-        let mut own = history.records_of(record.input);
-        scenario.api == Api::StoringStreams
-            && !own.any(|other| {
-                other.deleted.is_none() && other.offset < record.offset && other.finish.is_some()
-            })
-    };
-    let is_start_durable = scenario.api.is_processor() || scenario.start.is_safe();
-    let may_lose_start = !scenario.member.is_graceful()
-        || scenario.broker.loses_requests()
-        || scenario.client == Client::Librdkafka
-        || has_stored_nothing();
-    let is_unseen = record.calls == 0 || may_lose_start && !is_start_durable;
-    // Under `latest` a member keeps its position in a recreated topic, and may commit it before a
-    // Fetch shows it to be out of range.
-    let is_handled = record.finish.is_some();
     // The broker has refused the commit of the start, or the member has crashed during it. The
     // group is then still new.
     let is_start_lost = scenario.start == Start::AtEnd
@@ -207,19 +188,23 @@ fn may_be_passed_over(history: &History, record: &Record) -> Option<Limit> {
             .samples_in(std::time::Duration::ZERO..record.written.max(SECOND))
             .last())
         .is_some_and(|sample| sample.of(record.input).committed.is_none());
-    // The safe reset takes a topic's records for history only if they are there when a member
-    // subscribes, and its requests get through.
+    // A topic's records count as history only if they are there when a member subscribes, and its
+    // requests get through.
     let lookup = SECOND + 10 * scenario.request_time();
-    let is_history = !scenario.start.is_safe()
+    let is_history = !scenario.commits_start()
         || history.processes.iter().any(|process| {
             process.started + lookup > record.written
                 || history.requests_lost_in(process.started..process.started + lookup) > 0
         });
+    // Without a committed start, the next owner applies `latest` again.
+    let may_lose_start = !scenario.member.is_graceful()
+        || scenario.broker.loses_requests()
+        || scenario.client == Client::Librdkafka;
+    let is_unseen = record.calls == 0 || may_lose_start && !scenario.commits_start();
+    let is_handled = record.finish.is_some();
     if is_early
         && scenario.start != Start::NewGroup
-        && (is_start_lost
-            || was_overtaken && !scenario.start.is_safe()
-            || has_new_log && is_history && (is_unseen || is_handled))
+        && (is_start_lost || has_new_log && is_history && (is_unseen || is_handled))
     {
         Some(Limit::ResetToLatest)
     } else {

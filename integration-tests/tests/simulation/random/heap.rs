@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use consumer_app::Consumer;
 use consumer_app::processor::{BoxError, Delivery, Outage, Output, Permanent, Processor};
-use consumer_app::{Consumer, OffsetReset};
 use test_broker::{ApiKey, Fault, ProducerRecord, TestBroker};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
@@ -97,7 +97,6 @@ impl Plan {
         let mut processor = Consumer::builder()
             .bootstrap_servers(&broker.bootstrap_servers())
             .group_id("g")
-            .auto_offset_reset(OffsetReset::Earliest)
             .set("buffer.memory", &self.memory.to_string())
             .processor(["in"])
             .local()

@@ -52,13 +52,11 @@ impl Mode {
     }
 }
 
-/// What a member does with an offset that is out of range.
+/// `auto.offset.reset`, which must not affect a group that has offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reset {
     Earliest,
     Latest,
-    /// `latest` with `auto.offset.reset.safe`, which is the default of a processor.
-    Safe,
 }
 
 /// What the handler does with a record.
@@ -157,7 +155,7 @@ impl Plan {
                 false => Rate::in_one_run_of(2, 2..=30),
             },
             gives_up_when_full: one_in(3),
-            reset: one_of([Reset::Earliest, Reset::Latest, Reset::Safe]),
+            reset: one_of([Reset::Earliest, Reset::Latest]),
             tuning: world.settings.timeouts.is_some().then(|| Tuning {
                 concurrency: draw::size(2..=200),
                 commit_interval: draw::millis(clock.choose(50..=2_000, 5..=200)),
@@ -254,11 +252,8 @@ impl Run {
         let (world, plan) = (&self.world, &self.plan);
         let builder = world.settings.member(process.wire.builder());
         let builder = match plan.reset {
-            Reset::Earliest => builder.auto_offset_reset(OffsetReset::Earliest),
+            Reset::Earliest => builder,
             Reset::Latest => builder.auto_offset_reset(OffsetReset::Latest),
-            Reset::Safe => builder
-                .auto_offset_reset(OffsetReset::Latest)
-                .set("auto.offset.reset.safe", "true"),
         };
         let mut processor = (world.settings.writer(builder).processor([TOPIC]))
             .order(plan.order.into())

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use consumer_app::{ConsumerBuilder, ConsumerConfig, OffsetReset};
+use consumer_app::{ConsumerBuilder, ConsumerConfig};
 
 use super::draw::{self, one_in, one_of};
 use super::world::{Clock, GROUP, Scale};
@@ -240,9 +240,8 @@ impl Settings {
     }
 
     pub(super) fn member(&self, builder: ConsumerBuilder) -> ConsumerBuilder {
-        let mut builder = (self.client(builder).group_id(GROUP))
-            .auto_offset_reset(OffsetReset::Earliest)
-            .set("isolation.level", "read_committed");
+        let mut builder =
+            (self.client(builder).group_id(GROUP)).set("isolation.level", "read_committed");
         builder = match self.protocol {
             Protocol::Classic { assignor } => {
                 builder.set("partition.assignment.strategy", assignor)

@@ -58,7 +58,7 @@ pub(crate) struct Arguments {
     pub(super) share_group: Option<String>,
     /// Where to start: beginning (earliest), latest (end), stored, an offset, -N from the end, an
     /// RFC 3339 time or s@MS. Another -o e@MS stops at that time. Defaults to auto.offset.reset if
-    /// set, otherwise to latest, or to beginning with --exit-at-end.
+    /// set, otherwise to latest, or to beginning with --group or --exit-at-end.
     #[arg(
         short = 'o',
         long,
@@ -209,7 +209,13 @@ impl Arguments {
     }
 
     fn set_reset(&self, command: &mut CommandSettings<'_>) {
+        // The broker chooses where a share group starts.
+        if self.share_group.is_some() {
+            return;
+        }
         let is_native = self.dialect() == Dialect::Native;
+        let has_group = self.group.is_some() || self.start() == Some(StartFrom::Stored);
+        let reads_backlog = has_group || self.exit_at_end;
         let (settings, reset) = match self.start() {
             Some(StartFrom::Beginning | StartFrom::BeforeEnd(_) | StartFrom::Time(_)) => {
                 (&mut command.overrides, "earliest")
@@ -217,10 +223,11 @@ impl Arguments {
             Some(StartFrom::Latest) => (&mut command.overrides, "latest"),
             // The resulting error moves an out-of-range offset to the nearest one, with a note.
             Some(StartFrom::Offset(_)) if is_native => (&mut command.overrides, "none"),
-            None | Some(StartFrom::Stored) if is_native && self.exit_at_end => {
-                (&mut command.defaults, "earliest")
+            None | Some(StartFrom::Stored) if is_native && reads_backlog => return,
+            // Without a group or an end, the command follows new records, as kcat does.
+            None | Some(StartFrom::Stored | StartFrom::Offset(_)) => {
+                (&mut command.defaults, "latest")
             }
-            None | Some(StartFrom::Stored | StartFrom::Offset(_)) => return,
         };
         settings.push(("auto.offset.reset", reset));
     }

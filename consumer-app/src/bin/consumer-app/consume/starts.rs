@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use consumer_app::{Consumer, RebalanceContext, RebalanceListener, Result, TopicPartition};
+use consumer_app::{
+    Consumer, OffsetReset, RebalanceContext, RebalanceListener, Result, TopicPartition,
+};
 use tokio::sync::Mutex;
 use tracing::warn;
 
@@ -30,6 +32,19 @@ pub(super) async fn look_up(
     match from {
         StartFrom::Beginning => consumer.beginning_offsets(partitions).await,
         StartFrom::Latest => consumer.end_offsets(partitions).await,
+        // kcat moves an offset that is out of range to the end. The consumer would replay the log.
+        StartFrom::Offset(offset)
+            if consumer.config().auto_offset_reset() == OffsetReset::Latest =>
+        {
+            let log_starts = consumer.beginning_offsets(partitions).await?;
+            let mut starts = consumer.end_offsets(partitions).await?;
+            for (partition, start) in &mut starts {
+                if (log_starts[partition]..*start).contains(&offset) {
+                    *start = offset;
+                }
+            }
+            Ok(starts)
+        }
         StartFrom::Offset(offset) => Ok(each(offset).collect()),
         StartFrom::Stored => {
             let mut starts = Starts::new();

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Result;
-use consumer_app::{Consumer, ConsumerHandle, OffsetReset, TopicPartition};
+use consumer_app::{Consumer, ConsumerHandle, TopicPartition};
 use test_broker::{BatchBuilder, TestBroker};
 use tokio::time::{Instant, sleep};
 
@@ -56,7 +56,6 @@ async fn member(broker: &TestBroker, client_id: &str, topics: &[&str]) -> Result
         .bootstrap_servers(&broker.bootstrap_servers())
         .client_id(client_id)
         .group_id("billing")
-        .auto_offset_reset(OffsetReset::Earliest)
         .set("isolation.level", "read_committed")
         .set("partition.assignment.strategy", "cooperative-sticky")
         .set("max.poll.records", "100")

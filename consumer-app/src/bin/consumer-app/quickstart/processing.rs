@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use consumer_app::Consumer;
 use consumer_app::inspector::Inspector;
 use consumer_app::processor::{Delivery, Permanent, ProcessorHandle, Route};
-use consumer_app::{Consumer, OffsetReset};
 use test_broker::TestBroker;
 use tokio::time::sleep;
 
@@ -42,7 +42,6 @@ pub(super) async fn run(inspect: &Inspect, mut interrupt: Interrupt) -> Result<(
         .bootstrap_servers(&broker.bootstrap_servers())
         .client_id("billing-1")
         .group_id("billing")
-        .auto_offset_reset(OffsetReset::Earliest)
         .router()
         .retry_for(INCIDENT * 10)
         .retry_backoff(TICK * 2, TICK * 30)

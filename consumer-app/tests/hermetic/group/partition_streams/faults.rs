@@ -229,8 +229,7 @@ fn a_replacement_repeats_the_unstored_records_that_survive_a_truncation() {
     }
 }
 
-/// A seek to the deleted records would reset the position again, and `latest` would skip the
-/// records after the first reset.
+/// A seek to the deleted records would reset the position again.
 #[test]
 fn a_replacement_after_a_reset_repeats_only_the_records_after_it() {
     run(async {
@@ -243,12 +242,9 @@ fn a_replacement_after_a_reset_repeats_only_the_records_after_it() {
         assert_eq!(next(&mut stream).await, [0, 1]);
         produce_many(&broker, 0, 2, 2);
         broker.delete_records("t", 0, 4).unwrap();
-        assert!(timeout(COMMITS, stream.next()).await.is_err());
-        produce(&broker, 0, 2);
-        assert_eq!(next(&mut stream).await, [6, 7]);
-        broker.delete_records("t", 0, 5).unwrap();
+        assert_eq!(next(&mut stream).await, [4, 5]);
         drop(stream);
-        assert_eq!(next(&mut split.stream().await).await, [6, 7]);
+        assert_eq!(next(&mut split.stream().await).await, [4, 5]);
     });
 }
 

@@ -22,9 +22,8 @@ macro_rules! as_in_readme {
 
 fn example(broker: &TestBroker) -> Processor {
     as_in_readme!(
-        unconfigured(broker),
+        consumer_app::testing::builder(broker),
         .group_id("billing")
-        .auto_offset_reset(OffsetReset::Earliest)
         .processor(["orders"])
         .concurrency(64)
         .handler_timeout(Duration::from_secs(10))

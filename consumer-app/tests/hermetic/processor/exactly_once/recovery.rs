@@ -208,31 +208,6 @@ fn staged_records_of_a_deleted_topic_are_not_committed_to_its_successor() {
     });
 }
 
-/// Under `latest` the position is kept, as for a standby cluster, and the metadata lists no record
-/// of the previous topic.
-#[test]
-fn t09_staged_records_from_before_a_change_of_the_topic_id_commit_only_in_order() {
-    run(async {
-        let broker = versioned(2, 1, 50);
-        broker.set_committed("g", "t", 0, 0).unwrap();
-        let latest = || member(&broker).auto_offset_reset(OffsetReset::Latest);
-        let (network, processor) = cuttable(&broker, latest());
-        let service = start(processor.commit_interval(SECOND * 20), |record| {
-            hang_if(record.offset() == 10)
-        });
-        sleep(SECOND * 5).await;
-        assert_eq!(service.journal.len(), 44);
-        broker.recreate_topic("t").unwrap();
-        extend(&broker, 0, 0..60);
-        sleep(SECOND * 60).await;
-        assert_outputs(&broker, 1, 0..10);
-        network.cut_all();
-        service.task.abort();
-        let _successor = start(pipeline(latest()), succeed);
-        complete(&broker, 1, 60).await;
-    });
-}
-
 actor_kit::long_test!(a_restart_skips_nothing_of_a_topic_recreated_behind_a_full_buffer);
 /// TxnOffsetCommit v5 names the topic without its id, and a full buffer sends no Fetch that would
 /// reveal the change.

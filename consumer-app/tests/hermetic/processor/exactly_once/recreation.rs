@@ -136,62 +136,13 @@ fn from_latest(broker: &TestBroker) -> Processor {
     pipeline(member(broker).auto_offset_reset(OffsetReset::Latest))
 }
 
-async fn assert_successor_handles(broker: &TestBroker, offsets: std::ops::Range<i64>) {
-    let successor = start(from_latest(broker), succeed);
-    until(|| committed(broker, 0) == offsets.end).await;
-    assert_eq!(successor.stop().await.offsets(0), Vec::from_iter(offsets));
-}
-
-#[test]
-fn a_position_that_is_kept_under_latest_is_committed_to_the_new_topic() {
-    run(async {
-        let broker = versioned(2, 1, 10);
-        broker.set_committed("g", "t", 0, 0).unwrap();
-        let first = start(from_latest(&broker), succeed);
-        complete(&broker, 1, 10).await;
-        sleep(SECOND).await;
-        broker.recreate_topic("t").unwrap();
-        extend(&broker, 0, 0..10);
-        sleep(SECOND * 30).await;
-        first.stop().await;
-        extend(&broker, 0, 10..15);
-        assert_successor_handles(&broker, 10..15).await;
-    });
-}
-
-#[test]
-fn a_transaction_that_settles_after_a_recreation_does_not_hide_the_kept_position() {
-    run(async {
-        let broker = versioned(2, 1, 0);
-        let first = start(from_latest(&broker), |record| {
-            hang_if(record.offset() >= 10)
-        });
-        until(|| committed(&broker, 0) == 0).await;
-        sleep(SECOND).await;
-        let delay = Fault::delay(SECOND * 4).on(ApiKey::EndTxn);
-        broker.inject(delay.after_applying().times(1));
-        extend(&broker, 0, 0..10);
-        until(|| committed(&broker, 0) == 10).await;
-        // The records after the position make the member follow the jump while the transaction is
-        // in flight.
-        broker.recreate_topic("t").unwrap();
-        extend(&broker, 0, 0..15);
-        sleep(SECOND * 30).await;
-        first.stop().await;
-        assert_successor_handles(&broker, 10..15).await;
-    });
-}
-
 #[test]
 fn a_transaction_that_settles_after_a_recreation_does_not_hide_the_reset_position() {
     run(async {
         let broker = versioned(2, 1, 0);
         let delay = Fault::delay(SECOND * 4).on(ApiKey::EndTxn);
         broker.inject(delay.after_applying().times(1));
-        let instance = || {
-            let builder = member(&broker).auto_offset_reset(OffsetReset::Latest);
-            pipeline(builder.set("auto.offset.reset.safe", "true"))
-        };
+        let instance = || from_latest(&broker);
         let first = start(instance(), |_| hang_if(true));
         until(|| committed(&broker, 0) == 0).await;
         broker.recreate_topic("t").unwrap();

@@ -209,9 +209,6 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let tracker = partition.assigned.tracker.as_mut()?;
         let stage = &mut partition.stage;
-        // If the commit cannot list a record that overtakes another, the next owner would repeat
-        // it.
-        let is_in_order = is_in_order || tracker.omits_ranges();
         let chosen = choose(id, stage, &partition.objects, tracker, is_in_order, planner);
         let mut taken = chosen.records;
         let staged = taken.iter().map(|record| record.receipt);

@@ -69,7 +69,7 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
     let builder = builder
         .set(
             "enable.auto.commit",
-            &(commits == Commits::Automatic).to_string(),
+            &process.world.scenario.commits_start().to_string(),
         )
         .set("auto.commit.interval.ms", "1000")
         .rebalance_listener(Listener::of(process));
@@ -180,7 +180,10 @@ pub(super) async fn recv(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
     // The loop holds messages across calls, so a call must not mark them as processed.
     let builder = builder
         .enable_auto_offset_store(false)
-        .set("enable.auto.commit", "false")
+        .set(
+            "enable.auto.commit",
+            &process.world.scenario.commits_start().to_string(),
+        )
         .rebalance_listener(Listener::of(process));
     let mut consumer = subscribed(process, builder).await?;
     let (caller, most) = (

@@ -1,5 +1,5 @@
 //! Decides whether a partition without a committed offset belongs to a topic that is new to the
-//! group (`auto.offset.reset.safe`). Only then may it start at the log end.
+//! group. Only then may it start at the log end.
 //!
 //! A broker does not report when a partition was added. The evidence is therefore an offset of
 //! another partition, or a change of the topic that this member has seen itself. What a member has
@@ -17,12 +17,12 @@ use crate::model::Fetched;
 const MAX_IMPLIED_PARTITIONS: i32 = 10_000;
 
 #[derive(Debug, Default)]
-pub(super) struct SafeReset {
+pub(super) struct SeenTopics {
     /// Each topic's id and partition count when this member first looked up one of its offsets.
     first_seen: BTreeMap<Arc<str>, (Arc<Topic>, usize)>,
 }
 
-impl SafeReset {
+impl SeenTopics {
     /// Remembers the partition's topic, and returns whether the partition was created after the
     /// topic was first seen.
     pub(super) fn observe(&mut self, name: &TopicPartition, cluster: &ClusterSnapshot) -> bool {

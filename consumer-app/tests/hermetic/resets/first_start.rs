@@ -1,22 +1,26 @@
-//! `auto.offset.reset.safe` with `latest`. The same steps without it show what it prevents.
+//! `auto.offset.reset=latest` chooses only where a group first starts on a topic.
 
 use std::time::Duration;
 
-use consumer_app::Consumer;
+use consumer_app::{Consumer, ConsumerBuilder};
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::time::Instant;
 
-use crate::group::support::{Protocol, committed, each, manual};
+use crate::group::support::{Protocol, automatic, committed, each, manual};
 use crate::support::{broker_with, produce};
 
-async fn member(broker: &TestBroker, protocol: Protocol, is_safe: bool) -> Consumer {
-    let builder = manual(broker, protocol)
+async fn subscribed(builder: ConsumerBuilder) -> Consumer {
+    let builder = builder
         .set("auto.offset.reset", "latest")
-        .set("auto.offset.reset.safe", &is_safe.to_string())
         .set("metadata.max.age.ms", "2000");
     let consumer = builder.spawn_local().unwrap();
     consumer.subscribe(["t"]).await.unwrap();
     consumer
+}
+
+/// A member that commits its start, and stores no offset.
+async fn member(broker: &TestBroker, protocol: Protocol) -> Consumer {
+    subscribed(automatic(broker, protocol).enable_auto_offset_store(false)).await
 }
 
 /// The partitions and offsets that arrive within 30 s.
@@ -35,31 +39,27 @@ async fn delivered(consumer: &mut Consumer) -> Vec<(i32, i64)> {
 
 #[test]
 fn a_position_that_retention_has_overtaken_resumes_at_the_log_start() {
-    for (is_safe, expected) in [(true, &[(0, 8), (0, 9)][..]), (false, &[])] {
-        each(async |protocol| {
-            let broker = broker_with(&[10]);
-            broker.set_committed("g", "t", 0, 3).unwrap();
-            broker.delete_records("t", 0, 8).unwrap();
-            assert_eq!(
-                delivered(&mut member(&broker, protocol, is_safe).await).await,
-                expected
-            );
-        });
-    }
+    each(async |protocol| {
+        let broker = broker_with(&[10]);
+        broker.set_committed("g", "t", 0, 3).unwrap();
+        broker.delete_records("t", 0, 8).unwrap();
+        assert_eq!(
+            delivered(&mut member(&broker, protocol).await).await,
+            [(0, 8), (0, 9)]
+        );
+    });
 }
 
 #[test]
 fn a_member_that_gets_only_the_added_partition_reads_it_from_the_start() {
-    for (is_safe, expected) in [(true, &[(1, 0), (1, 1)][..]), (false, &[])] {
-        each(async |protocol| {
-            let broker = broker_with(&[5, 2]);
-            broker.set_committed("g", "t", 0, 5).unwrap();
-            let mut consumer = member(&broker, protocol, is_safe).await;
-            consumer.unsubscribe().await.unwrap();
-            consumer.assign([crate::support::tp(1)]).await.unwrap();
-            assert_eq!(delivered(&mut consumer).await, expected);
-        });
-    }
+    each(async |protocol| {
+        let broker = broker_with(&[5, 2]);
+        broker.set_committed("g", "t", 0, 5).unwrap();
+        let mut consumer = member(&broker, protocol).await;
+        consumer.unsubscribe().await.unwrap();
+        consumer.assign([crate::support::tp(1)]).await.unwrap();
+        assert_eq!(delivered(&mut consumer).await, [(1, 0), (1, 1)]);
+    });
 }
 
 #[test]
@@ -68,9 +68,9 @@ fn a_new_group_starts_at_the_end_although_it_has_offsets_of_another_topic() {
         let broker = broker_with(&[5, 5]);
         broker.create_topic("other", 1).unwrap();
         broker.set_committed("g", "other", 0, 0).unwrap();
-        let mut first = member(&broker, protocol, true).await;
+        let mut first = member(&broker, protocol).await;
         assert_eq!(delivered(&mut first).await, []);
-        let mut second = member(&broker, protocol, true).await;
+        let mut second = member(&broker, protocol).await;
         assert_eq!(
             tokio::join!(delivered(&mut first), delivered(&mut second)),
             (vec![], vec![])
@@ -83,7 +83,7 @@ fn a_new_group_starts_at_the_end_although_it_has_offsets_of_another_topic() {
 fn a_member_without_commits_reads_an_added_partition_and_a_recreated_topic_from_the_start() {
     each(async |protocol| {
         let broker = broker_with(&[1]);
-        let mut consumer = member(&broker, protocol, true).await;
+        let mut consumer = member(&broker, protocol).await;
         assert_eq!(delivered(&mut consumer).await, []);
         broker.add_partitions("t", 2).unwrap();
         produce(&broker, 1, 1);
@@ -102,7 +102,7 @@ fn a_topic_that_is_recreated_before_its_first_assignment_is_read_from_the_start(
         for api in protocol.membership() {
             broker.inject(Fault::delay(Duration::from_secs(4)).on(*api).times(1));
         }
-        let mut consumer = member(&broker, protocol, true).await;
+        let mut consumer = member(&broker, protocol).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         broker.recreate_topic("t").unwrap();
         produce(&broker, 0, 2);
@@ -119,7 +119,7 @@ fn a_restart_repeats_a_partitions_first_record_if_only_another_partition_was_com
         broker.set_committed("g", "t", 1, 1).unwrap();
         produce(&broker, 0, 1);
         for _ in 0..2 {
-            let mut consumer = member(&broker, protocol, true).await;
+            let mut consumer = member(&broker, protocol).await;
             assert_eq!(delivered(&mut consumer).await, [(0, 0)]);
             consumer.close(Duration::from_secs(5)).await.unwrap();
         }
@@ -133,7 +133,7 @@ fn the_start_of_every_partition_is_committed_before_the_join() {
         for api in protocol.membership() {
             broker.inject(Fault::silence().on(*api));
         }
-        let _consumer = member(&broker, protocol, true).await;
+        let _consumer = member(&broker, protocol).await;
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(
             [committed(&broker, 0), committed(&broker, 1)],
@@ -155,7 +155,7 @@ fn records_that_are_written_while_the_coordinator_loads_are_delivered() {
             broker.inject(
                 Fault::error(ResponseError::CoordinatorLoadInProgress).on(ApiKey::OffsetFetch),
             );
-            let mut consumer = member(&broker, protocol, true).await;
+            let mut consumer = member(&broker, protocol).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
             produce(&broker, 1, 1);
             tokio::time::sleep(Duration::from_secs(seconds)).await;
@@ -179,7 +179,7 @@ fn a_topic_that_is_new_to_a_running_group_starts_where_it_was_subscribed() {
         first.subscribe(["other"]).await.unwrap();
         crate::group::support::owns(&mut first, 1).await;
         broker.inject(Fault::delay(Duration::from_secs(2)).on(ApiKey::OffsetCommit));
-        let mut second = member(&broker, protocol, true).await;
+        let mut second = member(&broker, protocol).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         // Another new member is faster with its partition.
         broker.set_committed("g", "t", 0, 5).unwrap();
@@ -202,7 +202,7 @@ fn the_start_outlasts_the_retention_without_any_commit_of_the_application() {
     each(async |protocol| {
         let cluster = TestBroker::builder().offsets_retention(Duration::from_secs(60));
         let broker = cluster.topic("t", 1).start_in_memory().unwrap();
-        let mut consumer = member(&broker, protocol, true).await;
+        let mut consumer = member(&broker, protocol).await;
         assert!(
             consumer
                 .poll(Duration::from_secs(70))
@@ -213,7 +213,7 @@ fn the_start_outlasts_the_retention_without_any_commit_of_the_application() {
         consumer.close(Duration::from_secs(5)).await.unwrap();
         produce(&broker, 0, 1);
         assert_eq!(
-            delivered(&mut member(&broker, protocol, true).await).await,
+            delivered(&mut member(&broker, protocol).await).await,
             [(0, 0)]
         );
     });
@@ -221,22 +221,49 @@ fn the_start_outlasts_the_retention_without_any_commit_of_the_application() {
 
 #[test]
 fn a_position_from_a_reset_detects_a_truncation() {
-    for is_safe in [false, true] {
-        each(async |protocol| {
-            let broker = broker_with(&[0]);
-            (0..5).for_each(|_| produce(&broker, 0, 1));
-            let mut consumer = member(&broker, protocol, is_safe).await;
-            assert!(
-                consumer
-                    .poll(Duration::from_secs(6))
-                    .await
-                    .unwrap()
-                    .is_empty()
-            );
-            broker.truncate("t", 0, 4).unwrap();
-            broker.bump_leader_epoch("t", 0).unwrap();
-            produce(&broker, 0, 2);
-            assert_eq!(crate::support::read(&mut consumer, 2).await, [4, 5]);
-        });
-    }
+    each(async |protocol| {
+        let broker = broker_with(&[0]);
+        (0..5).for_each(|_| produce(&broker, 0, 1));
+        let mut consumer = member(&broker, protocol).await;
+        assert!(
+            consumer
+                .poll(Duration::from_secs(6))
+                .await
+                .unwrap()
+                .is_empty()
+        );
+        broker.truncate("t", 0, 4).unwrap();
+        broker.bump_leader_epoch("t", 0).unwrap();
+        produce(&broker, 0, 2);
+        assert_eq!(crate::support::read(&mut consumer, 2).await, [4, 5]);
+    });
+}
+
+#[test]
+fn a_group_that_never_commits_starts_at_the_end_in_each_run() {
+    each(async |protocol| {
+        let broker = broker_with(&[5, 7]);
+        for end in [5, 9] {
+            let mut consumer = subscribed(manual(&broker, protocol)).await;
+            assert_eq!(delivered(&mut consumer).await, []);
+            produce(&broker, 0, 1);
+            assert_eq!(delivered(&mut consumer).await, [(0, end)]);
+            consumer.close(Duration::from_secs(5)).await.unwrap();
+            assert_eq!([committed(&broker, 0), committed(&broker, 1)], [None; 2]);
+            produce(&broker, 0, 3);
+        }
+    });
+}
+
+#[test]
+fn with_manual_commits_only_a_partition_that_the_member_saw_appear_is_read_from_its_start() {
+    each(async |protocol| {
+        let broker = broker_with(&[5, 7]);
+        broker.set_committed("g", "t", 0, 5).unwrap();
+        let mut consumer = subscribed(manual(&broker, protocol)).await;
+        assert_eq!(delivered(&mut consumer).await, []);
+        broker.add_partitions("t", 3).unwrap();
+        produce(&broker, 2, 1);
+        assert_eq!(delivered(&mut consumer).await, [(2, 0)]);
+    });
 }

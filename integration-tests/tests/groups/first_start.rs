@@ -1,4 +1,4 @@
-//! `auto.offset.reset.safe` with `latest`. Other clients skip records here: KAFKA-12478,
+//! `latest` chooses only a group's first start. Other clients skip records here: KAFKA-12478,
 //! KAFKA-20539, Sarama's issue 1739 and Spring Kafka's issue 1493.
 
 use std::cell::RefCell;
@@ -34,7 +34,7 @@ async fn only_the_records_before_the_groups_start_are_skipped() -> Result<()> {
             let settings = [
                 ("group.protocol", protocol),
                 ("auto.offset.reset", "latest"),
-                ("auto.offset.reset.safe", "true"),
+                ("enable.auto.commit", "true"),
                 ("metadata.max.age.ms", "1000"),
             ];
             let consumer = builder(&kafka, protocol, &settings).build().await?;

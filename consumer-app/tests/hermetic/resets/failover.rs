@@ -1,0 +1,144 @@
+//! The bootstrap address leads to a standby cluster, which has the records and offsets of the first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use consumer_app::connect::{Connect, ConnectFuture};
+use consumer_app::{Error, PartitionError};
+use test_broker::TestBroker;
+use tokio::time::sleep;
+
+use super::topic_ids::drain;
+use crate::group::support::{automatic, committed, each, manual};
+use crate::support::log::logged;
+use crate::support::pipes::Pipe;
+use crate::support::{builder, produce, read, run, tp};
+
+/// Two clusters behind one address; connects to the one that runs.
+struct Failover([Pipe; 2]);
+
+impl Failover {
+    /// Both clusters have the same 10 records, under different cluster and topic ids.
+    fn start() -> (TestBroker, TestBroker, Arc<Self>) {
+        let clusters = [1, 2].map(|seed| {
+            let builder = TestBroker::builder().seed(seed).topic("t", 1);
+            let cluster = builder.start_in_memory().unwrap();
+            produce(&cluster, 0, 10);
+            cluster
+        });
+        let [primary, standby] = clusters.clone();
+        (
+            primary,
+            standby,
+            Arc::new(Self(clusters.each_ref().map(Pipe::new))),
+        )
+    }
+}
+
+impl Connect for Failover {
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        Box::pin(async move {
+            if let Ok(stream) = self.0[0].connect(host, port).await {
+                return Ok(stream);
+            }
+            self.0[1].connect(host, port).await
+        })
+    }
+}
+
+#[test]
+fn a_group_repeats_only_the_records_after_the_standbys_commit() {
+    // The standby's offset lags, or equals the last commit in the primary.
+    for (reset, copied) in [
+        ("earliest", 7),
+        ("earliest", 10),
+        ("latest", 7),
+        ("none", 7),
+    ] {
+        each(|protocol| async move {
+            let (primary, standby, failover) = Failover::start();
+            primary.set_committed("g", "t", 0, 0).unwrap();
+            standby.set_committed("g", "t", 0, copied).unwrap();
+            produce(&standby, 0, 5);
+            let builder = automatic(&primary, protocol).set("auto.offset.reset", reset);
+            let mut consumer = builder.connector(failover).spawn_local().unwrap();
+            consumer.subscribe(["t"]).await.unwrap();
+            assert_eq!(drain(&mut consumer).await.0.len(), 10);
+            assert_eq!(committed(&primary, 0), Some(10));
+
+            primary.kill_node(1).await.unwrap();
+
+            let (delivered, errors) = drain(&mut consumer).await;
+            assert_eq!(delivered, Vec::from_iter(copied..15), "{reset}");
+            assert!(errors.is_empty(), "{errors:?}");
+            assert_eq!(committed(&standby, 0), Some(15));
+        });
+    }
+}
+
+#[test]
+fn a_manual_assignment_resumes_at_the_groups_offset_in_each_cluster() {
+    let (log, ()) = logged(|| {
+        run(async {
+            let (primary, standby, failover) = Failover::start();
+            standby.set_committed("g", "t", 0, 7).unwrap();
+            let builder = builder(&primary).group_id("g").connector(failover);
+            let mut consumer = builder.spawn_local().unwrap();
+            consumer.assign([tp(0)]).await.unwrap();
+            assert_eq!(drain(&mut consumer).await.0.len(), 10);
+
+            primary.kill_node(1).await.unwrap();
+            assert_eq!(drain(&mut consumer).await.0, [7, 8, 9]);
+
+            primary.restart_node(1).await.unwrap();
+            produce(&primary, 0, 2);
+            standby.kill_node(1).await.unwrap();
+            assert_eq!(drain(&mut consumer).await.0, [10, 11]);
+        });
+    });
+    assert_eq!(log.matches("the cluster id changed").count(), 2, "{log}");
+}
+
+#[test]
+fn a_consumer_without_a_group_starts_at_the_oldest_record_unless_the_policy_is_none() {
+    for reset in ["earliest", "latest", "none"] {
+        run(async {
+            let (primary, _standby, failover) = Failover::start();
+            let builder = builder(&primary).set("auto.offset.reset", reset);
+            let mut consumer = builder.connector(failover).spawn_local().unwrap();
+            consumer.assign_at([(tp(0), 0)]).await.unwrap();
+            read(&mut consumer, 10).await;
+
+            primary.kill_node(1).await.unwrap();
+
+            let (delivered, errors) = drain(&mut consumer).await;
+            if reset == "none" {
+                let expected = PartitionError::NoOffsetForPartition { partition: tp(0) };
+                assert!(matches!(&errors[0], Error::Partition(error) if *error == expected));
+                assert!(delivered.is_empty(), "{delivered:?}");
+            } else {
+                assert_eq!(delivered, Vec::from_iter(0..10));
+            }
+        });
+    }
+}
+
+#[test]
+fn a_group_resumes_when_its_first_cluster_returns() {
+    each(|protocol| async move {
+        let (primary, standby, failover) = Failover::start();
+        let builder = manual(&primary, protocol).connector(failover);
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read(&mut consumer, 10).await;
+        primary.kill_node(1).await.unwrap();
+        assert_eq!(drain(&mut consumer).await.0.last(), Some(&9));
+        primary.restart_node(1).await.unwrap();
+        // The former member's session expires during this sleep.
+        sleep(Duration::from_secs(50)).await;
+        produce(&primary, 0, 5);
+        standby.kill_node(1).await.unwrap();
+        let delivered = drain(&mut consumer).await.0;
+        assert!(delivered.ends_with(&Vec::from_iter(0..15)), "{delivered:?}");
+    });
+}
