@@ -277,7 +277,7 @@ impl PartitionState {
         self.high_watermark.store(high, Ordering::Relaxed);
         self.last_stable_offset.store(stable, Ordering::Relaxed);
         self.log_start_offset.store(start, Ordering::Relaxed);
-        self.watermarks_received();
+        self.watermarks_received(now, high, stable);
         let position = {
             let mut progress = self.lock();
             progress.topic_ids.see_log_end(high);
@@ -288,8 +288,7 @@ impl PartitionState {
         };
         if let Some(position) = position {
             // The log end is passed as -1 (unknown), so only the lead is sampled: the distance from
-            // the log start to the position. The reader samples the lag, because the log end
-            // depends on the isolation level.
+            // the log start to the position. The reader samples the lag.
             self.observe_lag(now, position, -1);
         }
     }

@@ -84,7 +84,6 @@ async fn main() -> anyhow::Result<()> {
     let kafka = Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
         .group_id("billing")
-        .set("isolation.level", "read_committed")
         .rebalance_listener(ledger.clone().recipient::<Rebalanced>())
         .processor(["payments"])
         .start_actor(ledger.clone().recipient());

@@ -68,7 +68,6 @@ async fn main() -> Result<()> {
     let mut consumer = Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
         .group_id("billing")
-        .set("isolation.level", "read_committed")
         .set("enable.auto.commit", "false")
         .enable_auto_offset_store(false)
         .rebalance_listener(CommitOnRevoke)

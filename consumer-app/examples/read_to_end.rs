@@ -35,7 +35,6 @@ async fn main() -> Result<()> {
     broker.add_partitions("payments", 3)?; // an empty partition signals its end too
     let mut consumer = Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
-        .set("isolation.level", "read_committed")
         .enable_partition_eof(true)
         .build()
         .await?;

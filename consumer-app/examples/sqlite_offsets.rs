@@ -23,7 +23,6 @@ async fn run(servers: &str, database: &Path) -> Result<()> {
     let mut consumer = Consumer::builder()
         .bootstrap_servers(servers)
         .set("auto.offset.reset", "none") // fail if a stored offset is no longer valid
-        .set("isolation.level", "read_committed")
         .enable_partition_eof(true)
         .set("max.poll.records", "10") // records per transaction
         .build()

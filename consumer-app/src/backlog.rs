@@ -32,7 +32,7 @@ const NAMES_SHOWN: usize = 3;
 pub(crate) fn open_transaction(state: &PartitionState, limit: ReadLimit) -> Option<String> {
     let stable = state.known_end(limit)?;
     let name = state.name();
-    let is_blocked = state.is_at_end(limit)? && stable < state.known_end(END)?;
+    let is_blocked = state.is_at_limit(limit)? && stable < state.known_end(END)?;
     is_blocked.then(|| format!("{name} has an open transaction at offset {stable}"))
 }
 

@@ -263,7 +263,7 @@ impl ConsumerBuilder {
     /// # use consumer_app::Consumer;
     /// # fn example() {
     /// let builder = Consumer::builder()
-    ///     .set("isolation.level", "read_committed")
+    ///     .set("group.protocol", "consumer")
     ///     .set("max.poll.records", "100");
     /// # }
     /// ```
@@ -566,11 +566,7 @@ impl ConsumerBuilder {
         };
         let mut config = self.errors.into_result(self.config)?;
         config.ensure_client_id();
-        // A share group's isolation level is a setting of the group.
-        let applies = |warning: &ConfigWarning| {
-            self.membership.share.is_none() || *warning != ConfigWarning::DefaultIsolationLevel
-        };
-        warnings.into_iter().filter(applies).for_each(on_warning);
+        warnings.into_iter().for_each(on_warning);
         let options = TcpOptions {
             send_buffer_bytes: config.send_buffer_bytes(),
             receive_buffer_bytes: config.receive_buffer_bytes(),

@@ -48,11 +48,11 @@ impl GapCheck {
                 ..Self::default()
             };
         }
-        if self
-            .positions
-            .keys()
-            .any(|partition| consumer.is_at_end(partition) != Some(false))
-        {
+        let lacks_records = |partition| {
+            consumer.is_at_end(partition) == Some(false)
+                && !consumer.waits_for_transaction(partition)
+        };
+        if !self.positions.keys().all(lacks_records) {
             self.quiet_since = None;
         } else if *self.quiet_since.get_or_insert_with(now) + QUIET <= now() {
             self.quiet_since = None;

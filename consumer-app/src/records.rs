@@ -281,9 +281,9 @@ impl Records {
             .map(move |advance| (advance, first_offsets.get(advance.state.name()).copied()))
     }
 
-    /// With `enable.partition.eof=true`, the partitions whose position has reached the high
-    /// watermark (the last stable offset under `read_committed`). Handle them after the records of
-    /// this poll, which may have none.
+    /// With `enable.partition.eof=true`, the partitions that are
+    /// [at their end](crate::ConsumerHandle::is_at_end). Handle them after the records of this
+    /// poll, which may have none.
     ///
     /// A partition is reported once each time it reaches the end: after its assignment, even if it
     /// is empty, after a seek, and after further records. A paused partition is reported when it is

@@ -25,6 +25,7 @@ mod groups {
     pub(crate) mod processor;
     pub(crate) mod replays;
     pub(crate) mod restarts;
+    pub(crate) mod restore;
     pub(crate) mod resume;
     pub(crate) mod revoked;
     pub(crate) mod service;

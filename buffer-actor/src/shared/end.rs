@@ -1,5 +1,8 @@
 //! Detects that the position of a partition has reached the end of its log.
 //!
+//! The end of a log is its high watermark. Under `read_committed`, committed records can lie behind
+//! an open transaction, so the last stable offset alone is no end.
+//!
 //! A partition reaches its end when the reader advances the position, or when the buffer records
 //! the watermarks of a Fetch response. The two run on different threads. Each calls
 //! [`EndWatch::check`] after its own update, so at least one of them sees both updates.
@@ -9,6 +12,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use kafka_types::TopicPartition;
 
@@ -39,8 +43,11 @@ pub struct PartitionEof {
 /// first.
 #[derive(Debug, Default)]
 pub(super) struct EndState {
-    /// The watermarks come from a Fetch request that was sent after the last seek or reset.
-    is_current: bool,
+    /// The high watermark in the first Fetch response after the assignment, or the last seek or
+    /// reset. Without one, the watermarks are not current.
+    first_end: Option<i64>,
+    /// The last stable offset while it is below the high watermark, and since when it has been.
+    open_transaction: Option<(i64, Instant)>,
     /// The partition's end-of-partition signal is queued in the [`EndWatch`], and the reader has
     /// not collected it yet.
     is_queued: bool,
@@ -58,27 +65,48 @@ impl EndState {
     /// Notes a seek or a reset. The end may be signalled again, but only after another Fetch
     /// response.
     pub(super) const fn position_reset(&mut self) {
-        self.is_current = false;
+        self.first_end = None;
         self.reported = None;
     }
 }
 
 impl PartitionState {
     /// Notes that the watermarks of a Fetch response have just been stored.
-    pub(super) fn watermarks_received(&self) {
+    pub(super) fn watermarks_received(&self, now: Instant, high: i64, stable: i64) {
         let mut state = self.end_state();
-        state.is_current = true;
+        // A truncation can put the end below the first one.
+        state.first_end = Some(state.first_end.map_or(high, |first| first.min(high)));
+        state.open_transaction = match state.open_transaction {
+            _ if !(0..high).contains(&stable) => None,
+            Some((offset, since)) if offset == stable => Some((offset, since)),
+            _ => Some((stable, now)),
+        };
         state.was_fetched = true;
         self.report_end(&mut state);
     }
 
     /// Whether the position has reached `limit`; `None` until a Fetch response follows the last
     /// assignment, seek or reset.
-    pub fn is_at_end(&self, limit: ReadLimit) -> Option<bool> {
+    pub fn is_at_limit(&self, limit: ReadLimit) -> Option<bool> {
         let progress = self.lock();
         let position = progress.offsets.given?;
         let end = self.current_end(&self.end_state(), limit)?;
         Some(position >= end)
+    }
+
+    /// Whether the position is at `limit`, and has passed all records that the log had at the last
+    /// assignment, seek or reset. `None` until a Fetch response has followed that.
+    pub fn is_at_end(&self, limit: ReadLimit) -> Option<bool> {
+        let progress = self.lock();
+        let position = progress.offsets.given?;
+        let end = self.end_to_reach(&self.end_state(), limit)?;
+        Some(position >= end)
+    }
+
+    /// Since when Fetch responses have shown the same last stable offset below the high watermark.
+    pub fn transaction_open_since(&self) -> Option<Instant> {
+        let (_, since) = self.end_state().open_transaction?;
+        Some(since)
     }
 
     /// The end of the log for `limit`, from the latest Fetch response or
@@ -87,15 +115,25 @@ impl PartitionState {
     pub fn known_end(&self, limit: ReadLimit) -> Option<i64> {
         let end = match limit {
             ReadLimit::HighWatermark => self.high_watermark(),
-            ReadLimit::LastStableOffset => self.last_stable_offset(),
+            // A broker without transactions may report no last stable offset.
+            ReadLimit::LastStableOffset => match self.last_stable_offset() {
+                ..0 => self.high_watermark(),
+                stable => stable,
+            },
         };
         (end >= 0).then_some(end)
     }
 
-    /// The offsets from `offset` to the known end that retention has not deleted; never negative.
-    /// Read `offset` first, so that a concurrent update can only move the end further ahead of it.
+    /// The offsets from `offset` to the high watermark that retention has not deleted; never
+    /// negative. Read `offset` first, so that a concurrent update can only move the end further
+    /// ahead of it.
     #[doc(hidden)]
-    pub fn lag_from(&self, offset: i64, limit: ReadLimit) -> Option<i64> {
+    pub fn lag_from(&self, offset: i64) -> Option<i64> {
+        self.readable_from(offset, ReadLimit::HighWatermark)
+    }
+
+    /// Like [`lag_from`](Self::lag_from), but only up to `limit`.
+    pub fn readable_from(&self, offset: i64, limit: ReadLimit) -> Option<i64> {
         let start = offset.max(self.log_start_offset()).max(0);
         Some((self.known_end(limit)? - start).max(0))
     }
@@ -135,10 +173,14 @@ impl PartitionState {
 
     /// The end of the log, if a Fetch response has followed the last seek or reset.
     fn current_end(&self, state: &EndState, limit: ReadLimit) -> Option<i64> {
-        if !state.is_current {
-            return None;
-        }
+        state.first_end?;
         self.known_end(limit)
+    }
+
+    /// The position from which the partition is at its end. The current high watermark would not
+    /// do, because overlapping transactions keep the last stable offset below it indefinitely.
+    fn end_to_reach(&self, state: &EndState, limit: ReadLimit) -> Option<i64> {
+        Some(self.known_end(limit)?.max(state.first_end?))
     }
 
     /// Returns the partition's position if it is at the end of the log and no poll has signalled
@@ -147,7 +189,7 @@ impl PartitionState {
     fn unreported_end(&self, limit: ReadLimit) -> (Option<i64>, MutexGuard<'_, EndState>) {
         let offsets = &self.lock().offsets;
         let state = self.end_state();
-        let end = self.current_end(&state, limit);
+        let end = self.end_to_reach(&state, limit);
         let position = offsets.given.filter(|&position| {
             end.is_some_and(|end| position >= end)
                 && state.reported != Some(position)

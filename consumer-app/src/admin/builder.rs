@@ -12,7 +12,6 @@ use tokio::task::{JoinSet, LocalSet};
 use tracing::warn;
 
 use super::{Admin, AdminCall};
-use crate::config::ConfigWarning;
 use crate::facade::Plan;
 use crate::{ConsumerBuilder, Error, Result};
 
@@ -83,10 +82,7 @@ impl ConsumerBuilder {
             "" => self.client_id("admin"),
             _ => self,
         };
-        let log = |warning| match warning {
-            ConfigWarning::DefaultIsolationLevel => {}
-            warning => warn!("{warning}"),
-        };
+        let log = |warning| warn!("{warning}");
         named.without_group().plan(log, |custom, options| {
             custom.unwrap_or_else(|| Arc::new(TcpConnect::new(options)))
         })

@@ -76,11 +76,24 @@ const fn is_held_back(reason: Reason) -> bool {
     )
 }
 
+/// The lags need the high watermark, and the end of a partition also needs the read limit.
 async fn look_up(metadata: Addr<MetadataActor>, mut partitions: Partitions, limit: ReadLimit) {
+    refresh(&metadata, &mut partitions, limit).await;
+    if limit != ReadLimit::HighWatermark {
+        refresh(&metadata, &mut partitions, ReadLimit::HighWatermark).await;
+    }
+}
+
+/// Removes the partitions whose lookup fails.
+async fn refresh(metadata: &Addr<MetadataActor>, partitions: &mut Partitions, limit: ReadLimit) {
+    let spec = match limit {
+        ReadLimit::HighWatermark => OffsetSpec::HighWatermark,
+        _ => OffsetSpec::Latest,
+    };
     while !partitions.is_empty() {
         let count = partitions.len();
         let wanted = partitions.keys();
-        let wanted = wanted.map(|name| (name.clone(), OffsetSpec::Latest));
+        let wanted = wanted.map(|name| (name.clone(), spec));
         match metadata.send(ListOffsets(wanted.collect())).await {
             Ok(Ok(ends)) => {
                 for (name, end) in ends {
@@ -95,7 +108,7 @@ async fn look_up(metadata: Addr<MetadataActor>, mut partitions: Partitions, limi
                     partitions.remove(name);
                 }
             }
-            Ok(Err(OffsetsUnknown::Unreachable(_))) | Err(_) => {}
+            Ok(Err(OffsetsUnknown::Unreachable(_))) | Err(_) => partitions.clear(),
         }
         if partitions.len() == count {
             return;

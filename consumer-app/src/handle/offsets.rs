@@ -110,8 +110,11 @@ impl ConsumerHandle {
         self.ends(partitions, OffsetSpec::Earliest)
     }
 
-    /// Each partition's high watermark, or last stable offset with
-    /// `isolation.level=read_committed`; Java's `endOffsets`.
+    /// Each partition's high watermark. Every record that was committed before the call lies before
+    /// it.
+    ///
+    /// To *start* at the end, use [`seek_to_end`](Self::seek_to_end) or [`OffsetSpec::Latest`], which
+    /// do not skip the first records of an open transaction. The latter is Java's `endOffsets`.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -131,7 +134,7 @@ impl ConsumerHandle {
     where
         I: IntoIterator<Item = &'a TopicPartition>,
     {
-        self.ends(partitions, OffsetSpec::Latest)
+        self.ends(partitions, OffsetSpec::HighWatermark)
     }
 
     fn ends<'a, I>(

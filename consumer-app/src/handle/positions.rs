@@ -8,6 +8,7 @@ use coordinator_actor::OffsetAndMetadata;
 use kafka_types::TopicPartition;
 
 use super::ConsumerHandle;
+use crate::backlog::{END, open_transaction};
 use crate::error::{Error, Result};
 use crate::facade::read_limit;
 
@@ -27,20 +28,22 @@ impl ConsumerHandle {
         self.ports.shared.owned(partition)?.offsets().given
     }
 
-    /// The high watermark in the latest Fetch response, or the last stable offset with
-    /// `isolation.level=read_committed`. While the partition is paused or waits for memory, it is
-    /// looked up every `lag.refresh.interval.ms`. `None` until the first of those after the
-    /// assignment. Reads local state.
+    /// The high watermark in the latest Fetch response. While the partition is paused or waits for
+    /// memory, it is looked up every `lag.refresh.interval.ms`. `None` until the first of those
+    /// after the assignment. Reads local state.
     pub fn known_end(&self, partition: &TopicPartition) -> Option<i64> {
         let state = self.ports.shared.get(partition)?;
-        state.known_end(read_limit(&self.config))
+        state.known_end(END)
     }
 
-    /// Whether the position has reached the [`known_end`](Self::known_end). `None` if the partition
-    /// is not assigned, or until a Fetch response reports its end after the last assignment, reset
-    /// or seek (except a forward seek within the buffered records). Does not wait, and does not
-    /// need `enable.partition.eof`; [`Records::partition_eofs`](crate::Records::partition_eofs)
-    /// reports the same condition as an event.
+    /// Whether the consumer has delivered all records that it can read. A transaction that was open
+    /// at the last assignment or seek must end first, because committed records may follow it.
+    ///
+    /// `None` if the partition is not assigned, or until a Fetch response reports its end after the
+    /// last assignment, reset or seek (except a forward seek within the buffered records). Does not
+    /// wait, and does not need `enable.partition.eof`;
+    /// [`Records::partition_eofs`](crate::Records::partition_eofs) reports the same condition as an
+    /// event.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -54,6 +57,14 @@ impl ConsumerHandle {
             .shared
             .get(partition)?
             .is_at_end(read_limit(&self.config))
+    }
+
+    /// Whether the partition can deliver nothing until an open transaction ends.
+    #[doc(hidden)]
+    pub fn waits_for_transaction(&self, partition: &TopicPartition) -> bool {
+        let limit = read_limit(&self.config);
+        let state = self.ports.shared.get(partition);
+        state.is_some_and(|state| open_transaction(&state, limit).is_some())
     }
 
     /// Offsets from the position to the [`known_end`](Self::known_end); Java's `currentLag`. `None`
@@ -71,8 +82,7 @@ impl ConsumerHandle {
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<u64> {
         let end = self.known_end(partition)?;
         let position = self.position(partition)?;
-        // The position can exceed the known end, for example the last stable offset, so the lag is
-        // clamped to 0.
+        // The position can exceed the known end, for example after a seek.
         Some(u64::try_from(end.saturating_sub(position)).unwrap_or(0))
     }
 

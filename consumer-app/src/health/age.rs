@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use buffer_actor::{PartitionState, ReadLimit};
+use buffer_actor::PartitionState;
 
 use crate::reports::{Handlers, Registry};
 use crate::wall_clock;
@@ -10,15 +10,13 @@ use crate::wall_clock;
 /// Measures the age of each partition's next unprocessed record at one time.
 pub(crate) struct Ages {
     handlers: Option<Arc<dyn Handlers>>,
-    limit: ReadLimit,
     now_millis: i64,
 }
 
 impl Ages {
-    pub(crate) fn new(registry: &Registry, limit: ReadLimit) -> Self {
+    pub(crate) fn new(registry: &Registry) -> Self {
         Self {
             handlers: registry.handlers(),
-            limit,
             now_millis: (wall_clock::now().as_nanos() / 1_000_000).cast_signed(),
         }
     }
@@ -32,7 +30,7 @@ impl Ages {
                 .unwrap_or((position, None)),
             None => (state.next_unprocessed()?, None),
         };
-        if offset >= position && state.lag_from(offset, self.limit)? == 0 {
+        if offset >= position && state.lag_from(offset)? == 0 {
             return Some(0.0);
         }
         Some(

@@ -9,6 +9,7 @@ use coordinator_actor::{GroupReport, RebalanceWait};
 use super::HealthStatus::{Degraded, Down, NotReady};
 use super::reports::{Reports, lasting};
 use super::{Health, MemorySnapshot, PartitionSnapshot, PartitionStatus, Problem, ProblemKind};
+use crate::backlog::open_transaction;
 use crate::reports::STALL;
 use crate::status::Mode;
 use crate::{Error, TopicPartition};
@@ -31,6 +32,7 @@ pub(super) fn assess(
         let revoked = super::share::stuck_revoked_partitions(reports);
         let watched = Vec::from_iter(partitions.iter().chain(&revoked));
         problems.extend(stalls(reports, &watched));
+        problems.extend(open_transactions(reports));
         problems.extend(super::bounds::problems(&reports.handlers));
         problems.extend(reports.catching_up.clone());
         problems.extend(job(reports));
@@ -190,6 +192,34 @@ fn stalls<'a>(
             message,
         ))
     })
+}
+
+/// It never fails readiness, because no other member could read the partition either.
+fn open_transactions(reports: &Reports) -> Option<Problem> {
+    let mut waiting = reports.buffer.partitions.iter().filter_map(|(state, _)| {
+        let since = state.transaction_open_since()?;
+        let waited = reports.now.saturating_duration_since(since);
+        if waited < STALL || state.is_paused() {
+            return None;
+        }
+        Some((
+            open_transaction(state, reports.read_limit)?,
+            waited.as_secs(),
+        ))
+    });
+    let (cause, seconds) = waiting.next()?;
+    let others = match waiting.count() {
+        0 => String::new(),
+        more => format!(", and {more} more partitions wait too"),
+    };
+    let message = format!(
+        "{cause} that has held its later records back for {seconds} s{others}; check that transaction's producer"
+    );
+    Some(Problem::new(
+        ProblemKind::OpenTransaction,
+        Degraded,
+        message,
+    ))
 }
 
 fn job(reports: &Reports) -> Option<Problem> {

@@ -44,11 +44,11 @@ pub struct PartitionSnapshot {
     pub fetch_position: Option<i64>,
     /// The first offset of the log.
     pub log_start_offset: Option<i64>,
-    /// The end of the log for `read_committed`.
+    /// The offset up to which `read_committed` can read.
     pub last_stable_offset: Option<i64>,
-    /// The end of the log for `read_uncommitted`.
+    /// The end of the log.
     pub high_watermark: Option<i64>,
-    /// Offsets from the position to the end of the log for this isolation level.
+    /// Offsets from the position to the high watermark.
     pub lag: Option<i64>,
     /// Offsets from the group's committed offset, also an earlier owner's, to that end: what the
     /// group's lag monitors show. It includes the records that are being processed, and those after
@@ -212,7 +212,7 @@ impl PartitionSnapshot {
         let log_start_offset = known(state.log_start_offset());
         let last_stable_offset = known(state.last_stable_offset());
         let high_watermark = known(state.high_watermark());
-        let lag_of = |offset: Option<i64>| state.lag_from(offset?, reports.read_limit);
+        let lag_of = |offset: Option<i64>| state.lag_from(offset?);
         let unfinished = reports.handlers.unfinished.get(name).copied();
         let (status, detail) = Evidence {
             reports,
@@ -402,7 +402,7 @@ impl Evidence<'_> {
             fetch,
             ..
         } = self;
-        let at_end = state.is_at_end(reports.read_limit);
+        let at_end = state.is_at_limit(reports.read_limit);
         let is_buffered = fetch.position > self.position;
         // Without requests, the known end of the log may be stale.
         let may_have_records =
@@ -431,8 +431,8 @@ impl Evidence<'_> {
                 .because(format_args!("for another {} ms", rest.as_millis()));
         }
         let stable = state.last_stable_offset();
-        let has_open_transaction =
-            reports.read_limit == ReadLimit::LastStableOffset && stable < state.high_watermark();
+        let has_open_transaction = reports.read_limit == ReadLimit::LastStableOffset
+            && (0..state.high_watermark()).contains(&stable);
         match at_end {
             _ if fetch.reason == Reason::Budget => (PartitionStatus::BudgetFull, None),
             _ if self.awaits_lookup() => (PartitionStatus::Starting, None),

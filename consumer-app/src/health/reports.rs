@@ -95,7 +95,7 @@ impl Reports {
             now,
             mode: status.mode(),
             read_limit,
-            ages: super::Ages::new(&ports.registry, read_limit),
+            ages: super::Ages::new(&ports.registry),
             has_partition_streams: ports.streams.is_in_use(),
             stuck_streams: ports.streams.stuck().clone(),
             active,

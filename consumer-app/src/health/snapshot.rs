@@ -180,7 +180,7 @@ impl Snapshot {
         } else {
             let states = reports.buffer.partitions.iter();
             states
-                .filter_map(|(state, _)| state.lag_from(state.processed_end()?, reports.read_limit))
+                .filter_map(|(state, _)| state.lag_from(state.processed_end()?))
                 .fold(0, i64::saturating_add)
         };
         let brokers = reports.metadata.cluster.brokers.iter();

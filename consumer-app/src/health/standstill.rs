@@ -77,7 +77,7 @@ impl Standstills {
                 }
                 None => (state.processed_end(), None),
             };
-            let lag = offset.and_then(|offset| state.lag_from(offset, reports.read_limit));
+            let lag = offset.and_then(|offset| state.readable_from(offset, reports.read_limit));
             if lag != Some(0) {
                 let earlier = previous
                     .get(name)

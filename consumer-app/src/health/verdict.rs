@@ -141,6 +141,8 @@ pub enum ProblemKind {
     /// of its routes for 5 s. A call that hangs counts once it has timed out, so the problem begins
     /// and ends about one `handler_timeout` late.
     FailingCalls,
+    /// A partition has waited for 30 s at one open transaction of any producer.
+    OpenTransaction,
 }
 
 impl Health {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::Sampled;
 use buffer_actor::messages::{BufferStatus, GetStatus};
-use buffer_actor::{ConsumedCounts, PartitionState, Portion, ReadLimit, SharedState};
+use buffer_actor::{ConsumedCounts, PartitionState, Portion, SharedState};
 use coordinator_actor::GroupCounts;
 use coordinator_actor::messages::GetGroupCounts;
 use kafka_types::TopicPartition;
@@ -17,7 +17,7 @@ use crate::config::ConsumerConfig;
 use crate::counters::application::{ApplicationStats, ListenerMetrics, PollMetrics};
 use crate::counters::network::{NetworkMetrics, NetworkStats};
 use crate::error::Result;
-use crate::facade::{Ports, read_limit};
+use crate::facade::Ports;
 use crate::health::Ages;
 use crate::reports::Registry;
 
@@ -115,13 +115,7 @@ pub struct PartitionMetrics {
 }
 
 impl PartitionMetrics {
-    fn read(
-        state: &PartitionState,
-        limit: ReadLimit,
-        has_group: bool,
-        ages: &Ages,
-        now: Instant,
-    ) -> Self {
+    fn read(state: &PartitionState, has_group: bool, ages: &Ages, now: Instant) -> Self {
         let committed = if has_group {
             state.backlog_start()
         } else {
@@ -136,8 +130,8 @@ impl PartitionMetrics {
             _ => None,
         };
         Self {
-            lag: position.and_then(|offset| state.lag_from(offset, limit)),
-            committed_lag: committed.and_then(|offset| state.lag_from(offset, limit)),
+            lag: position.and_then(|offset| state.lag_from(offset)),
+            committed_lag: committed.and_then(|offset| state.lag_from(offset)),
             lag_seconds: ages.seconds(state),
             lead,
             preferred_read_replica: state.read_replica().map(|node| node.0),
@@ -174,7 +168,6 @@ impl Ports {
         let status = self.status.clone();
         let sources = Sources {
             client_id: config.client_id().into(),
-            read_limit: read_limit(config),
             stats: Arc::clone(&self.stats),
             network: Arc::clone(&self.network),
             shared: self.shared.clone(),
@@ -206,7 +199,6 @@ impl Ports {
 /// The shared state from which a snapshot is read.
 struct Sources {
     client_id: Arc<str>,
-    read_limit: ReadLimit,
     stats: Arc<FetchStats>,
     network: Arc<NetworkStats>,
     shared: SharedState,
@@ -225,7 +217,7 @@ impl Sources {
         let fetch = self.stats.counts();
         let (topics, expired) = self.shared.consumed_at(now);
         let (network, nodes) = self.network.read(now);
-        let ages = Ages::new(&self.registry, self.read_limit);
+        let ages = Ages::new(&self.registry);
         let partitions = self.shared.all().into_iter();
         Metrics {
             client_id: self.client_id,
@@ -255,13 +247,7 @@ impl Sources {
                 .collect(),
             partitions: partitions
                 .map(|state| {
-                    let metrics = PartitionMetrics::read(
-                        &state,
-                        self.read_limit,
-                        group.is_some(),
-                        &ages,
-                        now,
-                    );
+                    let metrics = PartitionMetrics::read(&state, group.is_some(), &ages, now);
                     (state.name().clone(), metrics)
                 })
                 .collect(),

@@ -314,7 +314,7 @@ static DEFINITIONS: &[MetricDefinition] = &[
     java(FETCH, "bytes-consumed-total", Counter, "bytes", "As above, by topic.", Topic(|t| Some(t.total.bytes as f64))),
     java(FETCH, "bytes-consumed-rate", Gauge, "bytes/s", "As above, by topic.", Topic(|t| Some(t.recent_bytes.rate()))),
 
-    java(FETCH, "records-lag", Gauge, "records", "High watermark (last stable offset under `read_committed`) minus the position. Never negative; absent while either is unknown.", Partition(|p| p.lag.map(|lag| lag as f64))),
+    java(FETCH, "records-lag", Gauge, "records", "High watermark minus the position. Never negative; absent while either is unknown.", Partition(|p| p.lag.map(|lag| lag as f64))),
     java(FETCH, "records-lag-max", Gauge, "records", "Maximum over recent polls and the current lag.", Partition(PartitionMetrics::lag_max)),
     java(FETCH, "records-lag-avg", Gauge, "records", "Mean over recent polls that delivered from the partition.", Partition(|p| p.recent_lag.avg())),
     java(FETCH, "records-lead", Gauge, "records", "Position minus the log start offset.", Partition(|p| p.lead.map(|lead| lead as f64))),
@@ -377,7 +377,7 @@ static DEFINITIONS: &[MetricDefinition] = &[
     java(CONSUMER, "network-io-rate", Gauge, "messages/s", "Rate per second.", Client(|m| Some(m.network.request_size.frequency() + m.network.response_size.frequency()))),
 
     own("records-lag-seconds", Gauge, "seconds", "The age of the next unprocessed record; 0 when there is none.", Partition(|p| p.lag_seconds)),
-    own("records-committed-lag", Gauge, "records", "High watermark (last stable offset under `read_committed`) minus the group's committed offset, so it includes the records being processed. Absent without a group.", Partition(|p| p.committed_lag.map(|lag| lag as f64))),
+    own("records-committed-lag", Gauge, "records", "High watermark minus the group's committed offset, so it includes the records being processed. Absent without a group.", Partition(|p| p.committed_lag.map(|lag| lag as f64))),
     own("fetch-requests-total", Counter, "requests", "Fetch requests sent.", Client(|m| Some(m.fetch_requests as f64))),
     own("session-touches-total", Counter, "requests", "Requests that only kept a fetch session alive.", Client(|m| Some(m.session_touches as f64))),
     own("sessions-lost-total", Counter, "sessions", "Fetch sessions evicted by the broker or lost with their connection (KAFKA-17182).", Client(|m| Some(m.sessions_lost as f64))),

@@ -243,7 +243,6 @@ fn log(warning: ConfigWarning) {
             let keys = keys.join(", ");
             warn!("skipped keys that do not apply to this producer: {keys}{remedy}");
         }
-        ConfigWarning::DefaultIsolationLevel => {}
         warning => warn!("{warning}"),
     }
 }

@@ -40,7 +40,6 @@ pub(super) struct Part {
     shared: Option<SharedLease>,
     /// The fetched record batches. Slices of them count as memory that the application holds.
     bytes: Bytes,
-    isolation: IsolationLevel,
     filter: TransactionFilter,
     /// The byte position of the next batch in `bytes`.
     at: usize,
@@ -120,7 +119,6 @@ impl Part {
             bytes: lend(completed.data.bytes.clone(), &state),
             counted: state.already_read(completed.origin.ticket),
             state,
-            isolation,
             filter,
             at: 0,
             position: completed.from,
@@ -252,7 +250,8 @@ impl Part {
             self.count(now, records, mark, at);
             self.state
                 .mark_read(self.completed.origin.ticket, self.at.max(self.counted));
-            self.state.observe_lag(now, self.position, self.known_end());
+            self.state
+                .observe_lag(now, self.position, self.state.high_watermark());
         }
         step
     }
@@ -269,15 +268,6 @@ impl Part {
                 fetched_bytes: self.at.saturating_sub(at.max(self.counted)) as u64,
             },
         );
-    }
-
-    /// The partition's end offset for this isolation level, from the latest Fetch response; -1
-    /// before the first.
-    fn known_end(&self) -> i64 {
-        match self.isolation {
-            IsolationLevel::ReadCommitted => self.state.last_stable_offset(),
-            IsolationLevel::ReadUncommitted => self.state.high_watermark(),
-        }
     }
 
     /// Decodes as many records into `records` as the allowance permits.

@@ -189,7 +189,7 @@ impl Slot {
     /// Samples the stream's progress, and returns whether it is stuck.
     pub(super) fn observe(&self, limit: ReadLimit, now: Instant) -> Option<Stuck> {
         let partition = &self.partition;
-        let has_records = |offset: &i64| partition.lag_from(*offset, limit) > Some(0);
+        let has_records = |offset: &i64| partition.readable_from(*offset, limit) > Some(0);
         let (offsets, unstored) = partition.first_unstored();
         let sample = Sample {
             busy_at: partition

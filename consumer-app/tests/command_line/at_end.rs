@@ -10,7 +10,7 @@ use test_broker::{
 };
 
 use crate::broker::Broker;
-use crate::process::{Ended, Program, run};
+use crate::process::{Ended, Program, output, run, words};
 
 /// The ListOffsets timestamps that select the end and the start of a log.
 const LATEST: i64 = -1;
@@ -156,7 +156,7 @@ fn exits_when_the_last_offsets_have_no_records() {
 }
 
 #[test]
-fn exits_at_the_last_stable_offset() {
+fn only_kcat_exits_at_an_open_transaction() {
     let broker = Broker::with_topic("t", 1);
     let of = |producer| BatchBuilder::new().producer(producer, 0, 0).transactional();
     for entry in [
@@ -172,9 +172,34 @@ fn exits_at_the_last_stable_offset() {
     ] {
         broker.append_raw("t", 0, &entry).unwrap();
     }
-    let committed = offsets(&broker, &["-X", "isolation.level=read_committed"]);
-    assert_eq!(committed[&0], [0]);
-    assert_eq!(offsets(&broker, &[])[&0], [0, 1, 4]);
+    let all = offsets(&broker, &["-X", "isolation.level=read_uncommitted"]);
+    assert_eq!(all[&0], [0, 1, 4]);
+    assert_eq!(output(&broker, "-C -t t -e"), "committed\n");
+    broker.set_committed("kcat", "t", 0, 4).unwrap();
+    assert_eq!(output(&broker, "-G kcat t -e"), "");
+    broker.set_committed("g", "t", 0, 0).unwrap();
+    assert_eq!(run(&words(&broker, "lag -g g --json")).json()[0]["lag"], 5);
+
+    let waiting = Program::start(&words(&broker, "consume -t t -e"));
+    waiting.wait_for_lines(1);
+    let commit = BatchBuilder::end_transaction(9, 0, true).base_offset(5);
+    broker.append_raw("t", 0, &commit.build()).unwrap();
+    assert_eq!(waiting.ended().lines(), ["committed", "open"]);
+}
+
+#[test]
+fn a_new_group_prints_the_records_that_it_commits() {
+    let broker = Broker::start(
+        TestBroker::builder()
+            .topic("t", 1)
+            .group_initial_rebalance_delay(Duration::ZERO),
+    );
+    broker.fill("t", 0, 100);
+    assert_eq!(
+        output(&broker, "consume -t t -g g -c 100").lines().count(),
+        100
+    );
+    assert_eq!(broker.committed("g", "t", 0).unwrap().offset, 100);
 }
 
 #[test]

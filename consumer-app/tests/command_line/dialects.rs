@@ -75,7 +75,7 @@ fn console_consumer_options_work() {
         .record("open");
     broker.append_raw("t2", 0, &open.build()).unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, "isolation.level=read_committed").unwrap();
+    std::fs::write(&file, "isolation.level=read_uncommitted").unwrap();
     let path = file.path().display();
     check(
         &broker,
@@ -85,20 +85,20 @@ fn console_consumer_options_work() {
             ("--topic t --timeout-ms 50", ""),
             ("--include [s-u] -e", "abcde"),
             (
-                "--include t. --group g --from-beginning --max-messages 1",
+                "--include t. --group g --from-beginning --max-messages 1 --isolation-level read_uncommitted",
                 "open",
             ),
-            ("--topic t2 -e --isolation-level read_committed", ""),
+            ("--topic t2 -e --isolation-level read_uncommitted", "open"),
             (
-                "--topic t2 -e --consumer-property isolation.level=read_committed",
-                "",
+                "--topic t2 -e --consumer-property isolation.level=read_uncommitted",
+                "open",
             ),
-            (&format!("--topic t2 -e --consumer.config {path}"), ""),
+            (&format!("--topic t2 -e --consumer.config {path}"), "open"),
             (
                 &format!(
-                    "--topic t2 -e --command-config {path} --isolation-level read_uncommitted"
+                    "-C --topic t2 -e --command-config {path} --isolation-level read_committed"
                 ),
-                "open",
+                "",
             ),
             ("-C -t t2 -e", ""),
         ],

@@ -109,30 +109,6 @@ fn librdkafkas_metadata_age_only_shortens_the_refresh_interval() {
 }
 
 #[test]
-fn keys_adopted_from_librdkafka_warn_once_about_the_isolation_level() {
-    for (sources, count) in [
-        ("enable.auto.offset.store=false", 1),
-        ("enable.partition.eof=false", 1),
-        (
-            "enable.auto.offset.store=false;enable.partition.eof=true",
-            1,
-        ),
-        (
-            "isolation.level=read_uncommitted;enable.partition.eof=true",
-            0,
-        ),
-        (
-            "enable.partition.eof=true;isolation.level=read_committed",
-            0,
-        ),
-        ("enable.partition.eof=true fetch.wait.max.ms=1", 0),
-    ] {
-        let expected = vec![ConfigWarning::DefaultIsolationLevel; count];
-        assert_eq!(layered(sources).validate().unwrap(), expected, "{sources}");
-    }
-}
-
-#[test]
 fn the_chosen_dialect_applies_to_every_source() {
     let base = ConsumerConfig::librdkafka;
     let pairs = [
@@ -157,7 +133,6 @@ fn the_chosen_dialect_applies_to_every_source() {
     ] {
         let expected = serde_json::json!({
             "bootstrap.servers": "a:9092",
-            "isolation.level": "read_committed",
             "allow.auto.create.topics": "false",
             "partition.assignment.strategy": "range,roundrobin",
             "partitioner": "consistent_random",

@@ -23,7 +23,7 @@ fn the_end_offset_is_known_after_the_first_fetch_response() {
 }
 
 #[test]
-fn with_read_committed_the_end_is_the_last_stable_offset() {
+fn the_end_is_the_high_watermark_under_both_isolation_levels() {
     run(async {
         let broker = broker_with(&[3]);
         let open = BatchBuilder::new()
@@ -38,7 +38,7 @@ fn with_read_committed_the_end_is_the_last_stable_offset() {
             read(&mut consumer, 3).await;
             ends.push(consumer.known_end(&tp(0)));
         }
-        assert_eq!(ends, [Some(4), Some(3)]);
+        assert_eq!(ends, [Some(4); 2]);
     });
 }
 

@@ -162,9 +162,8 @@ fn lag_is_unknown_until_a_fetch_and_then_counts_unread_records() {
     });
 }
 
-/// An open transaction does not count as lag under `read_committed`.
 #[test]
-fn lag_with_read_committed_ends_at_the_last_stable_offset() {
+fn the_lag_includes_an_open_transaction() {
     run(async {
         let broker = broker_with(&[5]);
         let open = BatchBuilder::new()
@@ -182,7 +181,7 @@ fn lag_with_read_committed_ends_at_the_last_stable_offset() {
             read(&mut consumer, 3).await;
             lags.push(of_partition(&metrics(&consumer).await, "records-lag", 0));
         }
-        assert_eq!(lags[..2], [Some(3.0), Some(0.0)]);
+        assert_eq!(lags[..2], [Some(8.0), Some(5.0)]);
         assert_eq!(lags[2], Some(8.0));
     });
 }

@@ -1,6 +1,8 @@
 //! Transactions (KIP-98): under `read_committed`, aborted and open transactions are not delivered,
 //! and cause no errors or extra requests.
 
+mod ends;
+
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};

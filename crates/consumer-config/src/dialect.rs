@@ -1,7 +1,6 @@
 //! The settings that librdkafka and the Java client interpret differently.
 //!
-//! One key that only librdkafka knows selects its `read_committed`, even beside Java's keys. That
-//! is the safer guess, because it hides aborted records instead of delivering them. Environment
+//! One key that only librdkafka knows selects its dialect, even beside Java's keys. Environment
 //! variables do not affect the guess, because an application may define `KAFKA_SASL_USERNAME` for
 //! itself.
 
@@ -49,16 +48,8 @@ impl Dialect {
     }
 }
 
-/// librdkafka's defaults that differ from Java's and change which records are delivered or which
-/// topics exist.
-pub(super) const LIBRDKAFKA_DEFAULTS: [(&str, &str); 2] = [
-    ("isolation.level", "read_committed"),
-    ("allow.auto.create.topics", "false"),
-];
-
-/// librdkafka's keys for features of this crate. Java-style configurations use them too, so they
-/// select no dialect.
-pub(super) const ADOPTED: [&str; 2] = ["enable.auto.offset.store", "enable.partition.eof"];
+/// librdkafka's defaults that differ from Java's.
+const LIBRDKAFKA_DEFAULTS: [(&str, &str); 1] = [("allow.auto.create.topics", "false")];
 
 /// The topic properties of librdkafka's legacy consumer, which do not affect a group member there.
 const LEGACY_KEYS: [&str; 4] = [
@@ -199,16 +190,16 @@ pub(super) fn with_default_ports(servers: &str) -> String {
 impl ConsumerConfig {
     /// An empty configuration in librdkafka's dialect, for a program that is ported from rdkafka.
     ///
-    /// The configuration has librdkafka's defaults for `isolation.level`,
+    /// The configuration has librdkafka's defaults for
     /// `allow.auto.create.topics`, `partitioner` and the assignors, and skips the keys of unsigned
     /// tokens and token callbacks. Start with it, because the dialect decides how later values are
     /// read.
     ///
     /// ```
-    /// # use consumer_config::{ConsumerConfig, IsolationLevel};
+    /// # use consumer_config::ConsumerConfig;
     /// let mut config = ConsumerConfig::librdkafka().with_properties("bootstrap.servers=kafka")?;
     /// config.set("group.id", "billing")?;
-    /// assert_eq!(config.isolation_level(), IsolationLevel::ReadCommitted);
+    /// assert_eq!(config.bootstrap_servers().to_string(), "kafka:9092");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]

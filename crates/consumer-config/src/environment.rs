@@ -82,9 +82,7 @@ impl ConsumerConfig {
             return Ok(());
         }
         let not_text = || ConfigError::invalid(key, "…", Some("the value is not UTF-8".to_owned()));
-        self.insert(name, value.to_str().ok_or_else(not_text)?)?;
-        self.source.resembles_librdkafka |= dialect::is_librdkafka_only(name) && has_effect(key);
-        Ok(())
+        self.insert(name, value.to_str().ok_or_else(not_text)?)
     }
 
     /// A near miss of a librdkafka key is only a warning (`KAFKA_SSL_PASSWORD` is one letter from

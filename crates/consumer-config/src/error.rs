@@ -317,12 +317,6 @@ pub enum ConfigWarning {
         /// The current key.
         replacement: &'static str,
     },
-    /// Keys of librdkafka are set that do not select its defaults, and nothing sets
-    /// `isolation.level`.
-    #[error(
-        "isolation.level is not set, so aborted records are delivered; librdkafka's default is read_committed"
-    )]
-    DefaultIsolationLevel,
     /// An initial backoff or timeout exceeds its maximum, so the maximum applies.
     #[error("{key} exceeds {maximum}, which is used instead")]
     AboveMaximum {

@@ -45,13 +45,12 @@ section! {
     /// without a valid position starts at its oldest record, or returns an error under `none`.
     "auto.offset.reset" => pub auto_offset_reset: OffsetReset = Reset, OffsetReset::Earliest;
 
-    /// `read_committed` hides records of open and aborted transactions. It is the default for a
-    /// librdkafka configuration.
+    /// `read_committed` hides the records of aborted transactions, and waits for open ones.
     "isolation.level" => pub isolation_level: IsolationLevel
-        = OneOf::<IsolationLevel>::in_any_case(), IsolationLevel::ReadUncommitted;
+        = OneOf::<IsolationLevel>::in_any_case(), IsolationLevel::ReadCommitted;
 
-    /// Whether `partition_eofs` lists the partitions that have reached the high watermark (the last
-    /// stable offset under `read_committed`). `recv` returns `Error::PartitionEof` instead.
+    /// Whether `partition_eofs` lists the partitions that have reached their end. `recv` returns
+    /// `Error::PartitionEof` instead.
     "enable.partition.eof" => pub enable_partition_eof: bool = LibrdkafkaFlag, false;
 
     /// Whether each batch's CRC is verified before its records are delivered.

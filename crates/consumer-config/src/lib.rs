@@ -71,11 +71,11 @@ use key::Slot;
 /// [`validate`](Self::validate), so the order of the keys does not matter. Sources are layered with
 /// [`overridden_by`](Self::overridden_by).
 ///
-/// A key that only librdkafka has selects librdkafka's defaults `isolation.level=read_committed`
-/// and `allow.auto.create.topics=false`, except in [`from_env`](Self::from_env).
+/// A key that only librdkafka has selects librdkafka's dialect, except in
+/// [`from_env`](Self::from_env).
 /// [`librdkafka`](Self::librdkafka) selects that dialect whatever the keys.
 ///
-/// `Debug` and serde show only those defaults and the keys that were set, and no password or key
+/// `Debug` and serde show only the dialect's defaults and the keys that were set, and no password or key
 /// material at all: a configuration written and read back lacks its secrets.
 ///
 /// ```

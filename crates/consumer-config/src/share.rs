@@ -55,14 +55,10 @@ impl ConsumerConfig {
     }
 
     pub(crate) fn ignored_in_share_group(&self) -> Vec<&'static str> {
-        let implied = self
-            .has_librdkafka_default("isolation.level")
-            .then_some("librdkafka's default isolation.level");
         IGNORED_INSIDE
             .iter()
             .copied()
             .filter(|key| self.is_given(key))
-            .chain(implied)
             .collect()
     }
 

@@ -21,8 +21,6 @@ const PRECEDENCE: (&str, &str) = ("socket.timeout.ms", "request.timeout.ms");
 #[derive(Clone, Default)]
 pub(super) struct Source {
     pub(super) dialect: dialect::Dialect,
-    /// Whether a source set a key of librdkafka that does not select its defaults.
-    pub(super) resembles_librdkafka: bool,
     /// The fields whose value comes from a legacy key.
     legacy: BTreeSet<&'static str>,
     pub(super) refresh: dialect::RefreshKeys,
@@ -135,9 +133,6 @@ impl ConsumerConfig {
                 self.assign(key, text)?;
                 self.source.templates.remove(key.name);
             }
-        }
-        if dialect::ADOPTED.contains(&key.name) {
-            self.source.resembles_librdkafka = true;
         }
         Ok(())
     }
@@ -406,7 +401,6 @@ impl ConsumerConfig {
         self.deferred.extend(later.deferred.clone());
         self.source.providers.override_with(&later.source.providers);
         self.source.refresh.override_with(later.source.refresh);
-        self.source.resembles_librdkafka |= later.source.resembles_librdkafka;
         self.source.dialect = self.source.dialect.max(later.source.dialect);
         self.apply_dialect();
         self
@@ -420,10 +414,6 @@ impl ConsumerConfig {
     }
 
     pub(super) fn source_warnings(&self) -> impl Iterator<Item = ConfigWarning> {
-        let is_isolation_chosen =
-            self.source.dialect.is_librdkafka() || self.is_given("isolation.level");
-        let isolation = (self.source.resembles_librdkafka && !is_isolation_chosen)
-            .then_some(ConfigWarning::DefaultIsolationLevel);
         let findings = self.findings.values().filter_map(|finding| match finding {
             Finding::Warning(warning) => Some(warning.clone()),
             Finding::Error(_) => None,
@@ -432,6 +422,6 @@ impl ConsumerConfig {
         keys.extend(super::rules::unused_token_keys(self).map(str::to_owned));
         keys.sort_unstable();
         let skipped = (!keys.is_empty()).then_some(ConfigWarning::Skipped { keys });
-        findings.chain(isolation).chain(skipped)
+        findings.chain(skipped)
     }
 }

@@ -179,6 +179,8 @@ fn nodes(ids: &[BrokerId]) -> Vec<NodeId> {
     ids.iter().map(|id| NodeId(id.0)).collect()
 }
 
+const LIST_OFFSETS_WITH_ISOLATION: i16 = 2;
+
 /// Returns the first version of ListOffsets that supports this lookup.
 const fn first_version(wanted: WantedOffset) -> i16 {
     match wanted {
@@ -256,6 +258,8 @@ pub(super) fn offsets_request(
         .collect();
     let isolation = match requested.first().map(|first| first.wanted.api()) {
         Some(LookupApi::ListHighWatermarks) => IsolationLevel::ReadUncommitted,
+        // A broker that lacks the field has no transactions either.
+        _ if version < LIST_OFFSETS_WITH_ISOLATION => IsolationLevel::ReadUncommitted,
         _ => isolation,
     };
     let request = ListOffsetsRequest::default()

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 pub enum OffsetSpec {
     /// The first offset of the log.
     Earliest,
-    /// The end of the log: its high watermark or, with `isolation.level=read_committed`, its last
-    /// stable offset.
+    /// Where a start at the end begins: the last stable offset or, with
+    /// `isolation.level=read_uncommitted`, the high watermark.
     Latest,
     /// The first record at or after this Unix time in milliseconds.
     Timestamp(i64),

@@ -32,7 +32,7 @@ pub(super) struct Connection {
     #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "KAFKA_")]
     env: Option<String>,
     /// Read all settings as librdkafka does, and use its defaults, such as
-    /// isolation.level=read_committed.
+    /// isolation.level=read_uncommitted.
     #[arg(long)]
     librdkafka: bool,
 }

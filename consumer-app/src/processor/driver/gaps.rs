@@ -74,6 +74,6 @@ async fn are_starved(
             read_ahead.is_none()
                 && !partition.is_paused()
                 && fetch.position == partition.offsets().given
-                && partition.is_at_end(limit) != Some(true)
+                && partition.is_at_limit(limit) != Some(true)
         })
 }

@@ -152,8 +152,9 @@ impl<'a> Intake<'a> {
             .map(|(_, since)| Shortage::new(now - since, ports.memory.has_evicted_much()));
         let is_caught_up = |name: &TopicPartition| {
             let partition = ports.shared.get(name);
-            partition
-                .is_none_or(|state| state.is_paused() || state.is_at_end(read_limit) == Some(true))
+            partition.is_none_or(|state| {
+                state.is_paused() || state.is_at_limit(read_limit) == Some(true)
+            })
         };
         let mut moved = Vec::new();
         for name in self.moved_ends.iter().flat_map(MovedEnds::take) {

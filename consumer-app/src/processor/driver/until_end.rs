@@ -263,7 +263,7 @@ impl Job<'_> {
 /// confirmed the position.
 fn is_at_log_end(shared: &Shared, name: &TopicPartition) -> Option<bool> {
     let state = shared.consumer.ports.shared.get(name)?;
-    state.is_at_end(END)
+    state.is_at_limit(END)
 }
 
 /// How far the job has come in one partition.

@@ -68,7 +68,12 @@ fn a_final_transaction_marker_does_not_hold_up_readiness() {
         broker
             .append_raw("t", 0, &batch.record("a").build())
             .unwrap();
-        let mut consumer = reader_of(&broker, 1, &[WAITS]).await;
+        let mut consumer = reader_of(
+            &broker,
+            1,
+            &[WAITS, ("isolation.level", "read_uncommitted")],
+        )
+        .await;
         read(&mut consumer, 1).await;
         let marker = BatchBuilder::end_transaction(7, 0, true).base_offset(1);
         broker.append_raw("t", 0, &marker.build()).unwrap();

@@ -104,17 +104,16 @@ fn a_pending_signal_waits_for_resume_and_is_dropped_by_a_seek_or_unassignment() 
 }
 
 #[test]
-fn read_committed_ends_at_the_last_stable_offset_and_after_trailing_markers() {
+fn read_committed_ends_only_after_an_open_transaction_and_its_marker() {
     run(async {
         let broker = broker_with(&[1]);
         let open = BatchBuilder::new().producer(7, 0, 0).transactional();
         broker
             .append_raw("t", 0, &open.base_offset(1).record("v").build())
             .unwrap();
-        let mut committed =
-            assigned(builder(&broker).set("isolation.level", "read_committed")).await;
-        let mut all = assigned(builder(&broker)).await;
-        assert_eq!(events(&mut committed).await, [Record(0), Eof(1)]);
+        let mut committed = assigned(builder(&broker)).await;
+        let mut all = assigned(builder(&broker).set("isolation.level", "read_uncommitted")).await;
+        assert_eq!(events(&mut committed).await, [Record(0)]);
         assert_eq!(events(&mut all).await, [Record(0), Record(1), Eof(2)]);
         let abort = BatchBuilder::end_transaction(7, 0, false).base_offset(2);
         broker.append_raw("t", 0, &abort.build()).unwrap();

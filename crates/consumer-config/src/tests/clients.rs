@@ -1,6 +1,6 @@
 //! Completeness against the keys of the real clients, which `clients/print-keys.py` collects.
 
-use crate::dialect::{ADOPTED, is_librdkafka_only};
+use crate::dialect::is_librdkafka_only;
 use crate::environment::is_consumer_key;
 use crate::key::lookup;
 use crate::{ConsumerConfig, KeyStatus};
@@ -23,11 +23,14 @@ fn every_key_of_the_real_clients_is_classified() {
     assert_eq!(keys().count(), 303);
 }
 
+/// librdkafka's keys that this client has in both dialects.
+const SHARED: [&str; 2] = ["enable.auto.offset.store", "enable.partition.eof"];
+
 #[test]
 fn only_keys_that_java_lacks_select_the_librdkafka_dialect() {
     for (key, clients) in keys() {
         let expected =
-            clients.trim_end_matches(" registry") == "librdkafka" && !ADOPTED.contains(&key);
+            clients.trim_end_matches(" registry") == "librdkafka" && !SHARED.contains(&key);
         assert_eq!(is_librdkafka_only(key), expected, "{key}");
     }
 }
@@ -40,7 +43,7 @@ fn only_near_misses_of_consumer_keys_are_errors_in_the_environment() {
         .filter(|key| is_consumer_key(key))
         .map(|key| key.name());
     let own: Vec<_> = strict
-        .filter(|name| !is_java(*name) && !ADOPTED.contains(name))
+        .filter(|name| !is_java(*name) && !SHARED.contains(name))
         .collect();
     assert_eq!(
         own,

@@ -3,7 +3,7 @@
 
 use super::{errors_of, given, parse, rejection, warnings, with};
 use crate::internal::ProducerSettings;
-use crate::{ConfigError, ConsumerConfig, IsolationLevel};
+use crate::{ConfigError, ConsumerConfig};
 
 /// Reads the settings in `text` from a file, JSON, `set` calls and, last, the environment.
 fn from_every_source(text: &str) -> [Result<ConsumerConfig, String>; 4] {
@@ -132,24 +132,19 @@ fn a_librdkafka_configuration_keeps_librdkafkas_meaning() {
         let config = ConsumerConfig::default().overridden_by(&config.unwrap());
         let reread = serde_json::from_value(serde_json::to_value(&config).unwrap()).unwrap();
         for config in [config, reread] {
-            assert_eq!(config.isolation_level(), IsolationLevel::ReadCommitted);
             assert!(!config.allow_auto_create_topics());
             assert_eq!(config.connections_max_idle(), None);
         }
     }
-    let (explicit, environment) = (
-        parse("isolation.level=read_uncommitted"),
-        environment.unwrap(),
-    );
-    assert!(warnings(&environment)[0].contains("aborted records"));
-    assert!(warnings(&explicit.clone().overridden_by(&environment)).is_empty());
     for config in [
-        environment,
-        parse("acks=all"),
-        parse("sasl.jaas.config=Module required \\\n debug=true;"),
-        explicit.overridden_by(&parse("debug=all")),
+        environment.unwrap(),
+        parse("connections.max.idle.ms=0\nacks=all"),
+        parse("connections.max.idle.ms=0\nsasl.jaas.config=Module required \\\n debug=true;"),
     ] {
-        assert_eq!(config.isolation_level(), IsolationLevel::ReadUncommitted);
+        assert_eq!(
+            config.connections_max_idle(),
+            Some(std::time::Duration::ZERO)
+        );
     }
     assert_eq!(
         parse("bootstrap.servers=a\ndebug=all")

@@ -78,6 +78,7 @@ fn types_and_defaults_are_those_of_java() {
         ("partition.assignment.strategy", "range,cooperative-sticky"), // the same two, by name
         ("share.acquire.mode", "record_limit"),
         ("auto.offset.reset", "earliest"),
+        ("isolation.level", "read_committed"),
     ]);
     for java in java_keys() {
         let key = find(java.name).unwrap();

@@ -73,7 +73,7 @@ fetch.max.bytes | 52428800 | 0 ~ 2147483647 | -1 ~ 50MB
 max.partition.fetch.bytes | 1048576 | 0 ~ 2147483647 | -1
 max.poll.records | 500 | 1 ~ 2147483647 | 0 ~ -1
 auto.offset.reset | earliest | latest ~ earliest ~ none ~ by_duration:PT1H -> by_duration:PT3600S ~ by_duration:pt0.5s -> by_duration:PT0.500000000S ~ EARLIEST -> earliest ~ beginning -> earliest ~ largest -> latest | oldest ~ by_duration: ~ by_duration:1h ~ by_duration:-PT1H ~ BY_DURATION:PT1H
-isolation.level | read_uncommitted | read_committed ~ read_uncommitted ~ READ_COMMITTED -> read_committed | committed ~ ∅
+isolation.level | read_committed | read_committed ~ read_uncommitted ~ READ_COMMITTED -> read_committed | committed ~ ∅
 enable.partition.eof | false | true ~ false ~ 1 -> true ~ F -> false | 2 ~ yes
 check.crcs | true | false ~ TRUE -> true | no
 buffer.memory | 67108864 | 1048576 ~ 9223372036854775807 | 1048575 ~ 0 ~ -1 ~ 64MiB
@@ -371,7 +371,7 @@ fn an_error_names_the_key_the_value_the_valid_values_and_the_default() {
     assert_eq!(
         message("isolation.level", "committed"),
         "isolation.level=\"committed\": invalid value; expected string: read_uncommitted, read_committed; \
-         default is read_uncommitted"
+         default is read_committed"
     );
     assert_eq!(
         message("interceptor.classes", "com.example.Audit"),

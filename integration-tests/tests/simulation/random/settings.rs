@@ -240,8 +240,7 @@ impl Settings {
     }
 
     pub(super) fn member(&self, builder: ConsumerBuilder) -> ConsumerBuilder {
-        let mut builder =
-            (self.client(builder).group_id(GROUP)).set("isolation.level", "read_committed");
+        let mut builder = self.client(builder).group_id(GROUP);
         builder = match self.protocol {
             Protocol::Classic { assignor } => {
                 builder.set("partition.assignment.strategy", assignor)

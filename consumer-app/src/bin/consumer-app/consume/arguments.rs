@@ -21,7 +21,7 @@ use crate::usage::WrongUsage;
 pub(crate) struct Arguments {
     #[command(flatten)]
     pub(super) connection: Connection,
-    /// Use kcat's defaults and exact output: start at the beginning, read_committed, and print
+    /// Use kcat's defaults and exact output: start at the beginning, and print
     /// nothing for a null.
     #[arg(short = 'C', long)]
     kcat: bool,
@@ -194,8 +194,7 @@ impl Arguments {
             command.set_share_group(group);
         }
         if self.dialect() == Dialect::Kcat {
-            // Any key of librdkafka selects its defaults: read_committed, and port 9092 for a bare
-            // host.
+            // Any key of librdkafka selects its dialect, in which a bare host has port 9092.
             command.defaults.push(("fetch.wait.max.ms", "500"));
         }
         if let Some(url) = &self.format.registry {

@@ -1,6 +1,6 @@
 //! Finds the partitions and their start and end offsets, before the first record is printed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::pin::pin;
 
@@ -56,9 +56,8 @@ pub(super) async fn begin(
     }
     if arguments.group().is_some() {
         if arguments.exit_at_end {
-            let offsets = consumer.end_offsets(&partitions).await;
             ends = Some(Ends::new(
-                offsets.context("cannot look up the end offsets")?,
+                end_offsets(consumer, arguments, &partitions).await?,
             ));
         }
         if let Some(listener) = listener {
@@ -165,6 +164,20 @@ async fn partitions(
     Ok(partitions)
 }
 
+/// Where `--exit-at-end` stops. kcat stops at an open transaction, although committed records may
+/// follow it.
+async fn end_offsets(
+    consumer: &Consumer,
+    arguments: &Arguments,
+    partitions: &[TopicPartition],
+) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
+    let ends = match arguments.dialect() {
+        Dialect::Native => consumer.end_offsets(partitions).await,
+        Dialect::Kcat => starts::latest(consumer, partitions).await,
+    };
+    ends.context("cannot look up the end offsets")
+}
+
 /// Looks up the end offsets of the assigned partitions, and seeks each partition to its start
 /// offset.
 async fn bounded(
@@ -193,22 +206,19 @@ async fn bounded(
             .await
             .context(NO_STARTS)?,
     };
-    let sought: Vec<_> = partitions
-        .into_iter()
-        .map(|partition| {
-            let end = consumer.seek_to_end(&partition);
-            (partition, end)
-        })
-        .collect();
-    let mut ends = Vec::new();
-    for (partition, end) in sought {
-        let end = end.await.context("cannot look up the end offsets")?;
-        ends.push((partition, end));
+    let sought = Vec::from_iter(
+        partitions
+            .iter()
+            .map(|partition| consumer.seek_to_end(partition)),
+    );
+    for seek in sought {
+        seek.await.context("cannot look up the end offsets")?;
     }
+    let ends = end_offsets(consumer, arguments, &partitions).await?;
     if from == StartFrom::Beginning {
         // All seeks are sent before the first is awaited, so that their lookups overlap.
         let mut seeks = Vec::new();
-        for (partition, _) in &ends {
+        for partition in ends.keys() {
             seeks.push(consumer.seek_to_beginning(partition));
         }
         for seek in seeks {
@@ -227,10 +237,13 @@ async fn bounded(
             && consumer.config().auto_offset_reset() == OffsetReset::Earliest
         {
             consumer.seek_to_beginning(partition).await?;
-        } else if offset > *end || matches!(from, StartFrom::Offset(_)) {
-            log::note(format_args!(
-                "{partition}: no record at offset {offset}; the end offset is {end}"
-            ));
+        } else {
+            consumer.seek(partition, *end).await?;
+            if offset > *end || matches!(from, StartFrom::Offset(_)) {
+                log::note(format_args!(
+                    "{partition}: no record at offset {offset}; the end offset is {end}"
+                ));
+            }
         }
     }
     let (done, open): (Vec<_>, Vec<_>) = ends

@@ -54,6 +54,14 @@ impl Ends {
             self.gap = GapCheck::default();
             return Ok(());
         }
+        // A partition that starts at an open transaction signals no end, but kcat stops there.
+        let mut reached = self.open.clone();
+        reached.retain(|partition, end| {
+            consumer.waits_for_transaction(partition) && consumer.position(partition) >= Some(*end)
+        });
+        for partition in reached.keys() {
+            self.finish(consumer, partition).await?;
+        }
         for (partition, position) in self.gap.check(consumer, self.open.keys()).await? {
             let end = self.of(&partition);
             log::note(format_args!(

@@ -46,6 +46,7 @@ pub(super) struct View {
     pub(super) position: Option<i64>,
     /// The end offset in the latest Fetch response.
     pub(super) end: Option<i64>,
+    pub(super) waits_for_transaction: bool,
 }
 
 impl Stage {
@@ -59,6 +60,7 @@ impl Stage {
             .map(|name| View {
                 position: consumer.position(&name),
                 end: consumer.known_end(&name),
+                waits_for_transaction: consumer.waits_for_transaction(&name),
                 name,
             })
             .collect();
@@ -75,6 +77,7 @@ enum Cause {
     NoResponse,
     Stuck,
     Throttled,
+    OpenTransaction,
     AtEnd,
 }
 
@@ -82,6 +85,7 @@ impl View {
     fn cause(&self, is_throttled: bool) -> Cause {
         match (self.position, self.end) {
             (None, _) => Cause::NoPosition,
+            _ if self.waits_for_transaction => Cause::OpenTransaction,
             (Some(position), end) if is_throttled && end.is_none_or(|end| position < end) => {
                 Cause::Throttled
             }
@@ -162,6 +166,7 @@ fn explain(stage: &Stage, is_throttled: bool) -> Option<(Cause, String)> {
         Cause::NoResponse => "waiting: no Fetch response for ",
         Cause::Stuck => "waiting: records exist but are not arriving from ",
         Cause::Throttled => "waiting: the broker throttles this client (quota); reading ",
+        Cause::OpenTransaction => "waiting: a transaction is open in ",
         Cause::AtEnd => "waiting at the end: no new records in ",
     });
     let concerned = || {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use consumer_app::{
-    Consumer, OffsetReset, RebalanceContext, RebalanceListener, Result, TopicPartition,
+    Consumer, OffsetReset, OffsetSpec, RebalanceContext, RebalanceListener, Result, TopicPartition,
 };
 use tokio::sync::Mutex;
 use tracing::warn;
@@ -16,6 +16,17 @@ use crate::start_from::StartFrom;
 const LOG: &str = "consumer_app::cli::consume::starts";
 
 pub(super) type Starts = BTreeMap<TopicPartition, i64>;
+
+/// Where a start at the end begins. The end offsets would skip an open transaction's first records.
+pub(super) async fn latest(consumer: &Consumer, partitions: &[TopicPartition]) -> Result<Starts> {
+    let wanted = partitions
+        .iter()
+        .map(|partition| (partition.clone(), OffsetSpec::Latest));
+    let listed = consumer.list_offsets(wanted).await?.into_iter();
+    Ok(listed
+        .filter_map(|(partition, found)| Some((partition, found?.offset)))
+        .collect())
+}
 
 /// Looks up each partition's start offset. For [`StartFrom::Stored`], the partitions must be
 /// assigned.
@@ -31,13 +42,13 @@ pub(super) async fn look_up(
     };
     match from {
         StartFrom::Beginning => consumer.beginning_offsets(partitions).await,
-        StartFrom::Latest => consumer.end_offsets(partitions).await,
+        StartFrom::Latest => latest(consumer, partitions).await,
         // kcat moves an offset that is out of range to the end. The consumer would replay the log.
         StartFrom::Offset(offset)
             if consumer.config().auto_offset_reset() == OffsetReset::Latest =>
         {
             let log_starts = consumer.beginning_offsets(partitions).await?;
-            let mut starts = consumer.end_offsets(partitions).await?;
+            let mut starts = latest(consumer, partitions).await?;
             for (partition, start) in &mut starts {
                 if (log_starts[partition]..*start).contains(&offset) {
                     *start = offset;
@@ -55,7 +66,7 @@ pub(super) async fn look_up(
         }
         StartFrom::BeforeEnd(count) => {
             let mut starts = consumer.beginning_offsets(partitions).await?;
-            for (partition, end) in consumer.end_offsets(partitions).await? {
+            for (partition, end) in latest(consumer, partitions).await? {
                 starts
                     .entry(partition)
                     .and_modify(|start| *start = end.saturating_sub(count).max(*start));
@@ -65,7 +76,7 @@ pub(super) async fn look_up(
         StartFrom::Time(time) => {
             // The ends come first, so that a record produced between the two requests is not
             // skipped.
-            let mut starts = consumer.end_offsets(partitions).await?;
+            let mut starts = latest(consumer, partitions).await?;
             let found = consumer.offsets_for_times(each(time)).await?.into_iter();
             starts.extend(found.filter_map(|(partition, found)| Some((partition, found?.offset))));
             Ok(starts)

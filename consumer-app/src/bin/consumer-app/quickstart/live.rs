@@ -56,7 +56,6 @@ async fn member(broker: &TestBroker, client_id: &str, topics: &[&str]) -> Result
         .bootstrap_servers(&broker.bootstrap_servers())
         .client_id(client_id)
         .group_id("billing")
-        .set("isolation.level", "read_committed")
         .set("partition.assignment.strategy", "cooperative-sticky")
         .set("max.poll.records", "100")
         .build()

@@ -11,6 +11,7 @@ fn start() -> Instant {
 
 fn view(partition: i32, position: Option<i64>, end: Option<i64>) -> View {
     View {
+        waits_for_transaction: false,
         name: TopicPartition::new("orders", partition),
         position,
         end,
