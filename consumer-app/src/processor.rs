@@ -256,9 +256,9 @@ impl<S> Processor<S> {
     /// acknowledged with `acks=all`; a rejected write stops the processor. Replaces
     /// [`skip_failed`](Self::skip_failed) or a sink.
     ///
-    /// A missing topic causes a warning at the start. With `allow.auto.create.topics`, the broker
-    /// may create it at the first letter. With [`on_unwritable_topic`](Self::on_unwritable_topic),
-    /// a letter waits for a missing or denied topic instead of stopping the processor.
+    /// A missing topic causes a warning at the start. The broker may create it at the first letter.
+    /// With [`on_unwritable_topic`](Self::on_unwritable_topic), a letter waits for a missing or
+    /// denied topic instead of stopping the processor.
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {

@@ -81,7 +81,7 @@ pub(crate) fn producer(config: &ConsumerConfig, writes: Writes) -> ProducerConfi
     producer.api_timeout = config.default_api_timeout();
     producer.metadata_max_age = config.metadata_max_age();
     producer.max_idle = config.connections_max_idle();
-    producer.auto_create_topics = config.allow_auto_create_topics();
+    producer.auto_create_topics = consumer_config::internal::writes_create_topics(config);
     // The caller validates the keys.
     let _ = producer_keys::apply(config, writes, &mut producer);
     producer

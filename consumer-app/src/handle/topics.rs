@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 
 impl ConsumerHandle {
     /// Returns the partitions of any topic. Retries a few times for an unknown topic, which may be
-    /// new. With `allow.auto.create.topics`, the broker may create it.
+    /// new. With `allow.auto.create.topics=true`, the broker may create it.
     ///
     /// ```
     /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {

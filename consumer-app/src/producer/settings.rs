@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use consumer_config::internal::{ProducerSettings, codec, is_set, transaction_timeout};
+use consumer_config::internal::{ProducerSettings, codec, transaction_timeout};
 use kafka_wire::control::Acks;
 use producer_actor::{Partitioner, ProducerConfig, TransactionConfig};
 use record_batch::encode::has_levels;
@@ -35,7 +35,6 @@ pub(super) struct Settings {
 pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig), ConfigErrors> {
     let keys = ProducerSettings::read(config).map_err(as_released)?;
     let mut producer = facade::producer_config(config, Writes::Outputs);
-    producer.auto_create_topics |= !is_set(config, "allow.auto.create.topics");
     producer.idempotence = keys.idempotence != Some(false);
     if keys.has_leader_acks() {
         producer.acks = Acks::Leader;

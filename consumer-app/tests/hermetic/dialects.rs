@@ -133,7 +133,6 @@ fn the_chosen_dialect_applies_to_every_source() {
     ] {
         let expected = serde_json::json!({
             "bootstrap.servers": "a:9092",
-            "allow.auto.create.topics": "false",
             "partition.assignment.strategy": "range,roundrobin",
             "partitioner": "consistent_random",
         });

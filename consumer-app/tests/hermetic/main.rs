@@ -34,6 +34,7 @@ mod memory;
 mod memory_kept;
 mod metadata_actor;
 mod metrics;
+mod missing_topics;
 mod needs_operator;
 mod offsets;
 mod overlap;

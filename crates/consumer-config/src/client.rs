@@ -96,9 +96,8 @@ section! {
     "metadata.recovery.rebootstrap.trigger.ms" => pub metadata_recovery_rebootstrap_trigger: Duration
         = Span::long_ms(0), Duration::from_secs(300);
 
-    /// Whether a metadata request may create a missing topic, if the broker allows it. Off by
-    /// default for a consumer with a librdkafka configuration.
-    "allow.auto.create.topics" => pub allow_auto_create_topics: bool = LibrdkafkaFlag, true;
+    /// Whether the broker may create a missing topic. Unless you set it, only a write allows that.
+    "allow.auto.create.topics" => pub allow_auto_create_topics: bool = LibrdkafkaFlag, false;
 }
 
 impl ConsumerConfig {

@@ -48,9 +48,6 @@ impl Dialect {
     }
 }
 
-/// librdkafka's defaults that differ from Java's.
-const LIBRDKAFKA_DEFAULTS: [(&str, &str); 1] = [("allow.auto.create.topics", "false")];
-
 /// The topic properties of librdkafka's legacy consumer, which do not affect a group member there.
 const LEGACY_KEYS: [&str; 4] = [
     "auto.commit.enable",
@@ -190,10 +187,9 @@ pub(super) fn with_default_ports(servers: &str) -> String {
 impl ConsumerConfig {
     /// An empty configuration in librdkafka's dialect, for a program that is ported from rdkafka.
     ///
-    /// The configuration has librdkafka's defaults for
-    /// `allow.auto.create.topics`, `partitioner` and the assignors, and skips the keys of unsigned
-    /// tokens and token callbacks. Start with it, because the dialect decides how later values are
-    /// read.
+    /// The configuration has librdkafka's defaults for `partitioner` and the assignors, and skips
+    /// the keys of unsigned tokens and token callbacks. Start with it, because the dialect decides
+    /// how later values are read.
     ///
     /// ```
     /// # use consumer_config::ConsumerConfig;
@@ -232,13 +228,11 @@ impl ConsumerConfig {
 
     /// The dialect's defaults. A mere guess must not move keys or partitions.
     fn dialect_defaults(&self) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
-        let dialect = self.source.dialect;
-        let is_chosen = dialect == Dialect::Librdkafka;
+        let is_chosen = self.source.dialect == Dialect::Librdkafka;
         let has_assignors = is_chosen && self.group_protocol() == GroupProtocol::Classic;
-        LIBRDKAFKA_DEFAULTS
+        is_chosen
+            .then_some(("partitioner", "consistent_random"))
             .into_iter()
-            .filter(move |_| dialect.is_librdkafka())
-            .chain(is_chosen.then_some(("partitioner", "consistent_random")))
             .chain(has_assignors.then_some(("partition.assignment.strategy", "range,roundrobin")))
     }
 

@@ -29,6 +29,11 @@ pub fn is_set(config: &ConsumerConfig, key: &str) -> bool {
     config.is_given(key)
 }
 
+/// Whether a write lets the broker create a missing topic.
+pub fn writes_create_topics(config: &ConsumerConfig) -> bool {
+    config.allow_auto_create_topics() || !config.is_given("allow.auto.create.topics")
+}
+
 /// Whether this key is set, and has no effect.
 pub fn skips(config: &ConsumerConfig, key: &str) -> bool {
     config.skipped.contains(key)

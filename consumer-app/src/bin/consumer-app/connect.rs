@@ -105,8 +105,7 @@ impl Connection {
         &self,
         command: &CommandSettings<'_>,
     ) -> Result<ConsumerBuilder, WrongUsage> {
-        // A mistyped topic name must not create a topic.
-        let mut builder = Consumer::builder().set("allow.auto.create.topics", "false");
+        let mut builder = Consumer::builder();
         for (key, value) in &command.defaults {
             builder = builder.set(key, value);
         }

@@ -323,7 +323,6 @@ impl Source {
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let source = Source::new(&arguments)?;
     let mut settings = CommandSettings {
-        defaults: vec![("allow.auto.create.topics", "true")],
         keeps_group: true,
         ..CommandSettings::default()
     };

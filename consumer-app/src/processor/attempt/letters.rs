@@ -199,7 +199,7 @@ async fn check_topic(shared: &Shared, topic: &str) {
     };
     match error {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-            let outcome = if consumer.config().allow_auto_create_topics() {
+            let outcome = if consumer_config::internal::writes_create_topics(consumer.config()) {
                 format!(
                     "creates it with the broker's defaults, or {outcome} if the broker does not allow that"
                 )

@@ -132,7 +132,6 @@ fn a_librdkafka_configuration_keeps_librdkafkas_meaning() {
         let config = ConsumerConfig::default().overridden_by(&config.unwrap());
         let reread = serde_json::from_value(serde_json::to_value(&config).unwrap()).unwrap();
         for config in [config, reread] {
-            assert!(!config.allow_auto_create_topics());
             assert_eq!(config.connections_max_idle(), None);
         }
     }

@@ -79,6 +79,7 @@ fn types_and_defaults_are_those_of_java() {
         ("share.acquire.mode", "record_limit"),
         ("auto.offset.reset", "earliest"),
         ("isolation.level", "read_committed"),
+        ("allow.auto.create.topics", "false"),
     ]);
     for java in java_keys() {
         let key = find(java.name).unwrap();

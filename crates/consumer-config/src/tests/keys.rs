@@ -66,7 +66,7 @@ receive.buffer.bytes | -1 | -1 ~ 1 ~ 65536 | 0 ~ -2 ~ 2147483648
 metadata.max.age.ms | 300000 | 0 ~ 9223372036854775807 | -1 ~ x
 metadata.recovery.strategy | rebootstrap | none ~ NONE -> none ~ Rebootstrap -> rebootstrap | ∅ ~ retry
 metadata.recovery.rebootstrap.trigger.ms | 300000 | 0 ~ 9223372036854775807 | -1
-allow.auto.create.topics | true | true ~ False -> false ~ 1 -> true | 2 ~ yes ~ ∅
+allow.auto.create.topics | false | true ~ False -> false ~ 1 -> true | 2 ~ yes ~ ∅
 fetch.min.bytes | 1 | 0 ~ +5 -> 5 ~ 2147483647 | -1 ~ 2147483648 ~ 0x10 ~ 1e3 ~ 5 0
 fetch.max.wait.ms | 500 | 0 ~ 2147483647 | -1 ~ 2147483648
 fetch.max.bytes | 52428800 | 0 ~ 2147483647 | -1 ~ 50MB
