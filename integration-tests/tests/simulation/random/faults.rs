@@ -244,12 +244,11 @@ impl Faults {
             kinds.push(kind);
         }
         let is_processor = workload == Workload::Processor;
-        // A late commit can replace the one on which a deletion has relied, and a truncation can
-        // remove the records that it lists.
-        let may_delete = !kinds.contains(&Kind::Request(RequestFault::Late))
-            && !kinds.contains(&Kind::Event(Event::UncleanElection));
+        // A truncation must not reach below the log start.
+        let may_delete = !kinds.contains(&Kind::Event(Event::UncleanElection));
         let has_takeovers = is_processor && one_in(3);
-        let has_retention = may_delete && (has_takeovers || is_processor && one_in(3));
+        let is_group = is_processor || workload == Workload::Loops;
+        let has_retention = may_delete && (has_takeovers || is_group && one_in(3));
         let plan = Plan {
             kinds,
             takeovers: match has_takeovers {

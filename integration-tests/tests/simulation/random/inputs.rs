@@ -14,13 +14,13 @@ use anyhow::{Result, anyhow, bail, ensure};
 use consumer_app::processor;
 use test_broker::{BatchBuilder, Compression, ProducerRecord};
 
-use super::draw::{self, Pace, Rate, one_of};
+use super::draw::{self, Pace, Rate, one_in, one_of};
 use super::faults::Event;
 use super::members::Members;
 use super::outputs::DEFAULT_TOPIC_LIMIT;
 use super::retention;
 use super::states::RareState;
-use super::world::{GROUP, World};
+use super::world::{Clock, GROUP, World};
 use crate::matrix::traffic::id_of;
 
 pub(super) const TOPIC: &str = "in";
@@ -85,6 +85,8 @@ struct Log {
 struct Plan {
     count: usize,
     partitions: i32,
+    /// The others are added when the first of them gets a record.
+    first_partitions: i32,
     keys: usize,
     order: Order,
     batch_records: usize,
@@ -102,9 +104,31 @@ pub(super) struct Inputs {
 
 impl Inputs {
     pub(super) fn create(world: &Arc<World>, count: usize, order: Order) -> Self {
+        Self::draw(world, count, order, |partitions| partitions)
+    }
+
+    /// Like [`create`](Self::create), but some runs add partitions while the group reads.
+    pub(super) fn create_growing(world: &Arc<World>, count: usize, order: Order) -> Self {
+        // A classic group finds them after `metadata.max.age.ms`, which is too long for the real
+        // clock.
+        let grows = world.clock == Clock::Paused && one_in(5);
+        Self::draw(world, count, order, |partitions| match grows {
+            true => fastrand::i32(1..=partitions),
+            false => partitions,
+        })
+    }
+
+    fn draw(
+        world: &Arc<World>,
+        count: usize,
+        order: Order,
+        first_partitions: impl FnOnce(i32) -> i32,
+    ) -> Self {
+        let partitions = draw::size(1..=world.scale.partitions) as i32;
         let plan = Plan {
             count,
-            partitions: draw::size(1..=world.scale.partitions) as i32,
+            partitions,
+            first_partitions: first_partitions(partitions),
             keys: one_of([count, draw::size(1..=count)]),
             order,
             batch_records: draw::size(count.div_ceil(50)..=count.div_ceil(4)),
@@ -113,7 +137,7 @@ impl Inputs {
             transactions: Rate::in_one_run_of(3, 1..=4),
         };
         world.note(format_args!("{plan:?}"));
-        world.create_topic(TOPIC, plan.partitions, DEFAULT_TOPIC_LIMIT);
+        world.create_topic(TOPIC, plan.first_partitions, DEFAULT_TOPIC_LIMIT);
         Self {
             world: Arc::clone(world),
             inputs: Mutex::default(),
@@ -126,8 +150,9 @@ impl Inputs {
         self.inputs.lock().unwrap()
     }
 
-    pub(super) const fn partitions(&self) -> Range<i32> {
-        0..self.plan.partitions
+    /// The partitions that exist now.
+    pub(super) fn partitions(&self) -> Range<i32> {
+        0..self.world.partition_count(TOPIC)
     }
 
     /// How many records of each partition a processor holds if all have a backlog, by the rule in
@@ -210,7 +235,15 @@ impl Inputs {
         let mut left = self.plan.count;
         while left > 0 {
             let count = fastrand::usize(1..=self.plan.batch_records).min(left);
-            self.append(fastrand::i32(0..self.plan.partitions), count);
+            let is_early = left > self.plan.count / 2;
+            let partition = match is_early {
+                true => fastrand::i32(self.partitions()),
+                false => fastrand::i32(0..self.plan.partitions),
+            };
+            if !self.partitions().contains(&partition) {
+                self.world.add_partitions(TOPIC, self.plan.partitions);
+            }
+            self.append(partition, count);
             left -= count;
             self.world.progress();
             pace.step().await;
@@ -220,7 +253,7 @@ impl Inputs {
     /// Elects a leader that lacks the last batches of a partition, and appends others in their
     /// place.
     fn elect_uncleanly(&self) {
-        let (world, partition) = (&self.world, fastrand::i32(0..self.plan.partitions));
+        let (world, partition) = (&self.world, fastrand::i32(self.partitions()));
         {
             let (mut logs, mut inputs) = (self.logs.lock().unwrap(), self.all());
             let log = &mut logs[partition as usize];
@@ -252,7 +285,12 @@ impl Inputs {
 
     fn enforce_retention(&self) {
         for partition in self.partitions() {
-            if let Some(start) = retention::draw_log_start(&self.world, partition) {
+            let last = self.logs.lock().unwrap()[partition as usize]
+                .records
+                .last()
+                .copied();
+            let last = last.map_or(0, |id| self.all()[id].offset);
+            if let Some(start) = retention::draw_log_start(&self.world, partition, last) {
                 self.delete_before(partition, start);
             }
         }
@@ -384,7 +422,8 @@ impl Inputs {
         // A commit that has timed out can overwrite a later one, with any client. Only another
         // record repairs that.
         if faults.plan.has_late_requests() {
-            (0..self.plan.partitions).for_each(|partition| self.append(partition, 1));
+            self.partitions()
+                .for_each(|partition| self.append(partition, 1));
         }
         world.note("waiting for the commits");
         world.until(|| self.are_committed()).await;

@@ -42,7 +42,10 @@ enum Style {
 }
 
 impl Style {
-    fn draw() -> Self {
+    fn draw(world: &World) -> Self {
+        if world.settings.are_minimal {
+            return one_of([Self::Poll, Self::Recv, Self::Streams]);
+        }
         one_of([
             Self::Poll,
             Self::PollAndCommit,
@@ -93,7 +96,7 @@ struct Run {
 pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     let (count, faults) = (world.scale.draw_records(), &world.faults.plan);
     let plan = Plan {
-        style: one_in(2).then(Style::draw),
+        style: one_in(2).then(|| Style::draw(world)),
         work: Pace::draw(count, world.scale.time),
         failures: match one_in(3) {
             true => Rate::Never,
@@ -110,7 +113,7 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     let run = Arc::new(Run {
         world: Arc::clone(world),
         plan,
-        inputs: Inputs::create(world, count, Order::Partition),
+        inputs: Inputs::create_growing(world, count, Order::Partition),
         interventions: AtomicUsize::new(0),
     });
     let own = Arc::clone(&run);
@@ -139,14 +142,16 @@ pub(super) fn tolerate<T>(result: Result<T, Error>) -> Result<Option<T>> {
 
 impl Run {
     async fn serve(self: Arc<Self>, process: Arc<Process>) -> Result<()> {
-        let (world, style) = (&self.world, self.plan.style.unwrap_or_else(Style::draw));
+        let world = &self.world;
+        let style = self.plan.style.unwrap_or_else(|| Style::draw(world));
         world.note(format_args!("the process runs {style:?}"));
-        let builder = (world.settings.member(process.wire.builder()))
-            .set(
-                "enable.auto.commit",
-                &(style != Style::PollAndCommit).to_string(),
-            )
-            .enable_auto_offset_store(!style.stores());
+        let mut builder = world.settings.member(process.wire.builder());
+        if style == Style::PollAndCommit {
+            builder = builder.set("enable.auto.commit", "false");
+        }
+        if style.stores() {
+            builder = builder.enable_auto_offset_store(false);
+        }
         let mut consumer = members::start_consumer(world, builder).await?;
         consumer.subscribe([TOPIC]).await?;
         world.spawn(Arc::clone(&self).intervene(Arc::clone(&process), consumer.handle(), style));

@@ -100,14 +100,13 @@ struct Tuning {
 }
 
 impl Plan {
-    /// A takeover has most to lose if the previous owner leaves gaps and a reset skips records. So
-    /// most runs with takeovers draw until they have such a plan.
+    /// A takeover has most to lose if the previous owner leaves gaps. So most runs with takeovers
+    /// draw until they have such a plan.
     fn draw(world: &World) -> Self {
         let must_be_risky = world.faults.plan.has_takeovers() && !one_in(4);
         loop {
             let plan = Self::draw_any(world);
-            let is_risky = plan.leaves_gaps() && plan.reset == Reset::Latest;
-            if is_risky || !must_be_risky {
+            if plan.leaves_gaps() || !must_be_risky {
                 return plan;
             }
         }
@@ -155,7 +154,10 @@ impl Plan {
                 false => Rate::in_one_run_of(2, 2..=30),
             },
             gives_up_when_full: one_in(3),
-            reset: one_of([Reset::Earliest, Reset::Latest]),
+            reset: match world.settings.are_minimal {
+                true => Reset::Earliest,
+                false => one_of([Reset::Earliest, Reset::Latest, Reset::Latest]),
+            },
             tuning: world.settings.timeouts.is_some().then(|| Tuning {
                 concurrency: draw::size(2..=200),
                 commit_interval: draw::millis(clock.choose(50..=2_000, 5..=200)),
@@ -197,7 +199,7 @@ pub(super) async fn run(world: &Arc<World>) -> Result<()> {
     world.create_topic(LETTERS, 1, DEFAULT_TOPIC_LIMIT);
     let run = Arc::new(Run {
         world: Arc::clone(world),
-        inputs: Inputs::create(world, outputs.count.div_ceil(plan.fan_out), plan.order),
+        inputs: Inputs::create_growing(world, outputs.count.div_ceil(plan.fan_out), plan.order),
         outputs,
         plan,
         recovery: SetOnce::new(),

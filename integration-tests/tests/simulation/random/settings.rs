@@ -1,5 +1,4 @@
-//! The settings of a run's clients. Half of the runs on the paused clock keep the default timeouts
-//! and limits.
+//! The settings of a run's clients. Half of the runs on the paused clock set only the required keys.
 
 use std::time::Duration;
 
@@ -20,6 +19,7 @@ enum Dialect {
 
 #[derive(Clone, Copy, Debug)]
 enum Protocol {
+    Default,
     Classic { assignor: &'static str },
     Consumer,
 }
@@ -99,6 +99,8 @@ impl Limits {
 
 #[derive(Debug)]
 pub(super) struct Settings {
+    /// The clients set only the keys that their workload requires.
+    pub(super) are_minimal: bool,
     dialect: Dialect,
     protocol: Protocol,
     codec: &'static str,
@@ -113,10 +115,21 @@ fn set_millis(builder: ConsumerBuilder, key: &str, time: Duration) -> ConsumerBu
 
 impl Settings {
     pub(super) fn draw(clock: Clock, scale: Scale, round_trip: Duration) -> Self {
-        let keeps_defaults = one_in(2);
         // On the real clock, one default timeout would take as long as dozens of runs.
+        if clock == Clock::Paused && one_in(2) {
+            return Self {
+                are_minimal: true,
+                dialect: Dialect::Java,
+                protocol: Protocol::Default,
+                codec: "none",
+                timeouts: None,
+                limits: None,
+            };
+        }
+        let keeps_defaults = one_in(clock.choose(4, 2));
         let has_timeouts = !keeps_defaults || clock == Clock::Real;
         Self {
+            are_minimal: false,
             dialect: one_of([Dialect::Java, Dialect::Librdkafka]),
             protocol: one_of([
                 Protocol::Classic { assignor: "range" },
@@ -215,7 +228,10 @@ impl Settings {
         if let Some(limits) = &self.limits {
             builder = builder.set("max.request.size", &limits.request_bytes.to_string());
         }
-        builder.set("compression.type", self.codec)
+        match self.compresses() {
+            true => builder.set("compression.type", self.codec),
+            false => builder,
+        }
     }
 
     pub(super) fn producer(&self, builder: ConsumerBuilder) -> ConsumerBuilder {
@@ -242,6 +258,7 @@ impl Settings {
     pub(super) fn member(&self, builder: ConsumerBuilder) -> ConsumerBuilder {
         let mut builder = self.client(builder).group_id(GROUP);
         builder = match self.protocol {
+            Protocol::Default => builder,
             Protocol::Classic { assignor } => {
                 builder.set("partition.assignment.strategy", assignor)
             }

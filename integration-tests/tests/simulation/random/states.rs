@@ -49,6 +49,8 @@ pub(super) enum RareState {
     DeadLetter,
     /// `give_up_when_full` ends the retries of a record.
     EarlyLetter,
+    /// A partition is added while the group reads its topic.
+    AddedPartition,
     /// Retention deletes a record that no handler has finished.
     DeletedUnfinishedRecord,
     /// A takeover meets a partition without a leader, whose committed offset retention has passed.
@@ -124,6 +126,8 @@ impl RareState {
                 Self::StoreAfterSeek,
                 Self::RetryOfRemovedRecord,
                 Self::RetryWithoutLeader,
+                Self::AddedPartition,
+                Self::DeletedUnfinishedRecord,
             ],
             Workload::Processor => &[
                 Self::FiveBatchesInFlight,
@@ -135,6 +139,7 @@ impl RareState {
                 Self::CancelledCall,
                 Self::DeadLetter,
                 Self::EarlyLetter,
+                Self::AddedPartition,
                 Self::DeletedUnfinishedRecord,
                 Self::DeletedCommitWithoutLeader,
                 Self::DeletedCommitWithSilentLeader,

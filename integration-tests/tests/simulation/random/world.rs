@@ -265,10 +265,22 @@ impl World {
         fastrand::choice(&*partitions).unwrap().clone()
     }
 
-    pub(super) fn any_partition_of(&self, topic: &str) -> i32 {
+    pub(super) fn add_partitions(&self, topic: &str, total: i32) {
+        self.note(format_args!("{topic} now has {total} partitions"));
+        self.reach(RareState::AddedPartition);
+        self.broker.add_partitions(topic, total).unwrap();
+        let added = self.partition_count(topic)..total;
+        let added = added.map(|partition| (topic.to_owned(), partition));
+        self.partitions.lock().unwrap().extend(added);
+    }
+
+    pub(super) fn partition_count(&self, topic: &str) -> i32 {
         let partitions = self.partitions.lock().unwrap();
-        let count = partitions.iter().filter(|(name, _)| name == topic).count();
-        fastrand::i32(0..count as i32)
+        partitions.iter().filter(|(name, _)| name == topic).count() as i32
+    }
+
+    pub(super) fn any_partition_of(&self, topic: &str) -> i32 {
+        fastrand::i32(0..self.partition_count(topic))
     }
 
     pub(super) fn any_node(&self) -> i32 {
