@@ -152,7 +152,7 @@ pub(crate) fn handle(
             frame(
                 context.correlation_id,
                 context.version.min(4),
-                &api_versions::handle(cluster, context, &request),
+                &api_versions::handle(cluster, client, context, &request),
             )
         }
         Request::Metadata(request) => {

@@ -11,7 +11,7 @@ use kafka_wire::control::ControlClient;
 use kafka_wire::{Address, Peer};
 use tokio::sync::mpsc;
 
-use super::probe::{Prober, Reached};
+use super::probe::{Prober, Reached, Unreached};
 use super::topic::Access;
 use super::{Finding, Status, Step, Subject, group, topic, transactions};
 
@@ -30,10 +30,8 @@ pub(super) async fn check(prober: &Prober, topics: &BTreeSet<(String, Access)>) 
                     address,
                 })
                 .await;
-            if let Some(reached) = reached {
-                let _ = sender.send(reached);
-            }
-            findings
+            let outcome = reached.map(|reached| drop(sender.send(reached)));
+            (findings, outcome)
         }
     }));
     drop(sender);
@@ -42,17 +40,21 @@ pub(super) async fn check(prober: &Prober, topics: &BTreeSet<(String, Access)>) 
         Some((check_discovered(prober, &first, topics).await, first))
     };
     let (bootstrap, discovered) = join(bootstrap, discovered).await;
-    let mut findings = bootstrap.concat();
+    let mut findings = Vec::new();
+    for (of_server, outcome) in bootstrap {
+        // One working bootstrap server is enough for a consumer, but it may start in the cluster of
+        // any that works.
+        let is_tolerable = discovered.is_some() && outcome != Err(Unreached::OtherCluster);
+        for mut finding in of_server {
+            if is_tolerable && finding.status == Status::Failed {
+                finding.status = Status::Warning;
+            }
+            findings.push(finding);
+        }
+    }
     let Some((discovered, first)) = discovered else {
         return findings;
     };
-    // One working bootstrap server is enough for a consumer.
-    for finding in findings
-        .iter_mut()
-        .filter(|finding| finding.status == Status::Failed)
-    {
-        finding.status = Status::Warning;
-    }
     while let Ok(other) = receiver.try_recv() {
         if other.metadata.cluster_id != first.metadata.cluster_id {
             let problem = format!(
@@ -119,7 +121,7 @@ async fn check_broker(
         return (vec![Subject::Broker(peer).failed(Step::Tcp, detail)], None);
     }
     let (mut findings, reached) = prober.probe(peer.clone()).await;
-    let Some(reached) = reached else {
+    let Ok(reached) = reached else {
         return (findings, None);
     };
     if reached.metadata.cluster_id != cluster.cluster_id {

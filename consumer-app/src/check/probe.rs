@@ -36,16 +36,27 @@ pub(super) struct Reached {
     pub(super) metadata: MetadataResponse,
 }
 
+/// Why a broker did not pass all steps.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unreached {
+    OtherCluster,
+    Failed,
+}
+
 impl Prober {
-    pub(super) async fn probe(&self, peer: Peer) -> (Vec<Finding>, Option<Reached>) {
+    pub(super) async fn probe(&self, peer: Peer) -> (Vec<Finding>, Result<Reached, Unreached>) {
         let (result, progress) = self.attempts(&peer).await;
         let subject = Subject::Broker(peer.clone());
         let passed = |step| Some(subject.passed(step, progress.get(&step)?));
         let mut findings: Vec<_> = self.steps().map_while(passed).collect();
         let error = match result {
-            Some(Ok(reached)) => return (findings, Some(reached)),
+            Some(Ok(reached)) => return (findings, Ok(reached)),
             Some(Err(error)) => Some(error),
             None => None,
+        };
+        let unreached = match error {
+            Some(WireError::OtherCluster { .. }) => Unreached::OtherCluster,
+            _ => Unreached::Failed,
         };
         let pending = self.steps().nth(findings.len()).unwrap_or(Step::Metadata);
         let (step, detail) = match error {
@@ -59,7 +70,7 @@ impl Prober {
         let detail = detail.replace(&peer.to_string(), "the server");
         findings.retain(|finding| finding.step < step);
         findings.push(subject.failed(step, detail));
-        (findings, None)
+        (findings, Err(unreached))
     }
 
     /// Sends a request. The error is the detail of a finding.
@@ -216,7 +227,10 @@ impl Prober {
                 Step::Versions,
                 format!("{error}, or set group.protocol=classic"),
             ),
-            WireError::UnsupportedVersion { .. } => (Step::Versions, error.to_string()),
+            WireError::UnsupportedVersion { .. } | WireError::OtherBroker { .. } => {
+                (Step::Versions, error.to_string())
+            }
+            WireError::OtherCluster { .. } => (Step::Metadata, error.to_string()),
             WireError::Authentication {
                 mechanism, reason, ..
             } => (Step::Sasl, format!("{mechanism}: {reason}")),

@@ -1,4 +1,7 @@
-//! `metadata.cluster.check.enable` (KIP-1242).
+//! A broker's address must lead to the cluster that advertised it (`metadata.cluster.check.enable`).
+
+mod reused_address;
+mod round_trips;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,7 +12,9 @@ use consumer_app::producer::{Output, Producer};
 use consumer_app::{Consumer, ConsumerBuilder};
 use test_broker::{ApiKey, TestBroker};
 
-use crate::support::{broker_of, builder, older_broker, poll, produce, read, run, tp};
+use crate::support::{broker_of, builder, poll, produce, read, run, tp};
+
+const CHECK: &str = "metadata.cluster.check.enable";
 
 /// Leads the address of each node of `cluster` to the node that `routes` names.
 struct Router {
@@ -35,9 +40,7 @@ impl Router {
 
     /// Every node is a bootstrap server.
     fn builder(self: &Arc<Self>) -> ConsumerBuilder {
-        builder(&self.cluster)
-            .connector(Arc::<Self>::clone(self))
-            .set("metadata.cluster.check.enable", "true")
+        builder(&self.cluster).connector(Arc::<Self>::clone(self))
     }
 
     fn consumer(self: &Arc<Self>, recovery: &str) -> Consumer {
@@ -116,21 +119,46 @@ fn a_cluster_that_is_replaced_at_its_only_address_is_bootstrapped_again() {
 }
 
 #[test]
-fn an_older_broker_is_not_checked_nor_is_any_without_rebootstrap() {
-    for (newest, recovery) in [(3, "rebootstrap"), (4, "rebootstrap"), (5, "none")] {
-        run(async {
-            let cluster = older_broker(1, ApiKey::ApiVersions, 0..=newest);
-            produce(&cluster, 0, 1);
-            let mut consumer = Router::new(&cluster).consumer(recovery);
-            consumer.subscribe(["t"]).await.unwrap();
-            assert_eq!(read(&mut consumer, 1).await, [0]);
-            let has_tried = cluster
-                .requests_of(ApiKey::ApiVersions)
-                .iter()
-                .any(|request| request.api_version == 5);
-            assert_eq!(has_tried, recovery != "none");
-        });
-    }
+fn a_proxy_that_leads_all_addresses_to_one_node_is_reported_and_works_without_the_check() {
+    run(async {
+        let cluster = broker_of(2, 1);
+        cluster.move_leader("t", 0, 2).unwrap();
+        produce(&cluster, 0, 1);
+        let router = Router::new(&cluster);
+        router.lead(1, &cluster, 2);
+        let checked = router.builder().spawn_admin_local().unwrap();
+        checked.cluster().await.unwrap();
+        cluster.kill_node(2).await.unwrap();
+        cluster.restart_node(2).await.unwrap();
+        let error = checked.delete_topic("t").await.unwrap_err().to_string();
+        let remedy = "set metadata.cluster.check.enable=false";
+        assert!(error.contains(remedy), "{error}");
+        let unchecked = router.builder().set(CHECK, "false");
+        let unchecked = unchecked.spawn_admin_local().unwrap();
+        unchecked.cluster().await.unwrap();
+        cluster.kill_node(2).await.unwrap();
+        cluster.restart_node(2).await.unwrap();
+        unchecked.topic_config("t").await.unwrap();
+    });
+}
+
+#[test]
+fn a_broker_that_returns_with_another_node_id_is_found_through_its_bootstrap_address() {
+    run(async {
+        let cluster = broker_of(2, 1);
+        cluster.kill_node(2).await.unwrap();
+        produce(&cluster, 0, 1);
+        let router = Router::new(&cluster);
+        let mut consumer = router.consumer("rebootstrap");
+        consumer.assign([tp(0)]).await.unwrap();
+        assert_eq!(read(&mut consumer, 1).await, [0]);
+        router.lead(1, &cluster, 2);
+        cluster.restart_node(2).await.unwrap();
+        cluster.move_leader("t", 0, 2).unwrap();
+        cluster.kill_node(1).await.unwrap();
+        produce(&cluster, 0, 1);
+        assert_eq!(read(&mut consumer, 1).await, [1]);
+    });
 }
 
 #[track_caller]

@@ -87,10 +87,11 @@ section! {
     "metadata.recovery.strategy" => pub metadata_recovery_strategy: MetadataRecoveryStrategy
         = OneOf::<MetadataRecoveryStrategy>::in_any_case(), MetadataRecoveryStrategy::Rebootstrap;
 
-    /// Whether brokers since Kafka 4.4 reject a connection that was meant for another node or
-    /// cluster, so that the client bootstraps again (KIP-1242). It needs
+    /// Whether a new connection is rejected if it leads to another cluster than the client's.
+    /// Without SASL, Kafka 4.4 also rejects one that leads to another node (KIP-1242), so turn it off
+    /// for a proxy that leads all brokers' addresses to one node. It needs
     /// `metadata.recovery.strategy=rebootstrap`.
-    "metadata.cluster.check.enable" => pub metadata_cluster_check_enable: bool = Flag, false;
+    "metadata.cluster.check.enable" => pub metadata_cluster_check_enable: bool = Flag, true;
 
     /// Time without metadata before the client reconnects through `bootstrap.servers` (KIP-1102).
     "metadata.recovery.rebootstrap.trigger.ms" => pub metadata_recovery_rebootstrap_trigger: Duration

@@ -17,7 +17,7 @@ pub use adaptive::{Adaptive, SetupHistory};
 pub use authenticated::Authenticated;
 #[doc(hidden)]
 pub use cluster_check::ClusterCheck;
-pub(super) use cluster_check::Expected;
+pub(super) use cluster_check::{Expected, describes_cluster};
 pub(super) use logins::Logins;
 #[doc(hidden)]
 pub use logins::{LoginPolicy, Patience};

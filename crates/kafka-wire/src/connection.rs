@@ -1,17 +1,27 @@
-//! Opens a broker connection: connects, negotiates versions and authenticates.
+//! Opens a broker connection: connects, negotiates versions, authenticates and checks the cluster.
 
 use super::catch_panic::catch_panic;
 use super::connect::{Connect, Probation, SetupHistory, Stream};
 use super::error::{SetupStep, WireError};
 use super::frame::{FrameReader, FrameWriter};
-use super::negotiate::{ApiVersionsMap, negotiate};
+use super::header::{self, RequestHeader};
+use super::negotiate::{ApiVersionsMap, CLUSTER_CHECK_SINCE, negotiate, read_response};
 use super::sasl::{Authenticator, Method};
+use super::{control, guard};
+use kafka_protocol::messages::{ApiKey, MetadataRequest, MetadataResponse};
+use kafka_protocol::protocol::{Message, VersionRange};
 use kafka_types::Peer;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{ReadHalf, WriteHalf, split};
 use tokio::time::{Instant, timeout};
+
+/// The versions of Metadata whose responses have the cluster id.
+const METADATA_WITH_ID: VersionRange = VersionRange {
+    min: 2,
+    max: MetadataRequest::VERSIONS.max,
+};
 
 /// The reading half of a connection.
 pub type Reader = FrameReader<ReadHalf<Stream>>;
@@ -38,7 +48,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects, exchanges ApiVersions and authenticates if the connector has credentials.
+    /// Connects, exchanges ApiVersions and authenticates if the connector has credentials. If
+    /// the client knows its cluster's id, only a connection to that cluster opens.
     /// `max_len` is the longest response accepted, in bytes.
     ///
     /// `limit` is the timeout for all of this. If the connector has a [`SetupHistory`], its growing
@@ -47,8 +58,8 @@ impl Connection {
     /// # Errors
     ///
     /// [`Connect`](WireError::Connect), [`Timeout`](WireError::Timeout), or the error of version
-    /// negotiation or authentication. During the backoff after a failed login at this address, the
-    /// error of that login is returned without an attempt.
+    /// negotiation, authentication or the cluster check. During the backoff after a failed login at
+    /// this address, the error of that login is returned without an attempt.
     pub async fn open(
         connector: &dyn Connect,
         peer: Peer,
@@ -87,14 +98,19 @@ impl Connection {
             reader.meter = meter.clone();
             writer.meter = meter.clone();
             let mut next_correlation_id = 0;
+            let check = history.cluster_check();
+            let method = Method::of(connector);
+            // Before a login, Kafka accepts an ApiVersions request whichever broker it names.
+            let expected = match (check, &method) {
+                (Some(check), None) => check.expected(&peer),
+                _ => None,
+            };
             let negotiating = negotiate(
                 &mut reader,
                 &mut writer,
                 client_id,
                 params.api_versions,
-                history
-                    .cluster_check()
-                    .and_then(|check| check.expected(&peer)),
+                expected,
                 &mut next_correlation_id,
             );
             let versions = timeout(params.request_timeout, negotiating)
@@ -103,7 +119,7 @@ impl Connection {
             connector.negotiated(&versions);
             let mut authenticator = None;
             let mut authenticate_at = None;
-            if let Some(method) = Method::of(connector) {
+            if let Some(method) = method {
                 step = SetupStep::Authentication;
                 let logins = Arc::clone(&history.logins);
                 let ours = Authenticator::new(peer.clone(), method, &versions, client_id, logins)?;
@@ -112,18 +128,28 @@ impl Connection {
                 authenticate_at = ours.exchange(&mut reader, &mut writer).await?;
                 authenticator = Some(ours);
             }
-            reader.probation = probation;
-            if let Some(meter) = meter {
-                meter.established(&versions);
-            }
-            Ok(Self {
+            let mut opened = Self {
                 reader,
                 writer,
                 versions,
                 next_correlation_id,
                 authenticator,
                 authenticate_at,
-            })
+            };
+            if let Some(check) = check {
+                let has_broker_checked = opened.versions.accepted_version == CLUSTER_CHECK_SINCE;
+                if check.has_id() && !has_broker_checked {
+                    step = SetupStep::ClusterCheck;
+                    let response = opened.describe_cluster(client_id).await?;
+                    check.verify(&peer, &response)?;
+                }
+                check.negotiated(&opened.versions);
+            }
+            opened.reader.probation = probation;
+            if let Some(meter) = meter {
+                meter.established(&opened.versions);
+            }
+            Ok(opened)
         };
         let result = timeout(params.timeout, opening).await;
         let result = result.unwrap_or_else(|_| Err(timed_out(step.name(), params.timeout)));
@@ -134,11 +160,6 @@ impl Connection {
             }
             Err(error) => error,
         };
-        if error.is_misrouted()
-            && let Some(check) = history.cluster_check()
-        {
-            check.rejection.notify_one();
-        }
         let disconnected = matches!(
             error,
             WireError::ClosedAtOnce { .. } | WireError::Lost { .. }
@@ -152,4 +173,27 @@ impl Connection {
         history.failed(&peer.address, params);
         Err(error)
     }
+
+    async fn describe_cluster(&mut self, client_id: &str) -> Result<MetadataResponse, WireError> {
+        let api = ApiKey::Metadata;
+        let peer = self.reader.peer().clone();
+        let version = self.versions.choose(api, METADATA_WITH_ID)?;
+        let correlation_id = self.next_correlation_id;
+        self.next_correlation_id = correlation_id.wrapping_add(1);
+        let header = RequestHeader {
+            correlation_id,
+            client_id,
+        };
+        let request = request_without_topics();
+        header::append_request(&peer, api, version, header, &request, self.writer.queue())?;
+        self.writer.flush().await?;
+        let frame = read_response(&mut self.reader, correlation_id).await?;
+        let schema = guard::response(api).ok_or(WireError::Unguarded { api })?;
+        control::decode(&peer, api, schema, version, frame)
+    }
+}
+
+/// A Metadata request that reveals nothing to another cluster, and creates nothing there.
+pub(crate) fn request_without_topics() -> MetadataRequest {
+    MetadataRequest::default().with_topics(Some(Vec::new()))
 }

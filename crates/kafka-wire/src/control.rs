@@ -2,6 +2,7 @@
 //! after a long poll would have to wait for it.
 
 mod coordinator;
+mod failover;
 mod offset_commit;
 mod offset_fetch;
 mod pool;
@@ -19,7 +20,7 @@ pub use self::coordinator::{found_coordinator, group_coordinator_request};
 pub use self::pool::{Link, LinkOptions, Pool};
 #[doc(hidden)]
 pub use self::produce::Acks;
-use super::connect::Connect;
+use super::connect::{ClusterCheck, Connect, SetupHistory};
 use super::connection::Connection;
 use super::error::WireError;
 use super::guard;
@@ -29,6 +30,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Decodable, HeaderVersion, Request};
 use kafka_types::Peer;
+use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
@@ -68,6 +70,18 @@ struct Shared {
     client_id: Box<str>,
     versions: ApiVersionsMap,
     next_correlation_id: AtomicI32,
+    cluster_check: Option<Arc<ClusterCheck>>,
+}
+
+impl Shared {
+    /// Shows the cluster check each Metadata response, whichever part of the client has requested
+    /// it.
+    fn check_cluster(&self, response: &dyn Any) -> Result<(), WireError> {
+        match (&self.cluster_check, response.downcast_ref()) {
+            (Some(check), Some(metadata)) => check.observe(&self.peer, metadata),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// How a request is sent, and how its response of type `T` is read.
@@ -114,7 +128,9 @@ impl ControlClient {
         limit: Duration,
     ) -> Result<Self, WireError> {
         let opened = Connection::open(connector, peer.clone(), client_id, max_len, limit).await?;
+        let history = connector.setup_history();
         let shared = Shared {
+            cluster_check: history.and_then(SetupHistory::cluster_check).cloned(),
             peer,
             client_id: client_id.into(),
             versions: opened.versions.clone(),
@@ -289,7 +305,7 @@ impl ControlClient {
         let size = frame.len() + rest.iter().map(Bytes::len).sum::<usize>();
         header::set_length(self.peer(), api, version, &mut frame, size)?;
         let (sender, response) = oneshot::channel();
-        let peer = self.peer().clone();
+        let shared = Arc::clone(&self.shared);
         let call = task::Call {
             size,
             timeout_start,
@@ -299,8 +315,11 @@ impl ControlClient {
             deadline: deadline(limit),
             limit,
             finish: Box::new(move |frame| {
-                let decoded =
-                    frame.and_then(|frame| decode_as(&peer, api, schema, version, layout, frame));
+                let decoded = frame.and_then(|frame| {
+                    let response = decode_as(&shared.peer, api, schema, version, layout, frame)?;
+                    shared.check_cluster(&response)?;
+                    Ok(response)
+                });
                 let result = decoded.as_ref().map(throttle).map_err(Clone::clone);
                 // Sending fails only if the caller dropped its future, which needs no response.
                 let _ = sender.send(decoded);

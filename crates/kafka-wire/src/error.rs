@@ -173,6 +173,29 @@ pub enum WireError {
         /// The error code of the response.
         code: ErrorCode,
     },
+    /// The address leads to another cluster than the client's. The connection was closed.
+    #[error(
+        "{peer} leads to another cluster: its id is {:?}, not {expected:?}; if this lasts, correct bootstrap.servers or \
+         advertised.listeners",
+        found.as_deref().unwrap_or_default()
+    )]
+    OtherCluster {
+        /// The broker that the connection was meant for.
+        peer: Peer,
+        /// The id of the client's cluster.
+        expected: Arc<str>,
+        /// The id in the response, if it had one.
+        found: Option<Arc<str>>,
+    },
+    /// The broker at this address is not the one that the metadata names (KIP-1242).
+    #[error(
+        "{peer} leads to another cluster or node (REBOOTSTRAP_REQUIRED); if this lasts, correct advertised.listeners, or set \
+         metadata.cluster.check.enable=false for a proxy that leads several brokers' addresses to one node"
+    )]
+    OtherBroker {
+        /// The broker that the connection was meant for.
+        peer: Peer,
+    },
     /// The broker responded to a request with an error code.
     #[error("{api:?} request to {peer} failed: {code}")]
     Rejected {
@@ -246,10 +269,16 @@ pub(super) enum SetupStep {
     Connect,
     ApiVersions,
     Authentication,
+    ClusterCheck,
 }
 
 impl SetupStep {
-    const ALL: [Self; 3] = [Self::Connect, Self::ApiVersions, Self::Authentication];
+    const ALL: [Self; 4] = [
+        Self::Connect,
+        Self::ApiVersions,
+        Self::Authentication,
+        Self::ClusterCheck,
+    ];
 
     /// The `what` of a [`WireError::Timeout`].
     pub(super) const fn name(self) -> &'static str {
@@ -257,6 +286,7 @@ impl SetupStep {
             Self::Connect => "the connection setup",
             Self::ApiVersions => "ApiVersions",
             Self::Authentication => "authentication",
+            Self::ClusterCheck => "the check of its cluster id",
         }
     }
 }
@@ -306,6 +336,8 @@ impl WireError {
             | Self::Encode { peer, .. }
             | Self::UnsupportedVersion { peer, .. }
             | Self::Refused { peer, .. }
+            | Self::OtherCluster { peer, .. }
+            | Self::OtherBroker { peer }
             | Self::Rejected { peer, .. }
             | Self::NoResponse { peer, .. }
             | Self::SlowResponse { peer, .. }
@@ -327,9 +359,9 @@ impl WireError {
             | Self::ClosedAtOnce { .. }
             | Self::Truncated { .. }
             | Self::Correlation { .. }
+            | Self::OtherCluster { .. }
+            | Self::OtherBroker { .. }
             | Self::ShutDown { .. } => true,
-
-            Self::Refused { .. } if self.is_misrouted() => true,
             Self::Refused { code, .. } | Self::Rejected { code, .. } => code.is_retried(),
             Self::Authentication { reason, .. } => reason.is_retriable(),
             Self::FrameLength { .. }
@@ -390,14 +422,9 @@ impl WireError {
         self
     }
 
-    /// Whether the address leads to another node or cluster than the metadata names (KIP-1242).
-    pub(crate) const fn is_misrouted(&self) -> bool {
-        matches!(
-            self,
-            Self::Refused {
-                code: ErrorCode::REBOOTSTRAP_REQUIRED,
-                ..
-            }
-        )
+    /// Whether the address leads to another node or cluster than the metadata names.
+    #[doc(hidden)]
+    pub const fn is_misrouted(&self) -> bool {
+        matches!(self, Self::OtherCluster { .. } | Self::OtherBroker { .. })
     }
 }

@@ -24,7 +24,7 @@ const SOFTWARE_NAME: &str = "consumer-app";
 const SOFTWARE_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The version that names the expected broker. kafka-protocol lacks it; its response is that of v4.
-const CLUSTER_CHECK_SINCE: i16 = 5;
+pub(crate) const CLUSTER_CHECK_SINCE: i16 = 5;
 
 /// The API versions that a broker reported when the connection was opened. For librdkafka's mock
 /// cluster, those that it cannot parse are left out.
@@ -36,10 +36,12 @@ pub struct ApiVersionsMap {
     /// The names and levels of the finalized features.
     features: Box<[(Box<str>, i16)]>,
     throttle_time: Duration,
+    /// The version of the ApiVersions request that the broker accepted.
+    pub(crate) accepted_version: i16,
 }
 
 impl ApiVersionsMap {
-    fn new(peer: Peer, response: &ApiVersionsResponse) -> Self {
+    fn new(peer: Peer, accepted_version: i16, response: &ApiVersionsResponse) -> Self {
         let mut ranges: Vec<_> = response
             .api_keys
             .iter()
@@ -55,6 +57,7 @@ impl ApiVersionsMap {
             .map(|feature| (feature.name.as_str().into(), feature.max_version_level));
         Self {
             peer,
+            accepted_version,
             features: features.collect(),
             ranges: ranges.into(),
             throttle_time: throttle_time(response.throttle_time_ms),
@@ -170,7 +173,9 @@ where
             error => error,
         })?;
         match decode(&peer, version, body)? {
-            Outcome::Accepted(response) => return Ok(ApiVersionsMap::new(peer, &response)),
+            Outcome::Accepted(response) => {
+                return Ok(ApiVersionsMap::new(peer, version, &response));
+            }
             Outcome::Unsupported(theirs) => {
                 let older = range(ours.min, version - 1);
                 let common = theirs.unwrap_or(older).intersect(&older);
@@ -260,6 +265,9 @@ fn decode(peer: &Peer, version: i16, body: Bytes) -> Result<Outcome, WireError> 
         // A malformed list is treated as a missing one.
         ErrorCode::UNSUPPORTED_VERSION => {
             return Ok(Outcome::Unsupported(listed(start).unwrap_or(None)));
+        }
+        ErrorCode::REBOOTSTRAP_REQUIRED => {
+            return Err(WireError::OtherBroker { peer: peer.clone() });
         }
         code => {
             let peer = peer.clone();

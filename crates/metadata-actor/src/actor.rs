@@ -305,10 +305,6 @@ impl MetadataActor {
 
 impl Actor for MetadataActor {
     type Context = Context<Self>;
-
-    fn started(&mut self, ctx: &mut Context<Self>) {
-        self.watch_rejections(ctx);
-    }
 }
 
 impl Drop for MetadataActor {

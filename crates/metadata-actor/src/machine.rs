@@ -359,13 +359,6 @@ impl MetadataMachine {
         self.stale(now, effects);
     }
 
-    /// Requests metadata from a bootstrap server, because a broker's address leads to another
-    /// broker.
-    pub(super) fn misrouted(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        self.refresh.prefer_bootstrap();
-        self.stale(now, effects);
-    }
-
     /// Starts the application's request for the partition count of a topic.
     pub(super) fn count_partitions(
         &mut self,
@@ -454,6 +447,9 @@ impl MetadataMachine {
                 );
                 if rebootstrap && self.config.rebootstrap.is_some() {
                     self.refresh.skip_known_brokers(&self.snapshot);
+                }
+                if error.is_misrouted() {
+                    self.refresh.misrouted();
                 }
                 let is_fatal = !error.is_retriable() && !rebootstrap;
                 self.last_error = Some(error.clone());

@@ -33,9 +33,9 @@ pub(super) struct RefreshSchedule {
     tried: HashSet<Address>,
     /// The addresses that may be down, which are tried last.
     suspects: HashSet<Address>,
-    /// Until the next response, an address of both a broker and a bootstrap server counts as the
-    /// latter. As a broker's, it would never pass the check of a replaced cluster.
-    prefers_bootstrap: bool,
+    /// The brokers' addresses that have led to another node or cluster in the current round. Each
+    /// is tried again if it is also a bootstrap server, which may lead to any node.
+    misrouted: HashSet<Address>,
     /// The number of consecutive rounds (passes over all addresses) in which no broker responded.
     failed_rounds: u32,
     /// When the oldest Metadata request since the last successful response was sent.
@@ -82,7 +82,7 @@ impl RefreshSchedule {
             not_before: None,
             tried: HashSet::new(),
             suspects: HashSet::new(),
-            prefers_bootstrap: false,
+            misrouted: HashSet::new(),
             failed_rounds: 0,
             waiting_since: None,
             incomplete_responses: 0,
@@ -112,8 +112,14 @@ impl RefreshSchedule {
         self.suspects.insert(address);
     }
 
-    pub(super) const fn prefer_bootstrap(&mut self) {
-        self.prefers_bootstrap = true;
+    /// Notes that the latest request has not reached the broker that it was meant for.
+    pub(super) fn misrouted(&mut self) {
+        if let Some((peer, _)) = &self.last_sent
+            && peer.node.is_some()
+        {
+            self.tried.remove(&peer.address);
+            self.misrouted.insert(peer.address.clone());
+        }
     }
 
     /// Returns how many rounds (passes over all addresses) have failed since the last Metadata
@@ -154,6 +160,7 @@ impl RefreshSchedule {
         let mut candidates: Vec<Peer> = known[start..]
             .iter()
             .chain(&known[..start])
+            .filter(|peer| !self.misrouted.contains(&peer.address))
             .cloned()
             .chain(servers)
             .filter(|peer| !self.tried.contains(&peer.address))
@@ -161,7 +168,7 @@ impl RefreshSchedule {
         // Addresses that may be down move to the end. The sort is stable, so the other addresses
         // keep their round-robin order.
         candidates.sort_by_key(|peer| self.suspects.contains(&peer.address));
-        if overdue || self.prefers_bootstrap {
+        if overdue {
             candidates.sort_by_key(|peer| peer.node.is_some());
         }
         let peer = candidates.into_iter().next()?;
@@ -206,7 +213,7 @@ impl RefreshSchedule {
         self.waiting_since = None;
         self.tried.clear();
         self.suspects.clear();
-        self.prefers_bootstrap = false;
+        self.misrouted.clear();
         self.turn = self.turn.wrapping_add(1);
         let streak = |count: u32, continues| {
             if continues {
@@ -237,9 +244,11 @@ impl RefreshSchedule {
         let exhausted = snapshot
             .brokers
             .values()
+            .filter(|address| !self.misrouted.contains(address))
             .chain(bootstrap)
             .all(|address| self.tried.contains(address));
         if exhausted {
+            self.misrouted.clear();
             self.tried.clear();
             self.turn = self.turn.wrapping_add(1);
             let delay = self.reconnect.delay(self.failed_rounds, self.jitter.next());

@@ -7,6 +7,7 @@ use kafka_protocol::messages::{ApiKey, ApiVersionsResponse};
 use super::{RequestContext, Versions, text};
 use crate::cluster::Cluster;
 use crate::request::ApiVersions;
+use crate::sasl::Client;
 
 const TRANSACTION_VERSION: &str = "transaction.version";
 /// The first version that lists features (KIP-584).
@@ -16,6 +17,7 @@ const FEATURES_FROM_ZERO: i16 = 4;
 
 pub(super) fn handle(
     cluster: &Cluster,
+    client: &Client,
     context: &RequestContext,
     request: &ApiVersions,
 ) -> ApiVersionsResponse {
@@ -32,6 +34,8 @@ pub(super) fn handle(
     }
     match (request.cluster.as_deref(), request.node) {
         (None, None) => {}
+        // Before a login, Kafka's authenticator responds, which knows neither id.
+        (Some(_), Some(_)) if matches!(client, Client::Unauthenticated) => {}
         (Some(id), Some(node)) if id == cluster.id && node == context.node => {}
         (Some(_), Some(_)) => {
             return response.with_error_code(ResponseError::RebootstrapRequired.code());

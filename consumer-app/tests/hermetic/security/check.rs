@@ -557,6 +557,7 @@ fn problems_in_the_metadata_are_reported_as_plain_text() {
         run(async {
             let settings = TestBroker::builder()
                 .nodes(2)
+                .api_versions(ApiKey::ApiVersions, 0..=2)
                 .api_versions(ApiKey::Metadata, 0..=8);
             let broker = settings.start_in_memory().unwrap();
             broker.inject(fault);
@@ -578,14 +579,13 @@ fn problems_in_the_metadata_are_reported_as_plain_text() {
 }
 
 #[test]
-fn brokers_that_advertise_the_same_address_cause_a_warning() {
+fn brokers_that_advertise_the_same_address_fail_the_cluster_check_and_else_cause_a_warning() {
     run(async {
         let broker = broker_of(2, 1);
         broker.advertise(2, "node-1", 9092).unwrap();
-        assert!(
-            warnings(builder(&broker))
-                .await
-                .contains("the same address")
-        );
+        let key = "metadata.cluster.check.enable";
+        fails(check(builder(&broker)), Step::Versions, key).await;
+        let unchecked = builder(&broker).set(key, "false");
+        assert!(warnings(unchecked).await.contains("the same address"));
     });
 }

@@ -65,7 +65,6 @@ fn types_and_defaults_are_those_of_java() {
     let different = BTreeMap::from([
         ("receive.buffer.bytes", "-1"), // 64 KiB limit throughput at high latency
         ("send.buffer.bytes", "-1"),    // and so do 128 KiB
-        ("metadata.cluster.check.enable", "false"), // a proxy may renumber the nodes
         ("metric.reporters", ""),       // there is no JMX
         (
             "key.deserializer",

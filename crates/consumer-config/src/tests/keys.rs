@@ -17,7 +17,7 @@ share.acquire.mode | record_limit | batch_optimized | exact ~ ∅
 compression.type | | x |
 max.request.size | | x |
 partitioner | | x |
-metadata.cluster.check.enable | false | true | 1
+metadata.cluster.check.enable | true | false | 1
 transaction.timeout.ms | | x |
 transactional.id | | x |
 schema.registry.url | | x -> [hidden] |

@@ -1,15 +1,30 @@
-//! Lets a broker reject a connection that was meant for another node or cluster (KIP-1242).
+//! The cluster that a client belongs to, and whether a response comes from it.
+//!
+//! A broker's address must lead to the cluster that advertised it, but addresses are reused. The
+//! first Metadata response names the client's cluster. From then on, a new connection is used only
+//! once it has shown the same id. Only a failover (`control/failover.rs`) changes that id.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kafka_types::Peer;
-use tokio::sync::Notify;
+use kafka_protocol::messages::{ApiKey, MetadataResponse};
+use kafka_types::{Address, ErrorCode, Peer};
 
-/// The cluster that a client's connections expect.
+use crate::negotiate::CLUSTER_CHECK_SINCE;
+use crate::{ApiVersionsMap, WireError};
+
+/// The cluster that a client's connections must reach.
 #[derive(Debug, Default)]
-pub struct ClusterCheck {
-    id: Mutex<Option<Arc<str>>>,
-    pub(crate) rejection: Notify,
+pub struct ClusterCheck(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// `None` until a response has had an id. Some Kafka-compatible services have none.
+    id: Option<Arc<str>>,
+    /// The addresses in the cluster's latest Metadata response.
+    brokers: Vec<Address>,
+    /// The newest version of ApiVersions at the latest connection. Offering a broker a version that
+    /// it lacks would cost a round trip.
+    newest_api_versions: i16,
 }
 
 /// The broker that a connection must reach.
@@ -19,26 +34,169 @@ pub(crate) struct Expected {
 }
 
 impl ClusterCheck {
-    /// Stores the id of the latest Metadata response. A rejection leaves it in place, or the retry
-    /// would go unchecked.
+    /// Adopts the id of a Metadata response, unless the client has its cluster already.
     pub fn learn(&self, id: Option<&str>) {
-        *self.id() = id.map(Arc::from);
+        let mut state = self.state();
+        if state.id.is_none() {
+            state.id = id.map(Arc::from);
+        }
     }
 
-    /// Completes when a broker has rejected a connection since the last call.
-    pub async fn rejected(&self) {
-        self.rejection.notified().await;
+    /// Whether connections have a cluster to be compared with.
+    pub(crate) fn has_id(&self) -> bool {
+        self.state().id.is_some()
     }
 
-    /// A bootstrap address may lead to any broker.
+    pub(crate) fn brokers(&self) -> Vec<Address> {
+        self.state().brokers.clone()
+    }
+
+    /// What an ApiVersions request names, so that the broker makes the check (KIP-1242). The
+    /// request must name a node too, and a bootstrap address may lead to any.
     pub(crate) fn expected(&self, peer: &Peer) -> Option<Expected> {
+        let state = self.state();
+        if state.newest_api_versions < CLUSTER_CHECK_SINCE {
+            return None;
+        }
         Some(Expected {
             node: peer.node?,
-            cluster: self.id().clone()?,
+            cluster: state.id.clone()?,
         })
     }
 
-    fn id(&self) -> MutexGuard<'_, Option<Arc<str>>> {
-        self.id.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn negotiated(&self, versions: &ApiVersionsMap) {
+        let range = versions.range(ApiKey::ApiVersions);
+        self.state().newest_api_versions = range.map_or(0, |range| range.max);
+    }
+
+    /// Fails unless the response has the id of the client's cluster.
+    pub(crate) fn verify(&self, peer: &Peer, response: &MetadataResponse) -> Result<(), WireError> {
+        let Some(expected) = self.state().id.clone() else {
+            return Ok(());
+        };
+        let found = id_of(response);
+        if found == Some(&*expected) {
+            return Ok(());
+        }
+        let peer = peer.clone();
+        if !describes_cluster(response) {
+            return Err(WireError::Rejected {
+                peer,
+                api: ApiKey::Metadata,
+                code: ErrorCode::BROKER_NOT_AVAILABLE,
+            });
+        }
+        Err(WireError::OtherCluster {
+            peer,
+            expected,
+            found: found.map(Arc::from),
+        })
+    }
+
+    /// Takes the id and the brokers from a response on an open connection. That fails if the
+    /// connection is older than the client's id, and leads to another cluster.
+    pub(crate) fn observe(
+        &self,
+        peer: &Peer,
+        response: &MetadataResponse,
+    ) -> Result<(), WireError> {
+        let id = id_of(response);
+        if id.is_none() || !describes_cluster(response) {
+            return Ok(());
+        }
+        self.learn(id);
+        self.verify(peer, response)?;
+        let addresses = response.brokers.iter().filter_map(|broker| {
+            let port = u16::try_from(broker.port).ok()?;
+            Some(Address::new(broker.host.as_str(), port))
+        });
+        self.state().brokers = addresses.collect();
+        Ok(())
+    }
+
+    /// Moves the client to the cluster `new`, unless it has left the cluster `old` already. Returns
+    /// whether it has moved.
+    pub(crate) fn replace(&self, old: &str, new: Option<Arc<str>>) -> bool {
+        let mut state = self.state();
+        if state.id.as_deref() != Some(old) {
+            return false;
+        }
+        state.id = new;
+        state.brokers.clear();
+        true
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A broker that is starting lists no brokers, and may not know its cluster's id yet.
+pub(crate) fn describes_cluster(response: &MetadataResponse) -> bool {
+    ErrorCode(response.error_code).is_ok() && !response.brokers.is_empty()
+}
+
+fn id_of(response: &MetadataResponse) -> Option<&str> {
+    response.cluster_id.as_deref().filter(|id| !id.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
+
+    use super::*;
+
+    fn peer() -> Peer {
+        Peer {
+            node: None,
+            address: Address::new("broker", 9092),
+        }
+    }
+
+    fn response(id: Option<&'static str>) -> MetadataResponse {
+        MetadataResponse::default()
+            .with_cluster_id(id.map(Into::into))
+            .with_brokers(vec![MetadataResponseBroker::default()])
+    }
+
+    fn check_of(id: &'static str) -> ClusterCheck {
+        let check = ClusterCheck::default();
+        check.observe(&peer(), &response(Some(id))).unwrap();
+        check
+    }
+
+    #[test]
+    fn a_service_without_a_cluster_id_is_not_checked() {
+        for id in [None, Some("")] {
+            let check = ClusterCheck::default();
+            check.observe(&peer(), &response(id)).unwrap();
+            assert!(!check.has_id());
+        }
+    }
+
+    #[test]
+    fn a_service_without_an_id_is_another_cluster_than_one_with_an_id() {
+        let error = check_of("own").verify(&peer(), &response(None));
+        assert!(matches!(
+            error,
+            Err(WireError::OtherCluster { found: None, .. })
+        ));
+    }
+
+    #[test]
+    fn a_starting_broker_is_retried_and_introduces_no_cluster() {
+        let starting = response(None).with_brokers(Vec::new());
+        let error = check_of("own").verify(&peer(), &starting).unwrap_err();
+        assert!(matches!(error, WireError::Rejected { .. }), "{error}");
+        assert!(error.is_retriable());
+    }
+
+    #[test]
+    fn only_the_first_of_concurrent_failovers_counts_and_old_connections_fail() {
+        let check = check_of("old");
+        assert!(check.replace("old", Some("new".into())));
+        assert!(!check.replace("old", Some("third".into())));
+        assert!(check.observe(&peer(), &response(Some("old"))).is_err());
+        assert!(check.observe(&peer(), &response(Some("new"))).is_ok());
     }
 }

@@ -100,6 +100,10 @@ impl Logins {
         }))
     }
 
+    pub(crate) fn bootstrap_servers(&self) -> HashSet<Address> {
+        self.state().policy.bootstrap.clone()
+    }
+
     pub(crate) fn set_patience(&self, patience: Patience) {
         self.state().policy.patience = patience;
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::OnceCell;
 
-use super::{ControlClient, MAX_RESPONSE_BYTES};
+use super::{ControlClient, MAX_RESPONSE_BYTES, failover};
 use crate::connect::{ClusterCheck, Connect};
 use crate::{Address, Peer, WireError};
 
@@ -28,6 +28,12 @@ impl LinkOptions {
     #[doc(hidden)]
     pub fn cluster_check(&self) -> Option<&Arc<ClusterCheck>> {
         self.connector.setup_history()?.cluster_check()
+    }
+
+    pub(super) async fn connect(&self, peer: Peer) -> Result<ControlClient, WireError> {
+        let connector = &*self.connector;
+        let limit = self.setup_timeout;
+        ControlClient::connect(connector, peer, &self.client_id, MAX_RESPONSE_BYTES, limit).await
     }
 }
 
@@ -57,11 +63,7 @@ impl Link {
     /// The connection. The first caller opens it while others wait; the errors are those of
     /// [`ControlClient::connect`].
     pub async fn client(&self) -> Result<&ControlClient, WireError> {
-        let connector = &*self.options.connector;
-        let id = &self.options.client_id;
-        let peer = self.peer.clone();
-        let limit = self.options.setup_timeout;
-        let connect = || ControlClient::connect(connector, peer, id, MAX_RESPONSE_BYTES, limit);
+        let connect = || failover::connect(&self.peer, &self.options);
         self.client.get_or_try_init(connect).await
     }
 
@@ -79,9 +81,8 @@ impl Pool {
     /// The pooled link to `peer`, or else a new one, which joins the pool only through
     /// [`keep`](Self::keep).
     pub fn link(&self, peer: Peer, options: &LinkOptions) -> Link {
-        // A connection is checked for the node that it names, and one to a bootstrap server names
-        // none.
-        let fits = |link: &Link| link.peer == peer || options.cluster_check().is_none();
+        // An address may fail the cluster check as a broker's, and pass it as a bootstrap server's.
+        let fits = |link: &Link| link.peer == peer || link.client.initialized();
         match self.0.get(&peer.address) {
             Some((link, _)) if link.is_healthy() && fits(link) => link.clone(),
             _ => Link::new(peer, options.clone()),

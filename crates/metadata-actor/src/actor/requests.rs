@@ -12,7 +12,6 @@ use kafka_protocol::messages::{
 };
 use kafka_types::Peer;
 use kafka_wire::WireError;
-use kafka_wire::connect::ClusterCheck;
 use kafka_wire::control::Link;
 use tracing::{info, warn};
 
@@ -35,23 +34,7 @@ const MANY_TOPICS: usize = 1_000;
 /// takes 3 s by default.
 const FIRST_LOOKUP: Duration = Duration::from_secs(5);
 
-fn cluster_check(options: &Options) -> Option<&Arc<ClusterCheck>> {
-    options.connector.setup_history()?.cluster_check()
-}
-
 impl MetadataActor {
-    /// Bootstraps again whenever a connection of any actor has reached the wrong broker (KIP-1242).
-    pub(super) fn watch_rejections(&self, ctx: &mut Context<Self>) {
-        let Some(check) = cluster_check(&self.options).cloned() else {
-            return;
-        };
-        let rejected = async move { check.rejected().await };
-        ctx.spawn(wrap_future::<_, Self>(rejected).map(|(), actor, ctx| {
-            actor.run(ctx, |machine, now, effects| machine.misrouted(now, effects));
-            actor.watch_rejections(ctx);
-        }));
-    }
-
     pub(super) fn send_metadata(
         &mut self,
         peer: Peer,
@@ -178,13 +161,10 @@ impl MetadataActor {
     }
 
     /// Keeps a bootstrap connection whose address is also a broker's, which saves the first lookup
-    /// a connection setup. The cluster check needs a connection that has named its broker.
+    /// a connection setup.
     fn keep_bootstrap(&mut self, link: &Link, view: &MetadataView, ctx: &mut Context<Self>) {
         let Peer { node, address } = link.peer();
-        if node.is_none()
-            && cluster_check(&self.options).is_none()
-            && view.brokers.iter().any(|(_, known)| known == address)
-        {
+        if node.is_none() && view.brokers.iter().any(|(_, known)| known == address) {
             self.bootstrap = Some(link.clone());
             let limit = self
                 .options
@@ -236,15 +216,11 @@ async fn request_metadata(
     let response = client
         .call_version(version, &request, options.request_timeout)
         .await?;
-    let cluster_id = response.cluster_id.clone();
     let view = codec::view(response, topics, version).map_err(|code| WireError::Rejected {
         peer,
         api: ApiKey::Metadata,
         code,
     })?;
-    if let Some(check) = cluster_check(options) {
-        check.learn(cluster_id.as_deref());
-    }
     if view.topics.len() > MANY_TOPICS {
         tokio::task::yield_now().await;
     }

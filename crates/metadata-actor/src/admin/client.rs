@@ -471,9 +471,6 @@ impl ClusterClient {
         if cluster.brokers.is_empty() {
             return Err(RequestError::NO_BROKER);
         }
-        if let Some(check) = self.options.cluster_check() {
-            check.learn(cluster.id.as_deref());
-        }
         self.peers
             .borrow_mut()
             .record_response(&broker.peer, &cluster);
