@@ -301,8 +301,10 @@ impl BufferActor {
                 Effect::Answer(id, lease) => self.answer(now, id, lease.items),
                 Effect::Lookup(lookup) => self.outbox.lookups.push(lookup),
                 Effect::LookupCommitted(lookup) => self.outbox.committed.push(lookup),
-                Effect::RefreshMetadata(name) => {
-                    self.neighbours.metadata_stale.do_send(MetadataStale(name));
+                Effect::RefreshMetadata(name, rejecting) => {
+                    self.neighbours
+                        .metadata_stale
+                        .do_send(MetadataStale(name, rejecting));
                 }
                 Effect::ReadReply(ticket) => self.decide(ticket, true),
                 Effect::DiscardReply(ticket) => {

@@ -284,9 +284,10 @@ pub struct LookUpCommitted(pub Vec<LookupCommitted>);
 pub struct CommittedFound(pub Vec<(PartitionId, FetchEpoch, Option<CommittedOffset>)>);
 
 /// Buffer -> Metadata: the metadata of this partition's topic is stale and should be refreshed.
+/// The second field is the broker whose rejection of a Fetch request has shown that, if any.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-pub struct MetadataStale(pub TopicPartition);
+pub struct MetadataStale(pub TopicPartition, pub Option<NodeId>);
 
 /// Metadata -> Buffer: the offsets that ListOffsets returned. Each carries the partition's fetch
 /// epoch from when its lookup began, so that the buffer can ignore it after a seek. The results of

@@ -410,8 +410,9 @@ pub enum Effect<D> {
     Lookup(Lookup),
     /// To the coordinator: look up the group's committed offset.
     LookupCommitted(LookupCommitted),
-    /// To the metadata actor: the metadata of this partition's topic is stale.
-    RefreshMetadata(TopicPartition),
+    /// To the metadata actor: the metadata of this partition's topic is stale. The second field is
+    /// the broker whose rejection of a Fetch request has shown that, if any.
+    RefreshMetadata(TopicPartition, Option<NodeId>),
     /// To the session whose response waits for memory: the memory is reserved, so read the
     /// response.
     ReadReply(TicketId),

@@ -394,12 +394,15 @@ impl<D> BufferMachine<D> {
                 );
                 self.back_off(now, id, BackoffKind::Maximum);
             }
+            // UNKNOWN_LEADER_EPOCH usually means that the broker's metadata lags. But the consumer's
+            // epoch may be one that the partition never reaches, and only a refresh shows that.
             ErrorCode::NOT_LEADER_OR_FOLLOWER
+            | ErrorCode::UNKNOWN_LEADER_EPOCH
             | ErrorCode::REPLICA_NOT_AVAILABLE
             | ErrorCode::KAFKA_STORAGE_ERROR
             | ErrorCode::FENCED_LEADER_EPOCH
             | ErrorCode::OFFSET_NOT_AVAILABLE => {
-                effects.push(Effect::RefreshMetadata(name));
+                effects.push(Effect::RefreshMetadata(name, Some(live.node)));
                 self.read_from_leader(id, effects);
                 self.back_off(now, id, BackoffKind::Exponential);
             }
@@ -411,13 +414,10 @@ impl<D> BufferMachine<D> {
                     error_code,
                     offset,
                 });
-                effects.push(Effect::RefreshMetadata(name));
+                effects.push(Effect::RefreshMetadata(name, Some(live.node)));
                 self.read_from_leader(id, effects);
                 self.back_off(now, id, BackoffKind::Maximum);
             }
-            // The consumer's metadata is newer than the broker's, so the fetch is retried after a
-            // backoff, without a metadata refresh.
-            ErrorCode::UNKNOWN_LEADER_EPOCH => self.back_off(now, id, BackoffKind::Exponential),
             code if code.is_unexplained() => {
                 effects.push(Effect::Troubled {
                     name,

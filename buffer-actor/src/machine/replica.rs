@@ -35,7 +35,7 @@ impl<D> BufferMachine<D> {
             // The partition is already redirected to this follower, yet the request went to the
             // leader. So the planner does not know the follower's address, and a metadata refresh
             // must supply it.
-            effects.push(Effect::RefreshMetadata(partition.name.clone()));
+            effects.push(Effect::RefreshMetadata(partition.name.clone(), None));
             self.back_off(now, id, BackoffKind::Exponential);
             return;
         }

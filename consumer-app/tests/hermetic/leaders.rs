@@ -1,5 +1,7 @@
 //! Leaders that move, die, freeze and return, and metadata that is stale.
 
+mod lower_epochs;
+
 use std::time::Duration;
 
 use actor_kit::{Sweep, sweep};

@@ -291,7 +291,7 @@ impl CoordinatorActor {
             ),
             Effect::RefreshMetadata(partition) => {
                 if let Some(metadata) = &self.metadata_stale {
-                    metadata.do_send(MetadataStale(partition));
+                    metadata.do_send(MetadataStale(partition, None));
                 }
             }
             Effect::Committed(call, outcome) => self.end_commit(call, outcome),

@@ -347,8 +347,12 @@ impl Handler<MetadataStale> for MetadataActor {
     type Result = ();
 
     fn handle(&mut self, message: MetadataStale, ctx: &mut Context<Self>) {
-        debug!(target: LOG, partition = %message.0, "metadata may be out of date");
-        self.run(ctx, |machine, now, effects| machine.stale(now, effects));
+        let MetadataStale(partition, rejecting) = message;
+        debug!(target: LOG, %partition, "metadata may be out of date");
+        self.run(ctx, |machine, now, effects| match rejecting {
+            Some(node) => machine.rejected_by(now, node, effects),
+            None => machine.stale(now, effects),
+        });
     }
 }
 

@@ -7,8 +7,8 @@
 //! Each input is a method of [`MetadataMachine`] that takes the current time and appends to a list
 //! of effects.
 //!
-//! - From other actors: `assignment`, `watch`, `look_up`, `stale`, `stale_at`, `apply_new_leaders`,
-//!   `node_reached` and `fetch_stalled`.
+//! - From other actors: `assignment`, `watch`, `look_up`, `stale`, `stale_at`, `rejected_by`,
+//!   `apply_new_leaders`, `node_reached` and `fetch_stalled`.
 //! - From the application: `count_partitions`, `list_offsets` and `list_topics`.
 //! - From the shell: the results of requests (`refreshed`, `offsets` and `epochs`), and `timeout`.
 //!
@@ -158,6 +158,9 @@ pub(super) struct MetadataMachine {
     partition_counts: PartitionCounts,
     /// The assigned partitions that are missing from metadata or have no leader.
     unavailable: UnavailablePartitions,
+    /// The brokers at which a request for a partition has failed since the last Metadata response.
+    /// The next response replaces them as leaders, whatever its leader epochs are.
+    failed_leaders: BTreeSet<NodeId>,
     topic_ids: TopicIdHistory,
     watch: GroupTopics,
     /// The timers for reporting that Metadata keeps returning an error for a subscribed topic,
@@ -209,6 +212,7 @@ impl MetadataMachine {
             partition_counts: PartitionCounts::default(),
             subscription_stalls: BTreeMap::new(),
             unavailable: UnavailablePartitions::default(),
+            failed_leaders: BTreeSet::new(),
             topic_ids: TopicIdHistory::default(),
             watch: GroupTopics::default(),
             requests: RequestQueue::default(),
@@ -350,13 +354,19 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Requests a metadata refresh, like [`stale`](Self::stale). The Metadata request goes to the
-    /// broker `node` only after all others have failed, because `node` may be down.
+    /// Requests a metadata refresh, because `node` has rejected a request for a partition.
+    pub(super) fn rejected_by(&mut self, now: Instant, node: NodeId, effects: &mut Vec<Effect>) {
+        self.failed_leaders.insert(node);
+        self.stale(now, effects);
+    }
+
+    /// Like [`rejected_by`](Self::rejected_by), but the Metadata request goes to the broker `node`
+    /// only after all others have failed, because `node` may be down.
     pub(super) fn stale_at(&mut self, now: Instant, node: NodeId, effects: &mut Vec<Effect>) {
         if let Some(address) = self.snapshot.brokers.get(&node) {
             self.refresh.suspect(address.clone());
         }
-        self.stale(now, effects);
+        self.rejected_by(now, node, effects);
     }
 
     /// Starts the application's request for the partition count of a topic.

@@ -236,6 +236,34 @@ fn older_leader_epoch_is_ignored_unless_the_topic_was_recreated() {
     );
 }
 
+#[test]
+fn older_leader_epoch_is_accepted_once_after_the_cached_leader_has_failed() {
+    let mut world = World::assigned(2);
+    world.respond(view(&[(1, 5), (2, 5)]));
+    world.run(|machine, now, effects| machine.rejected_by(now, NodeId(1), effects));
+    world.wait(Duration::from_millis(120));
+    world.respond(view(&[(1, 3), (1, 3)]));
+    let snapshot = world.machine.snapshot();
+    assert_eq!(snapshot.leader("t", 0), Some((NodeId(1), 3)));
+    assert_eq!(snapshot.leader("t", 1), Some((NodeId(2), 5)));
+    world.stale();
+    world.wait(Duration::from_millis(120));
+    assert!(published(&world.respond(view(&[(2, 2), (2, 5)]))).is_none());
+}
+
+#[test]
+fn older_leader_epoch_is_accepted_if_the_cached_leader_has_left_the_cluster() {
+    let mut world = World::assigned(1);
+    world.respond(view(&[(2, 5)]));
+    world.stale();
+    world.wait(Duration::from_millis(120));
+    let mut shrunk = view(&[(1, 0)]);
+    shrunk.brokers.truncate(1);
+    world.respond(shrunk);
+    let snapshot = world.machine.snapshot();
+    assert_eq!(snapshot.leader("t", 0), Some((NodeId(1), 0)));
+}
+
 /// The scenario is a broker that was downgraded to an older Kafka version, which returns no leader
 /// epochs.
 #[test]

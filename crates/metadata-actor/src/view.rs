@@ -1,7 +1,7 @@
 //! A decoded Metadata response, the merging of its topics with cached ones, and the mapping of its
 //! errors for the application.
 //!
-//! The merge ignores a stale leader from a lagging broker.
+//! The merge ignores a stale leader from a lagging broker, for as long as the cached one works.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -42,12 +42,15 @@ pub(crate) struct PartitionView {
     pub(crate) offline: Vec<NodeId>,
 }
 
-/// Merges a topic into its cached entry. A leader epoch only grows unless the topic was recreated
-/// (KIP-320, KIP-516), so stale metadata from a lagging broker cannot bring an old leader back.
+/// Merges a topic into its cached entry. A lower leader epoch comes from a lagging broker
+/// (KIP-320), and is ignored while the cached leader `is_working`. After a failure, the cached epoch
+/// proves nothing: it may be that of an earlier topic of this name, or of a cluster that has since
+/// been restored from a backup.
 pub(super) fn merge_topic(
     name: &Arc<str>,
     view: TopicView,
     known: Option<&TopicMetadata>,
+    is_working: impl Fn(NodeId) -> bool,
 ) -> TopicMetadata {
     let same = known.filter(|known| known.topic.id == view.id);
     let topic = same.map_or_else(
@@ -90,7 +93,7 @@ pub(super) fn merge_topic(
         });
         match former {
             Some((former, replicas))
-                if former.node.is_some()
+                if former.node.is_some_and(&is_working)
                     // The cached leader is kept only if the response has an older leader epoch. An
                     // unknown epoch (-1) does not count as older.
                     && (0..former.epoch).contains(&partition.leader_epoch) =>

@@ -137,7 +137,7 @@ impl World {
             Effect::LookupCommitted(lookup) => {
                 self.committed.push((lookup.partition, lookup.epoch))
             }
-            Effect::RefreshMetadata(_) => self.refresh_wanted = true,
+            Effect::RefreshMetadata(..) => self.refresh_wanted = true,
             Effect::ReadReply(ticket) => self.memory(ticket, true),
             Effect::DiscardReply(ticket) => self.memory(ticket, false),
             Effect::Changed => self.table.word += 1,

@@ -29,7 +29,7 @@ fn partition_with_a_fetch_error_is_retried_after_a_backoff_while_others_continue
         (3, true, false, 1200),
         (100, true, false, 1200),
         (103, true, false, 1200),
-        (75, false, false, 120),
+        (75, true, false, 120),
         (-1, false, false, 120),
         (29, false, true, 1200),
         (2, false, true, 1200),
@@ -42,7 +42,7 @@ fn partition_with_a_fetch_error_is_retried_after_a_backoff_while_others_continue
         let effects = world.done(&first, replies);
         let refreshed = effects
             .iter()
-            .any(|effect| matches!(effect, Effect::RefreshMetadata(_)));
+            .any(|effect| matches!(effect, Effect::RefreshMetadata(..)));
         assert_eq!(refreshed, refresh, "{code}");
         let items = world.take();
         assert_eq!(errors(&items).len(), usize::from(reported), "{code}");

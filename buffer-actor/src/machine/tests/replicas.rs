@@ -224,7 +224,7 @@ fn fetching_backs_off_if_the_leader_redirects_to_an_unknown_or_failing_replica()
         let again = again.unwrap();
         let effects = world.done(&again, vec![redirect(&again.asks[0], FOLLOWER)]);
         assert_eq!(replica_changes(&effects), []);
-        assert!(effects.contains(&Effect::RefreshMetadata(tp(0))));
+        assert!(effects.contains(&Effect::RefreshMetadata(tp(0), None)));
         assert_eq!(world.machine.reason(world.ids[0]), Some(Reason::Backoff));
     }
 

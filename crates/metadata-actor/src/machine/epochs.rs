@@ -9,7 +9,6 @@ use kafka_wire::WireError;
 
 use super::super::failure::OffsetLookupFailure;
 use super::super::lookups::{LookupRequester, PartitionLookup};
-use super::super::request_queue::TopicSelector;
 use super::super::view::lookup_error;
 use super::{Effect, EpochEndResult, MetadataMachine};
 use crate::messages::NewLeader;
@@ -60,7 +59,7 @@ impl MetadataMachine {
                     let is_current =
                         self.lookups
                             .retry(now, requested, OffsetLookupFailure::Code(code));
-                    self.requests.want(TopicSelector::Names);
+                    self.doubt_leader(requested);
                     if is_current && let Some(error) = lookup_error(&requested.name, code) {
                         effects.push(Effect::Report(requested.name.clone(), error));
                     }

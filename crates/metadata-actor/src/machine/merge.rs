@@ -83,7 +83,9 @@ impl MetadataMachine {
                     }
                 }
                 self.watch.described(&name);
-                let topic = merge_topic(&name, topic, known);
+                let is_working =
+                    |node| next.brokers.contains_key(&node) && !self.failed_leaders.contains(&node);
+                let topic = merge_topic(&name, topic, known, is_working);
                 merged.push((name, topic));
             } else {
                 // The topic's error is recorded, but its cached metadata is kept, because the error
@@ -143,6 +145,7 @@ impl MetadataMachine {
         if kind == TopicSelector::Ids {
             return !self.watch.is_waiting_for_ids(&self.snapshot.topics);
         }
+        self.failed_leaders.clear();
         self.partition_counts
             .refreshed(&self.snapshot, &errors, now + report_after, effects);
         self.unavailable.record_errors(

@@ -88,6 +88,12 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
+    /// Requests metadata after a lookup has failed at its leader.
+    pub(super) fn doubt_leader(&mut self, requested: &PartitionLookup) {
+        self.failed_leaders.extend(requested.leader);
+        self.requests.want(TopicSelector::Names);
+    }
+
     /// Schedules retries for the lookups of a request that got no usable response.
     pub(super) fn lookups_failed(
         &mut self,
@@ -98,9 +104,9 @@ impl MetadataMachine {
     ) {
         self.failed_lookups = self.failed_lookups.saturating_add(1);
         self.unusable(now, &error, self.failed_lookups, effects);
-        self.requests.want(TopicSelector::Names);
         let unknown_until = now + self.report_after();
         for requested in requested {
+            self.doubt_leader(requested);
             let failure = OffsetLookupFailure::Wire(error.clone());
             let is_current = self.lookups.retry(now, requested, failure.clone());
             if is_current && let LookupRequester::Query(query) = requested.requester {
@@ -163,7 +169,7 @@ impl MetadataMachine {
                     let is_current =
                         self.lookups
                             .retry(now, requested, OffsetLookupFailure::Code(code));
-                    self.requests.want(TopicSelector::Names);
+                    self.doubt_leader(requested);
                     if is_current && let Some(error) = lookup_error(&requested.name, code) {
                         effects.push(Effect::Report(requested.name.clone(), error));
                     }
@@ -185,7 +191,7 @@ impl MetadataMachine {
                         .lookups
                         .retry(now, requested, OffsetLookupFailure::Code(code))
                     {
-                        self.requests.want(TopicSelector::Names);
+                        self.doubt_leader(requested);
                         let rejected = self.queries.failed(
                             query,
                             &requested.name,

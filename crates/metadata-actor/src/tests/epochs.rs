@@ -209,8 +209,10 @@ fn leader_from_a_fetch_response_is_used_if_its_epoch_is_newer_and_its_address_is
         assert_eq!(known_address, Some(address(port.unwrap_or(2))), "{case}");
         // Stale metadata from a lagging broker does not replace the new leader that the Fetch
         // response reported.
-        world.stale();
-        world.respond(view(&[(1, 4), (1, 4)]));
+        let mut lagging = view(&[(1, 4), (1, 4)]);
+        lagging.brokers.push((NodeId(999), address(999)));
+        world.run(|machine, now, effects| machine.rejected_by(now, NodeId(1), effects));
+        world.respond(lagging);
         assert_eq!(
             world.machine.snapshot().leader("t", 0),
             Some((NodeId(node), epoch))

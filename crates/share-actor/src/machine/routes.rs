@@ -31,6 +31,7 @@ pub(super) struct Route {
     pub(super) leader: Option<NodeId>,
     /// The epoch of `leader`, or -1 if it is unknown.
     leader_epoch: i32,
+    leader_source: LeaderSource,
     retry: Retry,
     /// Whether the latest failure is that the metadata had no leader.
     has_lacked_leader: bool,
@@ -119,6 +120,15 @@ impl Index {
     }
 }
 
+/// What decides a route's leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LeaderSource {
+    /// Each snapshot replaces the leader. The metadata actor has filtered out stale ones.
+    Metadata,
+    /// A ShareFetch response has named the leader, which stays until the snapshot reaches its epoch.
+    Hint,
+}
+
 impl Route {
     /// Why the partition cannot be fetched, and for how long. The lack of a leader ends as soon as
     /// the metadata has one, because under a quota the next ShareFetch can be a minute later.
@@ -139,7 +149,9 @@ impl Route {
             cx.config.retry,
             cx,
         );
-        cx.refresh_metadata(None);
+        // After a failure, the epoch of a hint proves nothing.
+        self.leader_source = LeaderSource::Metadata;
+        cx.refresh_metadata(self.leader);
     }
 
     /// The leader, if the metadata has its address.
@@ -148,13 +160,14 @@ impl Route {
             .filter(|node| cluster.brokers.contains_key(node))
     }
 
-    fn set_leader(&mut self, leader: Option<NodeId>, epoch: i32) {
+    fn set_leader(&mut self, leader: Option<NodeId>, epoch: i32, source: LeaderSource) {
         // The backoff was for the former leader, so the new one is tried at once.
         if leader != self.leader {
             self.retry.skip_backoff();
         }
         self.leader = leader;
         self.leader_epoch = epoch;
+        self.leader_source = source;
     }
 }
 
@@ -202,15 +215,16 @@ impl Routes {
                 name: TopicPartition::new(std::sync::Arc::clone(topic), key.index),
                 leader: None,
                 leader_epoch: -1,
+                leader_source: LeaderSource::Metadata,
                 retry: Retry::default(),
                 has_lacked_leader: false,
                 indexed: IndexEntry::default(),
             });
+            let is_hinted = route.leader_source == LeaderSource::Hint;
             match cluster.leader(topic, key.index) {
-                // A ShareFetch response has named a newer leader than this metadata.
-                Some((_, epoch)) if (0..route.leader_epoch).contains(&epoch) => {}
-                Some((node, epoch)) => route.set_leader(Some(node), epoch),
-                None => route.set_leader(None, -1),
+                Some((_, epoch)) if is_hinted && (0..route.leader_epoch).contains(&epoch) => {}
+                Some((node, epoch)) => route.set_leader(Some(node), epoch, LeaderSource::Metadata),
+                None => route.set_leader(None, -1, LeaderSource::Metadata),
             }
             // `advance` must index a new route or a new leader, and must fail a route that has
             // none.
@@ -375,7 +389,7 @@ impl Routes {
         ) && let Some((leader, epoch)) = failed.leader
             && epoch > route.leader_epoch
         {
-            route.set_leader(Some(leader), epoch);
+            route.set_leader(Some(leader), epoch, LeaderSource::Hint);
         }
     }
 }
