@@ -13,7 +13,7 @@
 //! | [`world`] | the broker and the clock of a run, and the rules that all workloads share |
 //! | [`draw`], [`settings`], [`outputs`], [`inputs`] | the sizes, the settings and the records |
 //! | [`sends`] | what a producer has reported, and its comparison with the log |
-//! | [`faults`], [`retention`], [`members`] | what goes wrong, and the processes that join, leave and crash |
+//! | [`faults`], [`retention`], [`other_cluster`], [`members`] | what goes wrong, and the processes that join, leave and crash |
 //! | [`wire`], [`pipeline`], [`states`] | what the connections show, and the rare states that a suite must reach |
 //! | [`heap`] | separate runs, which measure a processor whose records all fail |
 //! | [`suite`] | runs many seeds, and reports on them |
@@ -26,6 +26,7 @@ mod heap;
 mod inputs;
 mod loops;
 mod members;
+mod other_cluster;
 mod outage;
 mod outputs;
 mod pipeline;

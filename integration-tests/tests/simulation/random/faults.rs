@@ -619,8 +619,14 @@ async fn change_cluster(world: &World, disruption: Disruption) {
             world.until(elect).await;
         }
         ClusterFault::BrokerRestart => {
+            if let Some(other) = &world.other_cluster {
+                other.take_address(node);
+            }
             drop(broker.kill_node(node).await);
             sleep(time).await;
+            if let Some(other) = &world.other_cluster {
+                other.release_address(node);
+            }
             broker.restart_node(node).await.unwrap();
         }
         ClusterFault::BrokerFreeze => {

@@ -21,6 +21,8 @@ pub(super) enum RareState {
     KeylessBesideSilentBroker,
     /// A partition's leader moves away and back within 400 ms.
     ReturnedLeader,
+    /// A client connects to a broker's address, and reaches another cluster.
+    ReusedAddress,
     /// A commit returns `Aborted`.
     AbortedCommit,
     /// A process is killed.
@@ -81,6 +83,7 @@ impl RareState {
     pub(super) const fn expected_of(workload: Workload) -> &'static [Self] {
         match workload {
             Workload::Producer => &[
+                Self::ReusedAddress,
                 Self::FiveBatchesInFlight,
                 Self::SuccessBehindFailure,
                 Self::RebuiltBatch,
@@ -119,6 +122,7 @@ impl RareState {
             ],
             Workload::Copies => &[Self::AbortedCommit, Self::Crash, Self::RepeatedRecord],
             Workload::Loops => &[
+                Self::ReusedAddress,
                 Self::Crash,
                 Self::TruncatedCommit,
                 Self::RepeatedRecord,

@@ -13,8 +13,10 @@ use consumer_app::{Consumer, ConsumerBuilder};
 use test_broker::ApiKey;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 
+use super::other_cluster::BOOTSTRAP_PREFIX;
 use super::pipeline::{Pipeline, Sequences};
 use super::shares::Exchange;
+use super::states::RareState;
 use super::world::World;
 
 #[derive(Clone)]
@@ -43,8 +45,15 @@ impl Wire {
 
     /// Begins the settings of a client that connects through this wire.
     pub(super) fn builder(&self) -> ConsumerBuilder {
+        let mut servers = self.world.broker.bootstrap_servers();
+        if self.world.other_cluster.is_some() {
+            let aliases = servers
+                .split(',')
+                .map(|it| format!("{BOOTSTRAP_PREFIX}{it}"));
+            servers = Vec::from_iter(aliases).join(",");
+        }
         Consumer::builder()
-            .bootstrap_servers(&self.world.broker.bootstrap_servers())
+            .bootstrap_servers(&servers)
             .client_id(&self.client_id)
             .connector(Arc::new(self.clone()))
     }
@@ -74,7 +83,17 @@ impl Connect for Wire {
         Box::pin(async move {
             self.check_intact()?;
             let (broker, refused) = (&self.world.broker, io::ErrorKind::ConnectionRefused);
-            let node = broker.node_at(host, port).ok_or(refused)?;
+            let aliased = host.strip_prefix(BOOTSTRAP_PREFIX);
+            let node = broker
+                .node_at(aliased.unwrap_or(host), port)
+                .ok_or(refused)?;
+            if aliased.is_none()
+                && let Some(other) = &self.world.other_cluster
+                && let Some(stream) = other.connect(node)
+            {
+                self.world.reach(RareState::ReusedAddress);
+                return Ok(Box::new(stream) as Stream);
+            }
             Ok(Box::new(Connection {
                 inner: broker.connect(node).map_err(|_| refused)?,
                 node,

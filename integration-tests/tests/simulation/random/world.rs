@@ -18,7 +18,8 @@ use tokio::task::{JoinHandle, LocalSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::draw::{self, one_in, one_of};
-use super::faults::Faults;
+use super::faults::{ClusterFault, Faults, Kind};
+use super::other_cluster::OtherCluster;
 use super::settings::Settings;
 use super::shares::{self, LastDeliveries, Queue, Slots};
 use super::states::RareState;
@@ -155,6 +156,7 @@ pub(super) struct World {
     pub(super) cluster: Cluster,
     pub(super) settings: Settings,
     pub(super) broker: TestBroker,
+    pub(super) other_cluster: Option<OtherCluster>,
     pub(super) faults: Faults,
     pub(super) queue: Queue,
     pub(super) slots: Slots,
@@ -174,11 +176,16 @@ impl World {
         let scale = Scale::draw(clock);
         let cluster = Cluster::draw(clock, scale, workload);
         let settings = Settings::draw(clock, scale, cluster.round_trip);
+        let broker = cluster.start(&settings);
+        let faults = Faults::draw(workload, clock);
+        let has_restarts = faults.plan.has(Kind::Cluster(ClusterFault::BrokerRestart));
+        let reuses_addresses = has_restarts && !one_in(4);
         let world = Self {
             clock,
             scale,
-            broker: cluster.start(&settings),
-            faults: Faults::draw(workload, clock),
+            broker,
+            other_cluster: reuses_addresses.then(|| OtherCluster::start(cluster.nodes)),
+            faults,
             queue: Queue::default(),
             slots: Slots::default(),
             last_deliveries: LastDeliveries::default(),
@@ -256,6 +263,9 @@ impl World {
         let limit = max_message_bytes.to_string();
         let configs = [("max.message.bytes", limit.as_str())];
         (self.broker.create_topic_with(name, partitions, configs)).unwrap();
+        if let Some(other) = &self.other_cluster {
+            other.broker.create_topic(name, partitions).unwrap();
+        }
         let all = (0..partitions).map(|partition| (name.to_owned(), partition));
         self.partitions.lock().unwrap().extend(all);
     }
@@ -401,7 +411,12 @@ pub(super) fn run(seed: u64, workload: Workload, clock: Clock) -> Report {
     let run = async {
         fastrand::seed(workload.own_seed(seed));
         let world = World::new(clock, workload);
-        world.check(world.direct(workload).await);
+        let result = world.direct(workload).await;
+        if let Some(other) = &world.other_cluster {
+            world.check(other.check_requests());
+            other.broker.shutdown().await;
+        }
+        world.check(result);
         world.broker.shutdown().await;
         Report {
             breach: world.breach.get().cloned(),
