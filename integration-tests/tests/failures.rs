@@ -14,4 +14,11 @@ mod failures {
     pub(crate) mod reader_process;
     pub(crate) mod recreated;
     pub(crate) mod retries;
+    pub(crate) mod reused_address;
+}
+
+#[tokio::test]
+async fn clients_stay_in_their_cluster_when_another_takes_a_brokers_address() -> anyhow::Result<()>
+{
+    failures::reused_address::check(integration_tests::kafka::Cluster::builder()).await
 }

@@ -17,6 +17,8 @@ mod dead_letters;
 mod pipeline;
 #[path = "security/publishing.rs"]
 mod publishing;
+#[path = "failures/reused_address.rs"]
+mod reused_address;
 #[path = "groups/share_stop.rs"]
 mod share_stop;
 #[path = "older_brokers/transactions.rs"]
@@ -26,7 +28,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use consumer_app::share::{AcknowledgeError, AcknowledgeType};
-use consumer_app::{Consumer, ShareConsumer};
+use consumer_app::{Consumer, OffsetReset, ShareConsumer, TopicPartition};
 use integration_tests::kafka::{
     Cluster, Codec, OlderRelease, Outcome, Partitioning, ProduceSpec, Transactions,
 };
@@ -94,6 +96,11 @@ async fn kafka_3_5() -> Result<()> {
 }
 
 #[tokio::test]
+async fn clients_stay_in_their_cluster_when_another_takes_an_address_on_kafka_3_5() -> Result<()> {
+    reused_address::check(Cluster::builder().older(OlderRelease::V3_5)).await
+}
+
+#[tokio::test]
 async fn kafka_2_8() -> Result<()> {
     resumes(&check(OlderRelease::V2_8).await?, STATIC_MEMBER).await
 }
@@ -105,6 +112,56 @@ async fn a_producer_works_on_kafka_2_8() -> Result<()> {
         Consumer::builder().bootstrap_servers(kafka.bootstrap_servers())
     })
     .await
+}
+
+/// The new topic has no id that would tell it from the old one, and its leader epoch is lower.
+#[tokio::test]
+async fn a_recreated_topic_is_read_from_its_start_on_kafka_2_5() -> Result<()> {
+    let kafka = Cluster::builder().older(OlderRelease::V2_5).nodes(2);
+    let kafka = kafka.start()?;
+    kafka.create_topic_on("again", &[&[1, 2]], &[])?;
+    for leader in [2, 1] {
+        kafka.move_leader("again", 0, leader)?;
+    }
+    let builder = Consumer::builder().bootstrap_servers(kafka.bootstrap_servers());
+    let builder = builder.auto_offset_reset(OffsetReset::Earliest);
+    let mut consumer = builder.build().await?;
+    consumer.assign([TopicPartition::new("again", 0)]).await?;
+    kafka.produce(ProduceSpec::new("again", 100))?;
+    assert_eq!(
+        next_offsets(&mut consumer, 100).await?,
+        Vec::from_iter(0..100)
+    );
+    kafka.delete_topic("again")?;
+    // With ZooKeeper, the name stays taken until the replicas have been deleted.
+    let create = async {
+        while let Err(error) = kafka.create_topic_on("again", &[&[1, 2]], &[]) {
+            assert!(error.to_string().contains("TopicExists"), "{error}");
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(LIMIT, create).await?;
+    kafka.produce(ProduceSpec::new("again", 20))?;
+    assert_eq!(
+        next_offsets(&mut consumer, 20).await?,
+        Vec::from_iter(0..20)
+    );
+    Ok(())
+}
+
+/// A poll may report the topic as unknown while it is being recreated.
+async fn next_offsets(consumer: &mut Consumer, count: usize) -> Result<Vec<i64>> {
+    let mut offsets = Vec::new();
+    let read = async {
+        while offsets.len() < count {
+            match consumer.recv().await {
+                Ok(record) => offsets.push(record.offset()),
+                Err(error) => println!("{error}"),
+            }
+        }
+    };
+    tokio::time::timeout(LIMIT, read).await?;
+    Ok(offsets)
 }
 
 #[tokio::test]

@@ -19,13 +19,14 @@ use super::ports::Port;
 use super::process::Process;
 use super::properties::{Listener, NodeProperties, PLAIN};
 
-/// All clusters can share one id, because they never connect to each other.
-const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
+/// Clusters can share one id, because they never connect to each other.
+const DEFAULT_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
 
 /// Configures a cluster before it starts. Created by [`Cluster::builder`].
 #[derive(Clone, Debug)]
 #[must_use = "call `start` to run the cluster"]
 pub struct Builder {
+    id: String,
     nodes: usize,
     isolates_controller: bool,
     older: Option<OlderRelease>,
@@ -43,6 +44,13 @@ impl Builder {
     /// Internal topics have min(nodes, 3) replicas.
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
+        self
+    }
+
+    /// Sets the cluster id, a UUID in base64, for a test whose clients meet several clusters.
+    /// With ZooKeeper, each cluster generates its own instead.
+    pub fn id(mut self, id: &str) -> Self {
+        self.id = id.into();
         self
     }
 
@@ -161,7 +169,7 @@ impl Builder {
         };
         for node in &cluster.nodes {
             if cluster.zookeeper.is_none() {
-                cluster.format(node, self.older)?;
+                cluster.format(node, &self.id, self.older)?;
             }
             node.spawn(&cluster.broker_jars, &cluster.jvm_options)?;
         }
@@ -266,6 +274,7 @@ impl Cluster {
     /// auto-created, a group's first rebalance is not delayed, and sizes suit a small machine.
     pub fn builder() -> Builder {
         Builder {
+            id: DEFAULT_ID.into(),
             nodes: 1,
             isolates_controller: false,
             older: None,
@@ -359,11 +368,11 @@ impl Cluster {
         &self.jvm_options
     }
 
-    fn format(&self, node: &Node, older: Option<OlderRelease>) -> Result<()> {
+    fn format(&self, node: &Node, id: &str, older: Option<OlderRelease>) -> Result<()> {
         if older.is_some() {
             // The helper would write a metadata version that this broker does not know.
             let file = node.properties.to_string_lossy();
-            let mut arguments = vec!["format", "-t", CLUSTER_ID, "-c", &file];
+            let mut arguments = vec!["format", "-t", id, "-c", &file];
             arguments.extend((node.id == 1).then_some("--standalone"));
             arguments
                 .extend((older == Some(OlderRelease::V4_1)).then_some("--feature=share.version=1"));
@@ -372,7 +381,7 @@ impl Cluster {
             return Ok(());
         }
         let arguments = json!({
-            "cluster_id": CLUSTER_ID,
+            "cluster_id": id,
             "properties": node.properties,
             // The metadata log starts with node 1 as its only voter (KIP-853).
             "standalone": node.id == 1,
