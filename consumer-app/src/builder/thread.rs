@@ -1,6 +1,5 @@
 //! The thread on which [`ConsumerBuilder::build`] runs the actors.
 
-use std::convert::Infallible;
 use std::sync::{Arc, mpsc};
 
 use actix::System;
@@ -12,20 +11,26 @@ use super::launch::Launch;
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
 
-/// A task returns a sender, which is dropped after everything else on the thread.
-type Task = Box<dyn FnOnce() -> LocalBoxFuture<'static, oneshot::Sender<Infallible>> + Send>;
+/// A task returns the call that reports its result.
+type Task = Box<dyn FnOnce() -> LocalBoxFuture<'static, Box<dyn FnOnce()>> + Send>;
 
 /// Can start one task beside a consumer's actors.
 pub(crate) struct ActorThread(oneshot::Sender<Task>);
 
 impl ActorThread {
     /// Runs the future that `task` returns. The thread lasts until that has completed, so the task
-    /// may close the consumer.
-    pub(crate) fn spawn<F>(self, task: impl FnOnce() -> F + Send + 'static) -> Result<()>
-    where
-        F: Future<Output = oneshot::Sender<Infallible>> + 'static,
-    {
-        let task: Task = Box::new(|| Box::pin(task()));
+    /// may close the consumer. `report` receives its output once the actors have been dropped.
+    pub(crate) fn spawn<F: Future + 'static>(
+        self,
+        task: impl FnOnce() -> F + Send + 'static,
+        report: impl FnOnce(F::Output) + Send + 'static,
+    ) -> Result<()> {
+        let task: Task = Box::new(|| {
+            Box::pin(async {
+                let output = task().await;
+                Box::new(|| report(output)) as Box<dyn FnOnce()>
+            })
+        });
         self.0.send(task).or(Err(Error::Failed))
     }
 }
@@ -88,7 +93,10 @@ impl ConsumerBuilder {
                     }
                     task.await
                 });
-                drop((end, task_end));
+                drop(end);
+                if let Ok(Some(report)) = task_end {
+                    report();
+                }
                 // A DNS lookup may still be blocking, and must not delay the end of the thread.
                 if let Some(runtime) = Arc::into_inner(runtime) {
                     runtime.shutdown_background();

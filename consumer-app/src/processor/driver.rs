@@ -34,7 +34,7 @@ use self::stuck::StuckWatch;
 use crate::handle::start::HeldStarts;
 use crate::processor::attempt::{letters, outputs};
 use crate::processor::commit;
-use crate::processor::model::CLOSE_TIMEOUT;
+use crate::processor::model::{CLOSE_TIMEOUT, ProcessorError};
 use crate::processor::shared::{Shared, log};
 use crate::{Consumer, Error, ShareConsumer};
 
@@ -45,8 +45,8 @@ pub(crate) enum Member {
     Share(Box<ShareConsumer>),
 }
 
-/// Runs the processor until its consumer has closed.
-pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
+/// Runs the processor until its consumer has closed, and returns the processor's result.
+pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) -> Result<(), ProcessorError> {
     let stuck = StuckWatch::register(shared);
     let run = async {
         match &mut member {
@@ -76,6 +76,10 @@ pub(crate) async fn drive(shared: &Arc<Shared>, mut member: Member) {
     shared.with(|state| state.awaited_letters.clear());
     log::stopped(shared);
     shared.exit.driver_ended();
+    match shared.with(|state| state.error.take().or(state.interruption.take())) {
+        Some(error) => Err(error),
+        None => Ok(()),
+    }
 }
 
 /// Polls and commits for a consumer group until the shutdown. Then drains, commits and closes.

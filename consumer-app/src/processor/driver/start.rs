@@ -3,12 +3,12 @@
 //! The *driver* is the task that polls and commits. A *route* is a set of topics with one handler.
 //! A *control* is a pause or a limit that a `ProcessorHandle` sets.
 
-use std::convert::Infallible;
 use std::future::Pending;
 use std::sync::Arc;
 
 use buffer_actor::WaitingTopics;
 use buffer_actor::messages::DivideBudget;
+use futures_util::FutureExt;
 use processor_machine::{Source, Stop};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{oneshot, watch};
@@ -60,20 +60,17 @@ impl Processor {
 /// A started processor. Dropping it makes the driver commit and close in the background.
 pub(crate) struct Running {
     pub(crate) shared: Arc<Shared>,
-    /// The driver drops this channel's sender when it has ended.
-    ended: oneshot::Receiver<Infallible>,
+    /// Receives the driver's result.
+    ended: oneshot::Receiver<Result<(), ProcessorError>>,
 }
 
 impl Running {
     /// Waits for the driver's end. Cancel-safe, but completes only once.
     pub(crate) async fn result(&mut self) -> Result<(), ProcessorError> {
-        let _ = (&mut self.ended).await;
-        let error = self
-            .shared
-            .with(|state| state.error.take().or(state.interruption.take()));
-        match error {
-            Some(error) => Err(error),
-            None => Ok(()),
+        match (&mut self.ended).await {
+            Ok(result) => result,
+            // The driver has panicked, or its runtime has dropped it.
+            Err(_) => Err(Error::Failed.into()),
         }
     }
 }
@@ -207,25 +204,23 @@ enum Host {
 }
 
 impl Host {
-    /// Starts the driver, and drops `end` when it has ended.
+    /// Starts the driver, which sends its result to `end`.
     fn spawn(
         self,
         shared: Arc<Shared>,
         member: Member,
-        end: oneshot::Sender<Infallible>,
+        end: oneshot::Sender<Result<(), ProcessorError>>,
     ) -> Result<(), ProcessorError> {
-        let task = |shared: Arc<Shared>| async move {
-            drive(&shared, member).await;
-            end
-        };
+        let driver = || async move { drive(&shared, member).await };
+        let report = |result| drop(end.send(result));
         match self {
-            Self::Local => drop(tokio::task::spawn_local(task(shared))),
-            Self::Actors(thread) => thread.spawn(|| task(shared))?,
+            Self::Local => drop(tokio::task::spawn_local(driver().map(report))),
+            Self::Actors(thread) => thread.spawn(driver, report)?,
             Self::OwnThread => {
                 let thread = std::thread::Builder::new().name("kafka-processor".to_owned());
                 let run = || match Builder::new_current_thread().enable_all().build() {
-                    Ok(runtime) => drop(runtime.block_on(task(shared))),
-                    Err(error) => shared.fail(cannot_start(error)),
+                    Ok(runtime) => report(runtime.block_on(driver())),
+                    Err(error) => report(Err(cannot_start(error))),
                 };
                 thread.spawn(run).map_err(cannot_start)?;
             }

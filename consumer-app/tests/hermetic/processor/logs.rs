@@ -1,9 +1,10 @@
 //! What an operator reads in the log.
 
-use tracing::Level;
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 use super::*;
-use crate::support::log::{logged, logged_from};
+use crate::support::log::{logged, logged_from, subscribe};
 use crate::support::run;
 
 #[test]
@@ -71,4 +72,24 @@ fn a_broker_outage_is_logged_once() {
         });
     });
     assert_eq!(log.matches("cannot connect").count(), 1, "{log}");
+}
+
+/// The subscriber of `tracing_subscriber::fmt` panics like this if its output is on a full disk.
+#[test]
+fn a_job_whose_log_panics_returns_an_error() {
+    struct FullDisk;
+    impl<S: Subscriber> Layer<S> for FullDisk {
+        fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+            let target = event.metadata().target();
+            assert!(!target.starts_with("consumer_app::processor"), "no space");
+        }
+    }
+    let _subscriber = subscribe(tracing_subscriber::registry().with(FullDisk));
+    run(async {
+        let broker = keyed(1, 10, 10);
+        let result = processor(&broker).until_end().run(succeed).await;
+        assert!(committed(&broker, 0) < 10);
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains("panicked"), "{error}");
+    });
 }
