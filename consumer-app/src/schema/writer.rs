@@ -49,9 +49,9 @@ impl<T: ?Sized> fmt::Debug for Writer<T> {
 /// | [`ErrorKind`](super::ErrorKind) | cause |
 /// |---|---|
 /// | `UnknownSchema` | the subject does not have the schema |
-/// | `UnusableSchema` | the schema is invalid or incompatible, or lacks a reference |
+/// | `UnusableSchema` | the schema is invalid or incompatible, or lacks a reference; or the subject has a rule that a writer must run |
 /// | `Unavailable` | the registry rejects the credentials, or still fails after three retries |
-/// | `Config` | a subject's name is invalid, or a reference's version is below 1 |
+/// | `Config` | a subject's name is invalid, a reference's version is below 1, or a key such as `use.latest.version` selects another schema |
 #[derive(Debug)]
 #[must_use]
 pub struct WriterBuilder(pub(super) schema_registry::WriterBuilder);

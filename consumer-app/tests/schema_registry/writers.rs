@@ -124,3 +124,30 @@ async fn a_writer_is_created_and_used_in_other_tasks() {
     let encoded = tokio::spawn(async move { writer.encode("a") });
     assert_eq!(encoded.await.unwrap().unwrap(), "\0\0\0\0\x01\x02a");
 }
+
+#[test]
+fn a_key_that_selects_another_schema_stops_a_writer() {
+    use consumer_app::ConsumerConfig;
+    use consumer_app::schema::ErrorKind;
+
+    for (key, value, default) in [
+        ("use.latest.version", "true", "False"),
+        ("use.latest.with.metadata", "major=2", ""),
+        ("use.schema.id", "7", "-1"),
+    ] {
+        let registry = crate::support::Registry::empty();
+        let found = serde_json::json!({"id": 1});
+        registry.state().routes.insert("/subjects/s".into(), found);
+        let start = |config: &ConsumerConfig| {
+            let writer = SchemaRegistry::from_config(config).unwrap().writer("s");
+            actix::System::new().block_on(writer.avro::<Invoice>(SCHEMA))
+        };
+        let pairs = [("schema.registry.url", &*registry.url), (key, value)];
+        let mut config = ConsumerConfig::from_pairs(pairs).unwrap();
+        let error = start(&config).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Config);
+        assert!(error.to_string().contains(key), "{error}");
+        config.set(key, default).unwrap();
+        start(&config).unwrap();
+    }
+}

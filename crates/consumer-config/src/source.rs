@@ -119,6 +119,7 @@ impl ConsumerConfig {
                     .any(|value| value.eq_ignore_ascii_case(text))
                 {
                     self.findings.remove(key.name);
+                    self.skipped.remove(key.name);
                 } else {
                     let status = self.source.dialect.status_of(key.name).unwrap_or(status);
                     self.skip_or_reject(key, name, status, accepted)?;

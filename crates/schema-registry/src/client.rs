@@ -32,6 +32,7 @@ struct Shared {
     /// By subject and version.
     references: Cache<(String, i32), Document>,
     decoding: Decoding,
+    schema_selector: Option<&'static str>,
 }
 
 type Fetch<'a> = Pin<Box<dyn Future<Output = Result<Arc<Schema>, Error>> + Send + 'a>>;
@@ -58,6 +59,7 @@ impl Client {
             cache_capacity: 1000,
             proxy: None,
             in_memory: None,
+            schema_selector: None,
             decoding: Decoding {
                 max_payload_bytes: 8 << 20,
                 validates_json: true,
@@ -129,6 +131,11 @@ impl Client {
 
     pub(crate) fn api(&self) -> &Api {
         &self.0.api
+    }
+
+    /// See [`ClientBuilder::schema_selector`].
+    pub(crate) fn schema_selector(&self) -> Option<&'static str> {
+        self.0.schema_selector
     }
 
     #[cfg(feature = "json-schema")]
@@ -212,6 +219,7 @@ pub struct ClientBuilder {
     cache_capacity: usize,
     proxy: Option<String>,
     in_memory: Option<InMemory>,
+    schema_selector: Option<&'static str>,
     decoding: Decoding,
 }
 
@@ -310,6 +318,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Names a configured key with which Confluent's serializers choose another schema than the
+    /// application's. A writer cannot do that, so none starts. Readers are not affected.
+    #[doc(hidden)]
+    pub const fn schema_selector(mut self, key: &'static str) -> Self {
+        self.schema_selector = Some(key);
+        self
+    }
+
     /// Whether lookups send [`Subject::KeyOf`] and [`Subject::ValueOf`], as they do by default.
     /// Turn it off for subjects that are named after their records.
     pub const fn topic_subjects(mut self, for_keys: bool, for_values: bool) -> Self {
@@ -390,6 +406,7 @@ impl ClientBuilder {
             schemas: Cache::new(capacity),
             references: Cache::new(capacity),
             decoding: self.decoding,
+            schema_selector: self.schema_selector,
         })))
     }
 }

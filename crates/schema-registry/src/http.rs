@@ -76,7 +76,7 @@ pub(crate) struct Reference {
     pub(crate) version: i32,
 }
 
-/// The response to a writer's lookup or registration.
+/// What a writer needs of a subject's version.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Registered {
@@ -252,6 +252,20 @@ impl Api {
         found
             .map(|found| found.qualify_references(Some(subject)))
             .map_err(|error| error.context(format_args!("reference {subject:?} version {version}")))
+    }
+
+    /// The rules of the subject's latest version; `None` if it has none, or the subject is new.
+    pub(crate) async fn latest_rules(&self, subject: &str) -> Result<Option<RuleSet>, Error> {
+        let path = &["subjects", subject, "versions", "latest"];
+        let lookup = |url| async move {
+            match self.get::<Registered>(url, path, None).await {
+                Ok(latest) => Ok(latest.rule_set),
+                Err(Failure::NotFound(_)) => Ok(None),
+                Err(failure) => Err(failure),
+            }
+        };
+        let found = self.with_failover(ErrorKind::UnknownSchema, lookup).await;
+        found.map_err(|error| error.context("cannot read the rules of its latest version"))
     }
 
     /// Posts a writer's schema to `path`, which either looks it up or registers it. Both requests

@@ -36,6 +36,7 @@ impl InMemory {
                 Ok(state.register(subject, schema))
             }
             (["subjects", subject], Some(schema)) => state.look_up(subject, schema),
+            (["subjects", subject, "versions", "latest"], None) => state.latest(subject),
             (["subjects", subject, "versions", version], None) => state.version(subject, version),
             (["schemas", "ids", id], None) => state.by_id(id),
             // No schema has a GUID.
@@ -70,6 +71,12 @@ impl State {
             Some(index) if versions.contains(&index) => Ok(json!({"id": index + 1})),
             _ => Err(SCHEMA_NOT_FOUND),
         }
+    }
+
+    fn latest(&self, subject: &str) -> Response {
+        let versions = self.subjects.get(subject).ok_or(SUBJECT_NOT_FOUND)?;
+        let index = versions.last().ok_or(VERSION_NOT_FOUND)?;
+        Ok(json!({"id": index + 1}))
     }
 
     fn version(&self, subject: &str, version: &str) -> Response {

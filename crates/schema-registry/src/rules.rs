@@ -1,5 +1,5 @@
 //! Data contract rules. This crate executes none, so it rejects a schema whose rules change the
-//! data that a reader sees, or encrypt the data that a writer sends.
+//! data that a reader sees, or must run before a writer sends the data.
 
 use serde::Deserialize;
 
@@ -48,12 +48,14 @@ impl RuleSet {
     /// No setting turns this check off, since the one for reading ciphertext must not also let a
     /// service write plaintext.
     pub(crate) fn check_writing(&self) -> Result<(), Error> {
-        let Some(rule) = self.enabled().find(|rule| rule.encrypts()) else {
+        let Some(rule) = self.enabled().find(|rule| rule.must_run_on_write()) else {
             return Ok(());
         };
         Err(Error::unusable(format_args!(
-            "the rule {:?} requires encryption, and this client does not execute rules",
-            rule.name.as_deref().unwrap_or_default()
+            "the rule {:?} of type {:?} must run when data is written, and this client does not execute rules; \
+             write with a client that does, or disable the rule in the registry",
+            rule.name.as_deref().unwrap_or_default(),
+            rule.executor.as_deref().unwrap_or_default()
         )))
     }
 
@@ -67,6 +69,16 @@ impl Rule {
     fn encrypts(&self) -> bool {
         let executor = self.executor.as_deref().unwrap_or_default();
         executor.to_ascii_uppercase().starts_with("ENCRYPT")
+    }
+
+    /// A `WRITEREAD` rule may list two failure actions, of which the first applies to writing.
+    /// `NONE` makes a rule optional. Encryption never is: its owner accepts plaintext after a
+    /// failure at most, and not for every record.
+    fn must_run_on_write(&self) -> bool {
+        let on_failure = self.on_failure.as_deref().unwrap_or_default();
+        let is_optional = on_failure.split(',').next().map(str::trim) == Some("NONE");
+        let is_for_writers = self.mode.as_deref() != Some("READ");
+        self.encrypts() || (is_for_writers && !is_optional)
     }
 
     /// A `WRITEREAD` rule may list two failure actions, of which the second applies to reading.

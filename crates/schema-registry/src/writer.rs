@@ -75,10 +75,12 @@ impl<T: ?Sized> fmt::Debug for Writer<T> {
 /// Each of those methods fails with the subject and the registry's reason:
 ///
 /// - [`ErrorKind::UnknownSchema`], if the subject does not have the schema;
-/// - [`ErrorKind::UnusableSchema`], if the schema is invalid or incompatible, or lacks a reference;
+/// - [`ErrorKind::UnusableSchema`], if the schema is invalid or incompatible, or lacks a reference,
+///   or if the subject has a rule that a writer must run;
 /// - [`ErrorKind::Unavailable`], if the registry rejects the credentials, or still fails after
 ///   three retries;
-/// - [`ErrorKind::Config`], if a subject's name is invalid, or a reference's version is below 1.
+/// - [`ErrorKind::Config`], if a subject's name is invalid, a reference's version is below 1, or a
+///   key such as `use.latest.version` selects another schema.
 #[derive(Debug)]
 #[must_use]
 pub struct WriterBuilder {
@@ -172,6 +174,7 @@ impl WriterBuilder {
                 "cannot create a writer for subject {subject:?}"
             ))
         };
+        self.check_settings().map_err(in_context)?;
         self.check_subjects().map_err(in_context)?;
         self.check_versions().map_err(in_context)?;
         let root = Document::new(subject, format, schema, &self.references);
@@ -179,12 +182,22 @@ impl WriterBuilder {
         let references = references.map_err(in_context)?;
         // Compiling comes first, so that a schema that this client cannot write is not registered.
         let encoder = compile(&root, &references).map_err(in_context)?;
+        self.check_latest_rules().await.map_err(in_context)?;
         let id = self.identify(format, schema).await.map_err(in_context)?;
         Ok(Writer {
             subject: subject.into(),
             prefix: wire::prefix(id),
             encoder: Arc::new(encoder),
         })
+    }
+
+    fn check_settings(&self) -> Result<(), Error> {
+        match self.client.schema_selector() {
+            Some(key) => Err(ErrorKind::Config.error(format_args!(
+                "{key} is not supported, because a writer uses the schema that you pass to it; remove the key"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// A URL's path loses dot segments, tabs and line breaks, so a request with such a subject
@@ -210,6 +223,17 @@ impl WriterBuilder {
             }) => Err(ErrorKind::Config.error(format_args!(
                 "the reference to {subject:?} has version {version}; name a version from 1 on"
             ))),
+            None => Ok(()),
+        }
+    }
+
+    /// The version that has the writer's schema does not show a rule that was added later, because
+    /// Confluent's registry prefers a version without rules. The check must also precede a
+    /// registration: the new version would inherit the rule without the tags of its fields, and
+    /// producers that follow the latest version would then protect no field.
+    async fn check_latest_rules(&self) -> Result<(), Error> {
+        match with_retries(|| self.client.api().latest_rules(&self.subject)).await? {
+            Some(rules) => rules.check_writing(),
             None => Ok(()),
         }
     }

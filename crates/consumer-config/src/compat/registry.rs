@@ -134,9 +134,9 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("subject.name.strategy.type", SERDE),
     skipped("type.property", SERDE),
     skipped("use.deprecated.format", SERDE),
-    skipped("use.latest.version", SERDE),
-    skipped("use.latest.with.metadata", SERDE),
-    skipped("use.schema.id", SERDE),
+    schema_selector("use.latest.version", &["false"]),
+    schema_selector("use.latest.with.metadata", &[""]),
+    schema_selector("use.schema.id", &["", "-1"]),
     skipped("validate.strict", SERDE),
     skipped("validate.strict.allow.default", SERDE),
     skipped("validation.rules.execution", SERDE),
@@ -151,6 +151,12 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("spring.deserializer.*", SERDE),
     skipped("spring.json.*", SERDE),
 ];
+
+/// A key with which a serializer chooses another schema than the application's, unless it has one
+/// of the `defaults`. A reader skips it, and a writer rejects it.
+const fn schema_selector(name: &'static str, defaults: &'static [&'static str]) -> ConfigKey {
+    row(name, "string", defaults, KeyStatus::Skipped(SERDE), "")
+}
 
 /// Registry clients read their own keys, and copies of the client's connection keys, under this
 /// prefix.

@@ -13,6 +13,11 @@ use crate::compat::registry::{HEADERS, TLS};
 use crate::{ConfigError, ConsumerConfig, Secret};
 
 const URL: &str = "schema.registry.url";
+const SCHEMA_SELECTORS: [&str; 3] = [
+    "use.latest.version",
+    "use.latest.with.metadata",
+    "use.schema.id",
+];
 
 fn unusable(key: &'static str, reason: impl ToString) -> ConfigError {
     ConfigError::Unusable {
@@ -40,6 +45,10 @@ pub fn builder(config: &ConsumerConfig) -> Result<ClientBuilder, ConfigError> {
             !names_records(config.registry_key_strategy()),
             !names_records(config.registry_value_strategy()),
         );
+    let is_set = |key: &&str| config.skipped.contains(*key);
+    if let Some(key) = SCHEMA_SELECTORS.into_iter().find(is_set) {
+        builder = builder.schema_selector(key);
+    }
     if let Some(proxy) = proxy(config)? {
         builder = builder.proxy(&proxy);
     }

@@ -7,6 +7,7 @@ mod in_memory;
 mod json;
 mod protobuf;
 mod requests;
+mod rules;
 mod samples;
 
 use schema_registry::Client;

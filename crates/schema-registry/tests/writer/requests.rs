@@ -28,6 +28,12 @@ fn registry(path: &str) -> Registry {
     registry
 }
 
+/// Makes the registry respond to a writer's request for the latest version, and fail its POST.
+fn fail_post(registry: &Registry, status: u16, body: &'static str) {
+    // The last entry is used first.
+    registry.state().failures = vec![(status, body), (200, r#"{"id": 1}"#)];
+}
+
 fn route(registry: &Registry, path: &str, body: Value) {
     registry.state().routes.insert(path.to_owned(), body);
 }
@@ -53,9 +59,11 @@ async fn a_writer_looks_its_schema_up_once_with_the_credentials() {
         [json!({"schema": LONG, "references": []})]
     );
     let state = registry.state();
-    assert_eq!(state.uris, [path]);
-    let headers = &state.requests[0];
-    assert_eq!(headers["authorization"], "Bearer t0ken");
+    assert_eq!(state.uris, [&format!("{path}/versions/latest"), path]);
+    for headers in &state.requests {
+        assert_eq!(headers["authorization"], "Bearer t0ken");
+    }
+    let headers = &state.requests[1];
     let media_type = "application/vnd.schemaregistry.v1+json";
     assert_eq!(headers["content-type"], media_type);
 }
@@ -89,7 +97,7 @@ async fn a_final_response_fails_at_once_with_the_subject_and_the_redacted_reason
         (403, reason!(40301), ErrorKind::Unavailable),
     ] {
         let registry = registry("/subjects/invoices-value");
-        registry.state().failures.push((status, body));
+        fail_post(&registry, status, body);
         let client = builder(&registry.url).basic_auth("user", "hunter2");
         let writer = client.build().unwrap().writer("invoices-value");
         assert!(!format!("{writer:?}").contains("hunter2"));
@@ -99,7 +107,7 @@ async fn a_final_response_fails_at_once_with_the_subject_and_the_redacted_reason
         assert!(message.starts_with(&error.to_string()), "{message}");
         assert!(message.contains("subject \"invoices-value\""), "{message}");
         assert!(message.contains(": No, ***)"), "{message}");
-        assert_eq!(registry.state().uris.len(), 1);
+        assert_eq!(posts(&registry).len(), 1);
     }
 }
 
@@ -122,7 +130,7 @@ async fn a_timeout_a_throttle_and_a_server_error_are_retried() {
         requests_after(503, false),
         requests_after(500, true),
     );
-    assert_eq!(requests, (2, 2, 2, 3));
+    assert_eq!(requests, (3, 3, 3, 4));
 }
 
 #[tokio::test(start_paused = true)]
@@ -146,7 +154,7 @@ async fn a_lasting_outage_is_returned_after_three_retries() {
 async fn the_next_url_is_tried_after_an_outage_but_not_after_a_rejection() {
     for (status, requests) in [(503, 1), (409, 0)] {
         let first = Registry::empty();
-        first.state().failures.push((status, ""));
+        fail_post(&first, status, "");
         let second = registry("/subjects/s/versions");
         let client = builder(&format!("{},{}", first.url, second.url)).build();
         let writer = client.unwrap().writer("s").register().avro::<i64>(LONG);
@@ -183,7 +191,7 @@ async fn a_response_without_a_valid_id_or_with_an_encryption_rule_is_an_error() 
         (json!({}), "unexpected response"),
         (json!({"id": -1}), "unexpected response"),
         (json!({"id": 1_u32 << 31}), "unexpected response"),
-        (json!({"id": 1, "ruleSet": rules}), "requires encryption"),
+        (json!({"id": 1, "ruleSet": rules}), "must run"),
     ] {
         let registry = Registry::empty();
         route(&registry, "/subjects/s", response);
