@@ -557,7 +557,7 @@ impl ConsumerBuilder {
         on_warning: impl FnMut(ConfigWarning),
         transport: impl FnOnce(Option<Arc<dyn Connect>>, TcpOptions) -> Arc<dyn Connect>,
     ) -> Result<Plan> {
-        let warnings = match self.config.validate() {
+        let warnings = match consumer_config::internal::validate(&self.config, &self.sources) {
             Ok(warnings) => warnings,
             Err(errors) => {
                 add_validation_errors(&mut self.errors, errors);

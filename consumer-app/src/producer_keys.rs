@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use consumer_config::internal::{self as keys, Codec, JAVA_PARTITIONERS, skips};
+use consumer_config::internal::{self as keys, Codec, skips};
 use producer_actor::{Compression, Partitioner, ProducerConfig, TransactionConfig};
 use tracing::warn;
 
@@ -75,6 +75,16 @@ pub(crate) fn transaction_timeout(config: &ConsumerConfig) -> Result<Duration, &
 /// # Errors
 /// The rule that the value breaks.
 pub(crate) fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, &'static str> {
+    if skips(config, "partitioner.class") {
+        return Err(
+            "partitioner.class is not supported; remove it, and choose partitions with Output::partition",
+        );
+    }
+    if skips(config, "partitioner.ignore.keys") {
+        return Err(
+            "partitioner.ignore.keys is not supported; remove it, or set partitioner=random",
+        );
+    }
     Ok(match keys::partitioner(config) {
         Ok(Some(keys::Partitioner::Murmur2)) => Partitioner::Murmur2,
         Ok(Some(keys::Partitioner::ConsistentRandom)) => Partitioner::ConsistentRandom,
@@ -93,19 +103,12 @@ pub(crate) fn partitioner(config: &ConsumerConfig) -> Result<Partitioner, &'stat
 
 /// Warns if Java's default partitioner applies, although the settings were written for a producer
 /// with another one.
-pub(crate) fn warn_of_java_partitioners(config: &ConsumerConfig) {
+pub(crate) fn warn_of_guessed_partitioner(config: &ConsumerConfig) {
     // `ConsumerConfig::librdkafka()` implies a partitioner, so only a guessed dialect has none.
     if keys::is_librdkafka(config) && config.partitioner().is_none() {
         warn!(
             "partitioner is not set and the settings look like librdkafka's, but keys go to the partitions that Java chooses; set partitioner=consistent_random for librdkafka's partitions, or murmur2_random to keep Java's"
         );
-    }
-    for key in JAVA_PARTITIONERS {
-        if skips(config, key) {
-            warn!(
-                "{key} is not applied, so outputs may go to other partitions than those of a Java producer; choose them with Output::partition"
-            );
-        }
     }
 }
 

@@ -196,7 +196,7 @@ impl Shared {
             .is_transactional()
             .then(TransactionMetrics::default);
         Self {
-            // The start has rejected an invalid value.
+            // The start has rejected an invalid value, if the handlers return outputs.
             partitioner: producer_keys::partitioner(consumer.config()).unwrap_or_default(),
             state: Mutex::new(state),
             letter_writes: Semaphore::new(settings.slots().max(MIN_LETTER_WRITES)),

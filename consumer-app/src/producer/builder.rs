@@ -17,7 +17,7 @@ use crate::config::ConfigWarning;
 use crate::counters::network::Metered;
 use crate::counters::telemetry::Receivers;
 use crate::facade::Plan;
-use crate::producer_keys::warn_of_java_partitioners;
+use crate::producer_keys::warn_of_guessed_partitioner;
 use crate::{ArbiterHandle, ConsumerBuilder, ConsumerConfig, Error, Result};
 
 /// Configures and starts a [`Producer`]. It can be made from a [`ConsumerBuilder`], whose TLS and
@@ -101,7 +101,7 @@ struct Launch {
 impl Launch {
     fn new(plan: &Plan) -> Result<Self> {
         let (settings, config) = settings::read(&plan.config)?;
-        warn_of_java_partitioners(&plan.config);
+        warn_of_guessed_partitioner(&plan.config);
         // A record waits for rejected credentials until its own deadline.
         plan.set_patience(Patience::Unlimited);
         Ok(Self {

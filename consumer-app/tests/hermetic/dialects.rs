@@ -173,7 +173,10 @@ fn unsigned_tokens_are_skipped_only_if_the_consumer_needs_none() {
                 .set("group.protocol", "consumer")
         };
         let sasl = || plain().set("security.protocol", "SASL_PLAINTEXT");
-        plain().spawn_local().unwrap();
+        plain()
+            .set("security.protocol", "PLAINTEXT")
+            .spawn_local()
+            .unwrap();
         sasl()
             .set("sasl.oauthbearer.token.endpoint.url", "https://a.invalid")
             .token_source(Tokens)

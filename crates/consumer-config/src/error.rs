@@ -325,7 +325,7 @@ pub enum ConfigWarning {
         /// The key of the maximum.
         maximum: &'static str,
     },
-    /// The key does not apply to the configured `security.protocol`.
+    /// The key does not apply to the `security.protocol` that is set.
     #[error("{key} has no effect, since security.protocol is {protocol}")]
     WithoutEffect {
         /// The key.

@@ -11,17 +11,24 @@ use crate::sasl::kinds::Handler;
 #[cfg(feature = "schema-registry")]
 pub use crate::security::registry::{build as build_registry, builder as registry_builder};
 pub use crate::security::{Sources, secure};
-use crate::{ConfigError, ConfigErrors, ConfigKey, ConsumerConfig, key, producer};
+use crate::{ConfigError, ConfigErrors, ConfigKey, ConfigWarning, ConsumerConfig, key, producer};
 
 pub use crate::choice::{Codec, Partitioner};
 pub use crate::producer::{
-    AcksRequest, JAVA_PARTITIONERS, ProducerSettings, codec, partitioner, request_size,
-    transaction_timeout,
+    AcksRequest, ProducerSettings, codec, partitioner, request_size, transaction_timeout,
 };
 
 /// Whether the configuration was written for librdkafka, by choice or by the look of its keys.
 pub fn is_librdkafka(config: &ConsumerConfig) -> bool {
     config.source.dialect.is_librdkafka()
+}
+
+/// [`ConsumerConfig::validate`], with the credentials that the application supplies in code.
+pub fn validate(
+    config: &ConsumerConfig,
+    sources: &Sources,
+) -> Result<Vec<ConfigWarning>, ConfigErrors> {
+    config.validate_with(sources)
 }
 
 /// Whether a source has set this field.

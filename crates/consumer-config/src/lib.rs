@@ -180,11 +180,20 @@ impl ConsumerConfig {
     /// # Errors
     /// All errors found.
     pub fn validate(&self) -> Result<Vec<ConfigWarning>, ConfigErrors> {
+        self.validate_with(&security::Sources::default())
+    }
+
+    /// Like [`validate`](Self::validate), with the credentials that the application supplies in
+    /// code.
+    fn validate_with(
+        &self,
+        sources: &security::Sources,
+    ) -> Result<Vec<ConfigWarning>, ConfigErrors> {
         // The rules would report a value whose placeholder failed as missing.
         let mut errors = ConfigErrors::new();
         errors.extend(self.source_errors());
         errors.into_result(())?;
-        let mut warnings = rules::check(self)?;
+        let mut warnings = rules::check(self, sources)?;
         warnings.extend(self.source_warnings());
         Ok(warnings)
     }

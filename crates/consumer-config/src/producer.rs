@@ -21,7 +21,7 @@ use super::source::trim;
 use super::{ConfigError, ConfigErrors, ConsumerConfig, dialect};
 
 /// The keys that select a partitioner class of the Java client, which cannot run here.
-pub const JAVA_PARTITIONERS: [&str; 2] = ["partitioner.class", "partitioner.ignore.keys"];
+const JAVA_PARTITIONERS: [&str; 2] = ["partitioner.class", "partitioner.ignore.keys"];
 
 const CODEC: OneOf<Codec> = OneOf::in_any_case();
 const PARTITIONER: OneOf<Partitioner> = OneOf::exactly();

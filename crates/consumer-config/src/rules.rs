@@ -5,16 +5,21 @@ use super::dialect::Dialect;
 use super::error::{ConfigError, ConfigErrors, ConfigWarning};
 use super::feature::Feature;
 use super::key::{self, Field, Slot};
+use super::security::Sources;
 use super::{ConsumerConfig, GroupProtocol, SaslMechanism, SecurityProtocol};
 
 /// Applies all rules.
-pub(super) fn check(config: &ConsumerConfig) -> Result<Vec<ConfigWarning>, ConfigErrors> {
+pub(super) fn check(
+    config: &ConsumerConfig,
+    sources: &Sources,
+) -> Result<Vec<ConfigWarning>, ConfigErrors> {
     let mut errors = ConfigErrors::new();
     check_servers(config, &mut errors);
     check_commits(config, &mut errors);
     check_group_protocol(config, &mut errors);
     check_security(config, &mut errors);
-    errors.into_result(warnings(config))
+    check_protocol_is_chosen(config, sources, &mut errors);
+    errors.into_result(warnings(config, sources))
 }
 
 fn check_servers(config: &ConsumerConfig, errors: &mut ConfigErrors) {
@@ -109,6 +114,42 @@ fn check_security(config: &ConsumerConfig, errors: &mut ConfigErrors) {
     }
 }
 
+/// A user who sets a certificate or a password expects it to be used. The protocol cannot be
+/// inferred, because a password does not show whether the listener has TLS.
+fn check_protocol_is_chosen(config: &ConsumerConfig, sources: &Sources, errors: &mut ConfigErrors) {
+    if config.is_given("security.protocol") {
+        return;
+    }
+    for (key, feature) in unapplied(config, sources) {
+        // `check_security` reports a key whose feature this build lacks.
+        if !feature.is_built() {
+            continue;
+        }
+        let secure = match feature {
+            Feature::Tls => "SSL or SASL_SSL",
+            Feature::Sasl | Feature::Tokens => "SASL_SSL or SASL_PLAINTEXT",
+        };
+        let reason = format!(
+            "security.protocol is not set, so this setting would be ignored; set it to {secure}, or to PLAINTEXT to connect without TLS and SASL"
+        );
+        errors.push(ConfigError::Unusable { key, reason });
+    }
+}
+
+/// The TLS and SASL settings that `security.protocol` does not apply.
+fn unapplied(
+    config: &ConsumerConfig,
+    sources: &Sources,
+) -> impl Iterator<Item = (&'static str, Feature)> {
+    let protocol = config.security_protocol();
+    let in_code = sources.names().map(|name| (name, Feature::Sasl));
+    let settings = given_for_security(config).chain(in_code);
+    settings.filter(move |(_, feature)| match feature {
+        Feature::Tls => !protocol.uses_tls(),
+        Feature::Sasl | Feature::Tokens => !protocol.uses_sasl(),
+    })
+}
+
 /// Programs for librdkafka set token keys whatever the mechanism. A provider that this build lacks
 /// still fails when it is selected.
 fn is_unused(config: &ConsumerConfig, feature: Feature) -> bool {
@@ -137,7 +178,7 @@ fn given_for_security(config: &ConsumerConfig) -> impl Iterator<Item = (&'static
     })
 }
 
-fn warnings(config: &ConsumerConfig) -> Vec<ConfigWarning> {
+fn warnings(config: &ConsumerConfig, sources: &Sources) -> Vec<ConfigWarning> {
     let ignored = config
         .bootstrap_servers()
         .ignored()
@@ -168,14 +209,9 @@ fn warnings(config: &ConsumerConfig) -> Vec<ConfigWarning> {
         .into_iter()
         .filter(|(_, first, _, longest)| first > longest)
         .map(|(key, _, maximum, _)| ConfigWarning::AboveMaximum { key, maximum });
-    // A user who sets a certificate or a password expects it to be used, and may have forgotten
-    // `security.protocol`.
     let protocol = config.security_protocol();
-    let idle = given_for_security(config).filter(|(_, feature)| match feature {
-        Feature::Tls => !protocol.uses_tls(),
-        Feature::Sasl | Feature::Tokens => !protocol.uses_sasl(),
-    });
-    let idle = idle.map(|(key, _)| ConfigWarning::WithoutEffect { key, protocol });
+    let idle =
+        unapplied(config, sources).map(|(key, _)| ConfigWarning::WithoutEffect { key, protocol });
     let cleartext = (protocol == SecurityProtocol::SaslPlaintext
         && config.sasl_mechanism() == SaslMechanism::Plain)
         .then_some(ConfigWarning::PasswordInTheOpen);

@@ -44,6 +44,15 @@ pub struct Sources {
     pub passwords: Option<Arc<dyn PasswordSource>>,
 }
 
+impl Sources {
+    /// The builder's methods that have set these sources.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+        let tokens = self.tokens.as_ref().map(|_| "token_source");
+        let passwords = self.passwords.as_ref().map(|_| "password_source");
+        tokens.into_iter().chain(passwords)
+    }
+}
+
 /// Returns a connector that encrypts and authenticates the connections of `connector` within the
 /// setup timeout. Reads the files that the configuration names.
 pub fn secure(

@@ -108,7 +108,7 @@ impl<S> Processor<S> {
         }
         // `Writes::DeadLetters` means that no handler returns outputs.
         if self.settings.writes() != Writes::DeadLetters {
-            producer_keys::warn_of_java_partitioners(self.builder.settings());
+            producer_keys::warn_of_guessed_partitioner(self.builder.settings());
         }
         let runtime = Handle::try_current().map_err(cannot_start)?;
         let processor = self.handle();

@@ -405,19 +405,20 @@ fn the_health_names_the_topic_whose_failing_writes_keep_a_record_stuck() {
 }
 
 #[test]
-fn an_unknown_partitioner_is_rejected_and_a_java_class_is_reported() {
-    let log = crate::support::log::logged(|| {
+fn a_partitioner_that_cannot_be_applied_fails_the_start_of_a_transform() {
+    for (key, value) in [
+        ("partitioner", "crc"),
+        ("partitioner.class", "com.example.ByRegion"),
+        ("partitioner.ignore.keys", "true"),
+    ] {
         run(async {
-            let builder = member(&broker(1))
-                .set("partitioner", "crc")
-                .set("partitioner.class", "com.example.ByRegion");
-            let running = builder
-                .processor(["t"])
-                .local()
-                .run_transform(async |_| Ok::<_, BoxError>([]));
-            let error = running.await.unwrap_err().to_string();
-            assert!(error.contains("partitioner must be"), "{error}");
-        })
-    });
-    assert!(format!("{log:?}").contains("partitioner.class is not applied"));
+            let broker = keyed(1, 1, 1);
+            let job = || member(&broker).set(key, value).processor(["t"]).until_end();
+            let transform = job().run_transform(async |_| Ok::<_, BoxError>([]));
+            let error = transform.await.unwrap_err().to_string();
+            assert!(error.contains(&format!("{key} ")), "{error}");
+            // Without outputs, the key may be meant for a producer that shares the file.
+            job().run(succeed).await.unwrap();
+        });
+    }
 }

@@ -250,3 +250,46 @@ async fn addresses_that_accept_and_then_fail_are_skipped() {
         LocalSet::new().run_until(test).await;
     }
 }
+
+#[test]
+fn credentials_without_a_security_protocol_fail_the_start() {
+    use consumer_app::sasl::{LoginFuture, PasswordSource, TokenFuture, TokenSource};
+
+    struct Unused;
+    impl TokenSource for Unused {
+        fn token(&self) -> TokenFuture<'_> {
+            unreachable!("the client does not authenticate")
+        }
+    }
+    impl PasswordSource for Unused {
+        fn login(&self) -> LoginFuture<'_> {
+            unreachable!("the client does not authenticate")
+        }
+    }
+    run(async {
+        let broker = broker(1);
+        let plain = || crate::support::builder(&broker);
+        for (name, builder) in [
+            ("ssl.ca.location", plain().set("ssl.ca.location", "ca.pem")),
+            ("sasl.password", plain().set("sasl.password", "secret")),
+            ("token_source", plain().token_source(Unused)),
+            ("password_source", plain().password_source(Unused)),
+        ] {
+            let error = builder.clone().spawn_producer_local().unwrap_err();
+            let error = error.to_string();
+            assert!(error.contains(name), "{error}");
+            assert!(error.contains("security.protocol"), "{error}");
+            builder.clone().spawn_local().unwrap_err();
+
+            let local = builder.set("security.protocol", "PLAINTEXT");
+            let (log, started) = crate::support::log::logged(|| local.spawn_local());
+            started.unwrap();
+            assert!(log.contains(&format!("{name} has no effect")), "{log}");
+        }
+
+        let with_password = plain().sasl_plain("alice", "secret");
+        let error = with_password.token_source(Unused).spawn_local();
+        let error = error.unwrap_err().to_string();
+        assert!(error.contains("token_source requires"), "{error}");
+    });
+}

@@ -39,6 +39,16 @@ pub(super) fn authenticated(
     config: &ConsumerConfig,
     sources: Sources,
 ) -> Result<Authenticated, ConfigError> {
+    let uses_tokens = matches!(
+        config.sasl_mechanism(),
+        SaslMechanism::OauthBearer | SaslMechanism::AwsMskIam
+    );
+    if sources.tokens.is_some() && !uses_tokens {
+        return Err(unusable(
+            MECHANISM,
+            "ConsumerBuilder::token_source requires OAUTHBEARER",
+        ));
+    }
     let (fixed, renewed): (fn(_) -> _, fn(_) -> _) = match config.sasl_mechanism() {
         SaslMechanism::Plain => (Credentials::Plain, PasswordProvider::plain),
         SaslMechanism::ScramSha256 => (Credentials::ScramSha256, PasswordProvider::scram_sha_256),

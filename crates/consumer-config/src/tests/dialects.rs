@@ -167,7 +167,7 @@ fn backslashes_are_literal_only_in_a_librdkafka_file() {
         ),
     ] {
         let config = parse(&format!(
-            "bootstrap.servers=a:1,\\\n b:1\nssl.key.password={value}\n{other}"
+            "security.protocol=PLAINTEXT\nbootstrap.servers=a:1,\\\n b:1\nssl.key.password={value}\n{other}"
         ));
         assert_eq!(config.ssl_key_password().unwrap().expose(), expected);
         assert_eq!(config.fetch_max_wait().as_millis(), 1);

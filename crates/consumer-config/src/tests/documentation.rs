@@ -13,11 +13,11 @@ const HEAD: &str = "\
 
 Every key of librdkafka 2.16, of the Java 4.4 consumer, producer and admin client, and of Confluent's schema registry
 clients is recognized. [Configuration files](guide/configuration-files.md) describes the sources and the two dialects.
-Group keys have no effect without `group.id`; TLS and SASL keys have none unless `security.protocol` enables them.
+Group keys have no effect without `group.id`. TLS and SASL keys are an error unless `security.protocol` is set.
 A consumer accepts any value for the keys under Outputs and Producer; a producer validates them when it starts. A
 processor applies only those under Outputs, and `message.max.bytes`.
-Consumers and processors skip `partitioner.class` and `partitioner.ignore.keys`, but a producer rejects them unless they
-have Java's default.
+A producer and a processor with outputs reject `partitioner.class` and `partitioner.ignore.keys`, unless they have Java's
+default.
 Under Outputs and Producer, the default column gives the value that applies while a key is unset. Elsewhere, none means
 that the key is unset, and the last column gives any value that applies instead.
 

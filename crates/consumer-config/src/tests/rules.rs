@@ -137,8 +137,24 @@ fn a_missing_cargo_feature_is_named_in_the_released_variant() {
     assert!(error.to_string().contains(expected), "{error}");
 }
 
-/// Java accepts these keys too. The warning helps a user who has copied a file from another
-/// environment.
+#[test]
+fn tls_and_sasl_keys_require_a_security_protocol() {
+    let pairs = [("ssl.ca.location", "ca.pem"), ("sasl.password", "secret")];
+    let errors = errors_of(config(&pairs).validate());
+    let [tls, sasl] = errors.as_slice() else {
+        panic!("{errors:?}")
+    };
+    for (error, key, protocol) in [
+        (tls, pairs[0].0, "SSL or"),
+        (sasl, pairs[1].0, "SASL_SSL or"),
+    ] {
+        let text = error.to_string();
+        assert!(text.starts_with(key), "{text}");
+        assert!(text.contains(&format!("set it to {protocol}")), "{text}");
+    }
+}
+
+/// The warning helps a user who has copied a file from another environment.
 #[test]
 fn keys_unused_by_the_security_protocol_cause_a_warning() {
     let without_effect = |pairs: Pairs| {
@@ -154,7 +170,8 @@ fn keys_unused_by_the_security_protocol_cause_a_warning() {
         ("sasl.jaas.config", "x"),
     );
     let scram = ("sasl.mechanism", "SCRAM-SHA-256");
-    assert_eq!(without_effect(&[trust, jaas]), [trust.0, jaas.0]);
+    let plaintext = [trust, jaas, ("security.protocol", "PLAINTEXT")];
+    assert_eq!(without_effect(&plaintext), [trust.0, jaas.0]);
     assert_eq!(
         without_effect(&[trust, jaas, ("security.protocol", "SSL")]),
         [jaas.0]
