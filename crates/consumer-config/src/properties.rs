@@ -16,6 +16,10 @@ use super::{ConsumerConfig, dialect};
 /// have them.
 const SECTIONS: [&str; 2] = ["[default]", "[consumer]"];
 
+/// With a comment or quotes in its value, one of these keys would silently name another group,
+/// member or producer.
+const IDS: [&str; 3] = ["group.id", "group.instance.id", "transactional.id"];
+
 impl ConsumerConfig {
     /// Parses the text of a properties file, in Java's syntax: comments, escapes, continued lines,
     /// and `=`, `:` or blanks between key and value. In a file written for librdkafka, backslashes
@@ -107,7 +111,7 @@ impl ConsumerConfig {
         entry: &Entry<'_>,
         preceding: &mut Preceding,
     ) -> Result<(), ConfigError> {
-        let result = self.insert(&entry.key, &entry.value);
+        let result = check_id(entry).and_then(|()| self.insert(&entry.key, &entry.value));
         if let Err(ConfigError::UnknownKey { did_you_mean, .. }) = result {
             let is_misspelt = did_you_mean.is_some_and(|key| key.contains('.'));
             let is_shown = is_misspelt || preceding.may_show(entry);
@@ -128,6 +132,23 @@ impl ConsumerConfig {
         }
         result
     }
+}
+
+/// Rejects the syntax of other formats in an id, which a properties file would keep in the value.
+fn check_id(entry: &Entry<'_>) -> Result<(), ConfigError> {
+    let Some(key) = key::lookup(&entry.key).filter(|key| IDS.contains(&key.name)) else {
+        return Ok(());
+    };
+    let value = entry.value.trim();
+    let is_enclosed_in = |quote| value.starts_with(quote) && value.ends_with(quote);
+    let detail = if value.contains(" #") || value.contains("\t#") {
+        "a comment would be part of the id; move it to a line of its own"
+    } else if is_enclosed_in('"') || is_enclosed_in('\'') {
+        "the quotes would be part of the id; remove them"
+    } else {
+        return Ok(());
+    };
+    Err(ConfigError::invalid(key, value, Some(detail.to_owned())))
 }
 
 /// Whether a backslash could be part of the value. In a number, a list or PEM text it can only be

@@ -183,3 +183,25 @@ proptest! {
         let _ = ConsumerConfig::from_pairs(ConsumerConfig::keys().map(|key| (key.name(), text.as_str())));
     }
 }
+
+#[test]
+fn a_comment_or_quotes_in_an_id_of_a_properties_file_are_an_error() {
+    for name in ["group.id", "group.instance.id", "transactional.id"] {
+        for value in [
+            "billing # nightly",
+            "billing\t#",
+            "\"billing\"",
+            "'billing' ",
+        ] {
+            let errors = errors_of(ConsumerConfig::from_properties(&format!("{name}={value}")));
+            assert!(
+                matches!(errors[..], [ConfigError::InvalidValue { key, .. }] if key == name),
+                "{errors:?}"
+            );
+        }
+    }
+    let config = ConsumerConfig::from_properties("group.id=billing#1's").unwrap();
+    assert_eq!(config.group_id(), Some("billing#1's"));
+    let config = ConsumerConfig::from_pairs([("group.id", "billing # nightly")]).unwrap();
+    assert_eq!(config.group_id(), Some("billing # nightly"));
+}
