@@ -97,7 +97,7 @@ impl<'a> Record<'a> {
     /// It is not valid JSON for `T`.
     #[cfg(feature = "json")]
     pub fn key_json<T: serde::Deserialize<'a>>(&self) -> Result<Option<T>, NotDecodable> {
-        self.decode(Field::Key, serde_json::from_slice)
+        self.decode(Field::Key, record_batch::json::from_slice)
     }
 
     /// The value as JSON; `None` is null. `T` may borrow from the record.
@@ -125,16 +125,17 @@ impl<'a> Record<'a> {
     /// ```
     ///
     /// # Errors
-    /// It is not valid JSON for `T`.
+    /// It is not valid JSON for `T`. The error has the position and the expected type, but no data.
     #[cfg(feature = "json")]
     pub fn value_json<T: serde::Deserialize<'a>>(&self) -> Result<Option<T>, NotDecodable> {
-        self.decode(Field::Value, serde_json::from_slice)
+        self.decode(Field::Value, record_batch::json::from_slice)
     }
 
     /// Applies a custom decoder, such as Avro or Protobuf, to a non-null key or value.
     ///
     /// # Errors
-    /// The decoder's error, with the partition and offset.
+    /// The decoder's error, with the partition and offset. A processor logs it, so it should not
+    /// quote the data.
     pub fn decode<T, E>(
         &self,
         field: Field,
@@ -189,7 +190,7 @@ macro_rules! decoders {
         pub fn key_json<'a, T: serde::Deserialize<'a>>(
             &'a self,
         ) -> Result<Option<T>, NotDecodable> {
-            self.decode(Field::Key, serde_json::from_slice)
+            self.decode(Field::Key, record_batch::json::from_slice)
         }
 
         /// The value as JSON; `None` is null. It fails like
@@ -200,7 +201,7 @@ macro_rules! decoders {
         pub fn value_json<'a, T: serde::Deserialize<'a>>(
             &'a self,
         ) -> Result<Option<T>, NotDecodable> {
-            self.decode(Field::Value, serde_json::from_slice)
+            self.decode(Field::Value, record_batch::json::from_slice)
         }
     };
 }

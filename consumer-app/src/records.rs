@@ -356,11 +356,21 @@ pub struct RecordsIter<'a> {
     current: Option<Current<'a>>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 struct Current<'a> {
     state: &'a PartitionState,
     buffer: &'a Bytes,
     records: record_batch::Records<'a>,
+}
+
+/// Omits the buffer, whose data must not reach a log.
+impl std::fmt::Debug for Current<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Current")
+            .field("partition", &self.state.name())
+            .field("records", &self.records)
+            .finish_non_exhaustive()
+    }
 }
 
 impl<'a> RecordsIter<'a> {

@@ -34,12 +34,22 @@ pub(super) fn deallocate(mut buffer: Vec<u8>) {
 /// The pool's idle buffers. A buffer's age is the number of buffers that the pool has handed out
 /// since it became idle. It is not a time, so that a consumer without traffic keeps its buffers and
 /// no clock is read.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct IdleBuffers {
     /// The idle buffers, oldest first. Each is stored with the number of buffers that the pool had
     /// handed out when it became idle, from which its age is computed.
     buffers: VecDeque<(u64, Vec<u8>)>,
     takes: u64,
+}
+
+/// Omits the buffers, which may still have the data of their last response.
+impl std::fmt::Debug for IdleBuffers {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("IdleBuffers")
+            .field("buffers", &self.buffers.len())
+            .field("takes", &self.takes)
+            .finish()
+    }
 }
 
 impl IdleBuffers {

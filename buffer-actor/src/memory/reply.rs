@@ -9,13 +9,22 @@ use bytes::Bytes;
 use super::Memory;
 
 /// A buffer for one response. It returns to the pool when dropped, for example by a cancelled read.
-#[derive(Debug)]
 pub struct ReplyBuffer {
     memory: Memory,
     buffer: Vec<u8>,
     /// The capacity with which this buffer is included in the pool's total. The real capacity
     /// becomes larger if the response is longer than expected.
     counted: usize,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for ReplyBuffer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ReplyBuffer")
+            .field("buffer", &self.buffer.len())
+            .field("counted", &self.counted)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Memory {

@@ -103,3 +103,99 @@ fn the_source_of_a_decoding_error_is_the_decoders_own_error() {
     let source = std::error::Error::source(&error).unwrap();
     assert!(source.is::<std::num::ParseIntError>());
 }
+
+const CARD: &str = "4111 1111";
+
+#[test]
+fn a_json_error_names_the_place_and_the_expected_type_but_no_data() {
+    #[derive(Debug, serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    #[expect(dead_code, reason = "no record matches the type")]
+    struct Payment {
+        card: Option<u8>,
+        state: Option<State>,
+        extra: Option<Empty>,
+        address: Option<Address>,
+    }
+    #[derive(Debug, serde::Deserialize)]
+    enum State {
+        Paid,
+    }
+    #[derive(Debug, serde::Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Empty {}
+    #[derive(Debug, serde::Deserialize)]
+    #[serde(try_from = "String")]
+    struct Address;
+    impl TryFrom<String> for Address {
+        type Error = String;
+        fn try_from(text: String) -> Result<Self, String> {
+            Err(format!("{text} is no address"))
+        }
+    }
+    for (json, expected) in [
+        (r#"{"card":"4111"}"#, "invalid type, expected u8"),
+        (
+            r#"{"card":"x, expected 4111"}"#,
+            "invalid type, expected u8",
+        ),
+        (r#"{"card":4111}"#, "invalid value, expected u8"),
+        (r#"{"state":"4111"}"#, "unknown variant, expected `Paid`"),
+        (r#"{"4111":1}"#, "unknown field, expected one of `card`"),
+        (r#"{"extra":{"x, expected 4111":1}}"#, "unknown field"),
+        (r#"{"address":"4111"}"#, "the type rejected a value"),
+        (r#"{"card":1,"card":2}"#, "duplicate field `card`"),
+        (r#"{"address":"4111"#, "EOF while parsing a string"),
+    ] {
+        run(async {
+            let broker = broker(1);
+            let record = || ProducerRecord::new(json).key(json);
+            broker.produce("t", 0, [record(), record()]).unwrap();
+            let mut consumer = reader_of(&broker, 1, &[]).await;
+            let message = consumer.recv().await.unwrap();
+            let records = poll(&mut consumer).await;
+            let record = records.iter().next().unwrap();
+            let owned = record.to_owned();
+            let errors: [Box<dyn std::error::Error>; 6] = [
+                record.key_json::<Payment>().unwrap_err().into(),
+                record.value_json::<Payment>().unwrap_err().into(),
+                message.key_json::<Payment>().unwrap_err().into(),
+                message.value_json::<Payment>().unwrap_err().into(),
+                owned.key_json::<Payment>().unwrap_err().into(),
+                owned.value_json::<Payment>().unwrap_err().into(),
+            ];
+            for error in errors {
+                let text = format!("{error} {error:?} {:?}", error.source());
+                assert!(!text.contains("4111"), "{text}");
+                assert!(text.contains(expected), "{text}");
+                assert!(text.contains("at line 1 column"), "{text}");
+            }
+        });
+    }
+}
+
+#[test]
+fn no_debug_form_of_a_poll_has_record_data() {
+    run(async {
+        let broker = broker(1);
+        let record = || ProducerRecord::new(CARD).key(CARD).header("card", CARD);
+        // A poll keeps one batch in another form than several.
+        for batches in [1, 3] {
+            for _ in 0..batches {
+                broker.produce("t", 0, [record(), record()]).unwrap();
+            }
+            let mut consumer = reader_of(&broker, 1, &[]).await;
+            let records = poll(&mut consumer).await;
+            let mut rest = records.iter();
+            let record = rest.next().unwrap();
+            let (owned, headers) = (record.to_owned(), record.headers());
+            let mut text = format!("{records:?} {rest:?} {record:?} {owned:?} {headers:?}");
+            text += &format!("{:?}", owned.as_record());
+            text += &format!("{:?}", Vec::from_iter(records.clone().by_partition()));
+            // A slice of bytes prints as a list of numbers.
+            let numbers = format!("{:?}", CARD.as_bytes());
+            assert!(!text.contains(CARD), "{text}");
+            assert!(!text.contains(numbers.trim_matches(['[', ']'])), "{text}");
+        }
+    });
+}

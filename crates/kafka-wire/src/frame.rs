@@ -83,7 +83,6 @@ impl PartialBody {
 /// # Ok::<(), kafka_wire::WireError>(())
 /// # }).unwrap();
 /// ```
-#[derive(Debug)]
 pub struct FrameReader<R> {
     io: R,
     peer: Peer,
@@ -100,6 +99,13 @@ pub struct FrameReader<R> {
     /// The probation of the dialed address, which passes when the next frame begins.
     pub(super) probation: Option<Probation>,
     pub(super) meter: Option<Arc<dyn Meter>>,
+}
+
+/// Omits the bytes that were read ahead, which may be record data.
+impl<R> std::fmt::Debug for FrameReader<R> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FrameReader").finish_non_exhaustive()
+    }
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {

@@ -96,7 +96,6 @@ impl Entry {
     }
 }
 
-#[derive(Debug)]
 struct Segment {
     /// The reception of the segment's first record.
     base: Reception,
@@ -109,6 +108,18 @@ struct Segment {
     finished: usize,
     /// The index of the first unfinished entry.
     first: usize,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for Segment {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Segment")
+            .field("entries", &self.entries.len())
+            .field("bytes", &self.bytes.len())
+            .field("finished", &self.finished)
+            .field("first", &self.first)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Segment {

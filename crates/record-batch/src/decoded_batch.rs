@@ -11,7 +11,7 @@ use crate::{BatchHeader, Headers, Record, TimestampType, legacy, v2};
 ///
 /// The batch holds the bytes that its records borrow: a slice of the response if it was
 /// uncompressed, and otherwise its own buffer. Cloning it copies no record.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct DecodedBatch {
     header: BatchHeader,
     bytes: Bytes,
@@ -21,6 +21,17 @@ pub struct DecodedBatch {
     last_offset: i64,
     verified: bool,
     marks: Marks,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for DecodedBatch {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DecodedBatch")
+            .field("header", &self.header)
+            .field("count", &self.count)
+            .field("bytes", &self.bytes.len())
+            .finish_non_exhaustive()
+    }
 }
 
 impl DecodedBatch {
@@ -193,7 +204,7 @@ impl RecordCursor {
 
 /// Iterates over the records of a batch; see [`DecodedBatch::records`]. [`cursor`](Self::cursor)
 /// returns the position at which to resume.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Records<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -205,6 +216,17 @@ pub struct Records<'a> {
     timestamp_type: TimestampType,
     leader_epoch: i32,
     magic: u8,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for Records<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Records")
+            .field("index", &self.index)
+            .field("end", &self.end)
+            .field("bytes", &self.bytes.len())
+            .finish_non_exhaustive()
+    }
 }
 
 impl<'a> Records<'a> {

@@ -35,12 +35,23 @@ pub struct Tail {
 }
 
 /// Walks over the entries of a `records` field by their headers; see [`entries`].
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Entries<'a> {
     records: &'a [u8],
     at: usize,
     tail: Option<Tail>,
     ended: bool,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for Entries<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Entries")
+            .field("records", &self.records.len())
+            .field("at", &self.at)
+            .field("tail", &self.tail)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Walks over the entries of the `records` field of one partition in a Fetch response. Versions may

@@ -73,6 +73,9 @@ pub mod encode;
 mod entries;
 mod error;
 mod field_error;
+#[cfg(feature = "json")]
+#[doc(hidden)]
+pub mod json;
 mod legacy;
 mod marks;
 mod packed;

@@ -4,7 +4,7 @@ use crate::{Headers, Record, TimestampType};
 
 /// A record in one allocation. Unlike [`OwnedRecord`](crate::OwnedRecord), it has no reference
 /// count.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PackedRecord {
     /// The key, the value and the encoded headers.
@@ -15,6 +15,17 @@ pub struct PackedRecord {
     timestamp: i64,
     timestamp_type: TimestampType,
     leader_epoch: i32,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for PackedRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PackedRecord")
+            .field("offset", &self.offset)
+            .field("key", &self.key_len)
+            .field("value", &self.value_len)
+            .finish_non_exhaustive()
+    }
 }
 
 impl From<Record<'_>> for PackedRecord {

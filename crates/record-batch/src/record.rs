@@ -11,7 +11,7 @@ use crate::{FieldError, Headers, TimestampType};
 /// There are two ways to keep its data after the batch is dropped. [`to_owned`](Self::to_owned)
 /// copies it, so that a small record does not keep a whole response in memory.
 /// [`DecodedBatch::bytes_of`](crate::DecodedBatch::bytes_of) shares the batch's memory instead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Record<'a> {
     pub(crate) offset: i64,
     pub(crate) timestamp: i64,
@@ -20,6 +20,19 @@ pub struct Record<'a> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) headers: Headers<'a>,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for Record<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Record")
+            .field("offset", &self.offset)
+            .field("timestamp", &self.timestamp)
+            .field("key", &self.key.map(<[u8]>::len))
+            .field("value", &self.value.map(<[u8]>::len))
+            .field("headers", &self.headers)
+            .finish_non_exhaustive()
+    }
 }
 
 impl<'a> Record<'a> {
@@ -93,7 +106,7 @@ impl<'a> Record<'a> {
 /// A record copied out of its batch into one exactly sized allocation.
 ///
 /// The key, value and headers share it, so cloning them copies no data.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct OwnedRecord {
     offset: i64,
     timestamp: i64,
@@ -102,6 +115,19 @@ pub struct OwnedRecord {
     key: Option<Bytes>,
     value: Option<Bytes>,
     headers: Bytes,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for OwnedRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("OwnedRecord")
+            .field("offset", &self.offset)
+            .field("timestamp", &self.timestamp)
+            .field("key", &self.key.as_ref().map(Bytes::len))
+            .field("value", &self.value.as_ref().map(Bytes::len))
+            .field("headers", &self.headers())
+            .finish_non_exhaustive()
+    }
 }
 
 impl OwnedRecord {
@@ -159,7 +185,7 @@ impl OwnedRecord {
     /// It is not valid JSON for `T`.
     #[cfg(feature = "json")]
     pub fn key_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, FieldError> {
-        self.decode("key", self.key.as_deref(), serde_json::from_slice)
+        self.decode("key", self.key.as_deref(), crate::json::from_slice)
     }
 
     /// The value as JSON; `None` is null. `T` may borrow from the record.
@@ -170,7 +196,7 @@ impl OwnedRecord {
     /// It is not valid JSON for `T`.
     #[cfg(feature = "json")]
     pub fn value_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, FieldError> {
-        self.decode("value", self.value.as_deref(), serde_json::from_slice)
+        self.decode("value", self.value.as_deref(), crate::json::from_slice)
     }
 
     fn decode<'a, T, E: Display>(

@@ -106,10 +106,20 @@ impl<'a> Iterator for HeadersIter<'a> {
 impl ExactSizeIterator for HeadersIter<'_> {}
 
 /// One header of a record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct RecordHeader<'a> {
     key: &'a [u8],
     value: Option<&'a [u8]>,
+}
+
+/// Shows the name, but only the length of the value, which must not reach a log.
+impl fmt::Debug for RecordHeader<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RecordHeader")
+            .field("key", &String::from_utf8_lossy(self.key))
+            .field("value", &self.value.map(<[u8]>::len))
+            .finish()
+    }
 }
 
 impl<'a> RecordHeader<'a> {

@@ -11,7 +11,7 @@ use crate::{BatchHeader, Records};
 
 /// Consecutive validated v2 batches; see [`Decoder::decode_run`](crate::Decoder::decode_run).
 /// Cloning it copies no record.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[non_exhaustive]
 pub struct BatchRun {
     /// Batches in the log's layout, but never compressed, whatever their attributes say. Control
@@ -32,6 +32,17 @@ pub struct BatchRun {
     pub leader_epoch: Option<i32>,
 }
 
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for BatchRun {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BatchRun")
+            .field("records", &self.records)
+            .field("next_offset", &self.next_offset)
+            .field("bytes", &self.bytes.len())
+            .finish_non_exhaustive()
+    }
+}
+
 impl BatchRun {
     /// The bytes that the records borrow: a slice of the response, or a buffer of decompressed
     /// batches.
@@ -47,8 +58,17 @@ impl BatchRun {
 }
 
 /// Iterates over the batches of a [`BatchRun`]. The default is empty.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub struct RunBatches<'a>(&'a [u8]);
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for RunBatches<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("RunBatches")
+            .field("bytes", &self.0.len())
+            .finish()
+    }
+}
 
 impl<'a> Iterator for RunBatches<'a> {
     type Item = Records<'a>;

@@ -78,7 +78,12 @@ impl Error {
         let problem = PROBLEMS
             .into_iter()
             .find(|problem| message.starts_with(problem));
-        let detail = match problem.zip(message.rsplit_once(", expected ")) {
+        // For a type without fields or variants, serde names no expectation. Any `expected` in the
+        // message is then part of the data.
+        let expectation = message
+            .rsplit_once(", expected ")
+            .filter(|(_, rest)| !rest.contains("`, there are no "));
+        let detail = match problem.zip(expectation) {
             Some((problem, (_, expected))) => format!("{problem}, expected {expected}"),
             None if message.starts_with("missing field") => message,
             None => "it rejected a value".to_owned(),
@@ -97,6 +102,22 @@ impl Error {
         Self {
             message: format!("{context}: {self}").into(),
             ..self
+        }
+    }
+}
+
+#[cfg(all(test, any(feature = "avro", feature = "json-schema")))]
+mod tests {
+    use serde::de::{self, value};
+
+    use super::Error;
+
+    #[test]
+    fn data_that_resembles_an_expectation_is_not_quoted() {
+        for names in [&[][..], &["card"]] {
+            let cause: value::Error = de::Error::unknown_field("x, expected 4111", names);
+            let message = Error::mismatch::<()>(cause).to_string();
+            assert!(!message.contains("4111"), "{message}");
         }
     }
 }

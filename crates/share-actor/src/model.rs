@@ -47,7 +47,6 @@ impl Acquisition {
 }
 
 /// Acquired records, not yet decoded.
-#[derive(Debug)]
 #[non_exhaustive]
 pub struct Fetched {
     /// The partition and the response from which the records come.
@@ -61,6 +60,18 @@ pub struct Fetched {
     /// The round trip to the records' broker, once its responses have shown it.
     #[doc(hidden)]
     pub round_trip: Option<Duration>,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for Fetched {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Fetched")
+            .field("acquisition", &self.acquisition)
+            .field("records", &self.records.len())
+            .field("ranges", &self.ranges)
+            .field("deliver_by", &self.deliver_by)
+            .finish_non_exhaustive()
+    }
 }
 
 /// The request of one poll.

@@ -9,7 +9,7 @@ use std::ops::{Deref, Range};
 use uuid::Uuid;
 
 /// A decoded response: views into the decoder and the frame.
-#[derive(Debug, Clone, Copy)]
+#[derive(Clone, Copy)]
 pub struct FetchResponse<'a> {
     /// The broker's throttle time, in milliseconds (KIP-219).
     pub throttle_time_ms: i32,
@@ -22,6 +22,15 @@ pub struct FetchResponse<'a> {
     pub(super) topics: &'a [TopicEntry],
     pub(super) partitions: &'a [PartitionData],
     pub(super) node_endpoints: &'a [NodeEndpointEntry],
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for FetchResponse<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FetchResponse")
+            .field("frame", &self.frame.len())
+            .finish_non_exhaustive()
+    }
 }
 
 #[derive(Debug)]

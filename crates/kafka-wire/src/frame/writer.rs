@@ -23,7 +23,6 @@ const JOINED_BYTES: usize = 64 << 10;
 
 /// Writes frames, and completes them even if a write is cancelled: each [`flush`](Self::flush)
 /// continues at the byte where the previous one stopped.
-#[derive(Debug)]
 pub struct FrameWriter<W> {
     io: W,
     peer: Peer,
@@ -36,6 +35,16 @@ pub struct FrameWriter<W> {
     /// The number of bytes at the start of `queue` whose frames an earlier, cancelled flush has
     /// reported to the meter.
     metered: usize,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl<W> std::fmt::Debug for FrameWriter<W> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FrameWriter")
+            .field("queue", &self.queue.len())
+            .field("parts", &self.parts.len())
+            .finish_non_exhaustive()
+    }
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {

@@ -28,7 +28,7 @@ pub struct ShareResponse {
 }
 
 /// One partition of a [`ShareResponse`].
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct PartitionResponse {
     /// The partition.
@@ -45,6 +45,21 @@ pub struct PartitionResponse {
     pub records: Bytes,
     /// The acquired offset ranges: ascending, disjoint, non-empty and non-negative.
     pub acquired: Vec<AcquiredRange>,
+}
+
+/// Shows lengths in place of the data, which must not reach a log.
+impl std::fmt::Debug for PartitionResponse {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PartitionResponse")
+            .field("key", &self.key)
+            .field("fetch_error", &self.fetch_error)
+            .field("acknowledge_error", &self.acknowledge_error)
+            .field("acknowledge_message", &self.acknowledge_message)
+            .field("leader", &self.leader)
+            .field("records", &self.records.len())
+            .field("acquired", &self.acquired)
+            .finish()
+    }
 }
 
 /// Offsets that are locked for this member.

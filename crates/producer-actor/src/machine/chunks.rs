@@ -45,8 +45,17 @@ impl Growth {
 }
 
 /// The buffers of acknowledged batches that have one size.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Idle<const SIZE: usize>(Vec<Vec<u8>>);
+
+/// Omits the buffers, which may still have the data of their last batch.
+impl<const SIZE: usize> std::fmt::Debug for Idle<SIZE> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Idle")
+            .field("buffers", &self.0.len())
+            .finish()
+    }
+}
 
 impl<const SIZE: usize> Idle<SIZE> {
     const fn bytes(&self) -> usize {
