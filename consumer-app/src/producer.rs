@@ -53,8 +53,9 @@ use crate::topic_name::check_subscribed_name;
 /// Writes records to Kafka. Clones share the connections and `buffer.memory`, and work on any
 /// thread and executor.
 ///
-/// Dropping the last clone sends the remaining records in the background. Call
-/// [`close`](Self::close) before the process exits.
+/// Dropping the last clone blocks its thread for up to 5 s while records are unsent, and logs those
+/// that remain. It cannot wait on the thread that runs the producer. [`close`](Self::close) also
+/// returns the failures.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct Producer {

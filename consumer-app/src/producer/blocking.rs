@@ -1,12 +1,8 @@
 //! The calls that block their thread, for code that is not `async`.
 
-use std::pin::pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread, ThreadId};
 use std::time::Duration;
 
-use tokio::task::coop::unconstrained;
+use producer_actor::intake::block_on;
 
 use super::{FlushError, Producer, Receipt, SendError, Written};
 
@@ -26,7 +22,7 @@ impl Receipt {
     /// The record's failure. On the thread that runs the producer, a record without a result gives
     /// [`WouldBlock`](super::SendErrorKind::WouldBlock) at once, and is still sent.
     pub fn wait(mut self) -> Result<Written, SendError> {
-        match block_on(self.actor_thread, &mut self) {
+        match block_on(self.actor_thread, None, &mut self) {
             Some(result) => result,
             None => Err(SendError::would_block(self.result.topic())),
         }
@@ -52,7 +48,7 @@ impl Producer {
     /// result then count as `unknown`, with [`WouldBlock`](super::SendErrorKind::WouldBlock), and
     /// are still sent.
     pub fn flush_blocking(&self) -> Result<(), FlushError> {
-        if let Some(result) = block_on(self.actor_thread, self.flush()) {
+        if let Some(result) = block_on(self.actor_thread, None, self.flush()) {
             return result;
         }
         let (records, topic) = self.sender.pending();
@@ -82,39 +78,10 @@ impl Producer {
     /// As [`flush_blocking`](Self::flush_blocking). On the thread that runs the producer, the close
     /// continues after this call, for as long as that thread's runtime does.
     pub fn close_blocking(&self, timeout: Duration) -> Result<(), FlushError> {
-        match block_on(self.actor_thread, self.close(timeout)) {
+        match block_on(self.actor_thread, None, self.close(timeout)) {
             Some(result) => result,
             // The actor has not stopped yet, but all its records may have their results.
             None => self.flush_blocking(),
         }
-    }
-}
-
-/// Blocks until `future` completes. Returns `None` if it is pending on the actor's thread, because
-/// the actor could never run to complete it.
-///
-/// Tokio's `block_on` panics inside a runtime, where a `Drop` may well run, and no executor's can
-/// give up after one poll.
-fn block_on<F: Future>(actor_thread: ThreadId, future: F) -> Option<F::Output> {
-    let current = thread::current();
-    let is_actor_thread = current.id() == actor_thread;
-    let waker = Waker::from(Arc::new(Unparker(current)));
-    let mut context = Context::from_waker(&waker);
-    // In a task that has used up tokio's budget, a channel stays pending until the task yields.
-    let mut future = pin!(unconstrained(future));
-    loop {
-        match future.as_mut().poll(&mut context) {
-            Poll::Ready(output) => return Some(output),
-            Poll::Pending if is_actor_thread => return None,
-            Poll::Pending => thread::park(),
-        }
-    }
-}
-
-struct Unparker(Thread);
-
-impl Wake for Unparker {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
     }
 }

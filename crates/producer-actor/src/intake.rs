@@ -8,6 +8,7 @@
 //! records that one caller waits for. An application's sets have ascending ids, so an id also marks
 //! a point in the order of its records.
 
+mod blocking;
 pub(crate) mod machine;
 pub(crate) mod results;
 mod sender;
@@ -20,6 +21,7 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use actix::Addr;
 use tokio::sync::watch;
 
+pub use self::blocking::block_on;
 pub use self::results::{Receipt, Tally};
 pub use self::sender::Sender;
 pub use self::transaction::OpenTransaction;

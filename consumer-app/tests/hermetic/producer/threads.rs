@@ -1,15 +1,16 @@
-//! The calls that block a thread: `wait`, `flush_blocking` and `close_blocking`.
+//! The calls that block a thread: `wait`, `flush_blocking`, `close_blocking` and the last drop.
 
 use std::time::Duration;
 
 use consumer_app::producer::{Outcome, Producer, SendErrorKind};
 use futures_util::FutureExt;
-use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
+use test_broker::{ApiKey, Fault, Link, ResponseError, TestBroker};
 use tokio::runtime::Runtime;
 use tokio::task::coop::consume_budget;
 use tokio::time::sleep;
 
 use super::{SECOND, enqueue, failure, next_write, numbered, numbers, start};
+use crate::support::log::logged;
 use crate::support::{broker, run};
 
 /// Runs `test` outside any runtime, with a producer on its own thread.
@@ -120,5 +121,34 @@ fn on_the_producers_thread_the_results_that_exist_are_returned() {
         let error = producer.flush_blocking().unwrap_err();
         assert_eq!(error.first.kind(), SendErrorKind::Unauthorized);
         producer.close_blocking(SECOND).unwrap();
+    });
+}
+
+#[test]
+fn dropping_the_last_clone_waits_for_the_unsent_records() {
+    with_threads(|broker, producer| {
+        broker.set_link(Link::default().round_trip(Duration::from_millis(20)));
+        for number in 0..1000 {
+            enqueue(&producer.clone(), numbered(number));
+        }
+        drop(producer);
+        assert_eq!(numbers(broker).len(), 1000);
+    });
+}
+
+#[test]
+fn a_drop_that_cannot_wait_logs_the_unsent_records_and_still_sends_them() {
+    run(async {
+        let broker = broker(1);
+        let (idle, busy) = (start(&broker, &[]), start(&broker, &[]));
+        idle.send(numbered(0)).await.unwrap();
+        assert_eq!(logged(|| drop(idle)).0, "");
+
+        enqueue(&busy, numbered(1));
+        enqueue(&busy, numbered(2));
+        let (log, ()) = logged(|| drop(busy));
+        assert!(log.contains("records=2") && log.contains("close"), "{log}");
+        sleep(SECOND).await;
+        assert_eq!(numbers(&broker), [0, 1, 2]);
     });
 }

@@ -6,21 +6,27 @@
 
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
+use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use actix::{Actor, Addr};
 use metadata_actor::admin::{NewTopic, RequestError};
 use tokio::sync::oneshot;
+use tracing::warn;
 
 use super::machine::{Intake, SenderKind, Task, WaiterId};
 use super::results::Unreported;
-use super::{Receipt, Shared, Status, Tally, lock};
+use super::{Receipt, Shared, Status, Tally, block_on, lock};
 use crate::actor::commands::Command;
 use crate::machine::CallId;
 use crate::{Cause, ProducerActor, TransactionError, View};
 
+/// How long dropping the last clone waits for the unsent records. It is enough to connect and write
+/// to a working cluster, and an outage delays the exit of a process by no more.
+const LONGEST_DROP: Duration = Duration::from_secs(5);
+
 /// The handle through which an application sends records. Dropping the last clone closes the
-/// producer in the background.
+/// producer, and waits briefly for the unsent records.
 pub struct Sender {
     pub(super) core: Arc<Core>,
     /// Up to where this clone's flushes have reported the failures.
@@ -34,11 +40,13 @@ pub(super) struct Core {
     /// Held by the open transaction, so that only one is open. The value counts the transactions,
     /// and gives each its id.
     pub(super) transaction_lock: Arc<tokio::sync::Mutex<u64>>,
-    /// The failure of a commit whose caller had stopped waiting. The next `begin` returns it.
+    /// The failure of a commit whose caller had stopped waiting. The next `begin` or a close
+    /// returns it.
     pub(super) late_failure: Arc<Mutex<Option<TransactionError>>>,
     /// For how long the admitted records may still be written after the last clone has been
     /// dropped.
     close_timeout_on_drop: Duration,
+    actor_thread: ThreadId,
 }
 
 /// Holds a mark in [`Unreported`], and releases it when dropped.
@@ -87,11 +95,37 @@ impl Core {
         self.with(Intake::close);
         self.actor.do_send(Command::Close(timeout));
     }
+
+    fn pending(&self) -> (u64, Arc<str>) {
+        self.with(|intake| intake.machine.writer.pending())
+    }
+
+    /// Completes when all sets before `end` have their results.
+    fn resolved(&self, end: CallId) -> impl Future<Output = ()> + Send + use<> {
+        let mut resolved = self.shared.resolved.subscribe();
+        // The channel closes only after the actor has stopped.
+        async move { drop(resolved.wait_for(|resolved| *resolved >= end).await) }
+    }
 }
 
 impl Drop for Core {
     fn drop(&mut self) {
         self.close(self.close_timeout_on_drop);
+        let (records, _) = self.pending();
+        if records == 0 {
+            return;
+        }
+        // The actor logs failed records when it stops, which must also precede the process's exit.
+        let stopped = self.resolved(Shared::STOPPED);
+        block_on(self.actor_thread, Some(LONGEST_DROP), stopped);
+        let (records, topic) = self.pending();
+        if records > 0 {
+            warn!(
+                records,
+                %topic,
+                "the producer was dropped with unsent records, which are lost if the process exits now; await close first"
+            );
+        }
     }
 }
 
@@ -118,6 +152,7 @@ impl Sender {
                 transaction_lock: Arc::default(),
                 late_failure: Arc::default(),
                 close_timeout_on_drop,
+                actor_thread: thread::current().id(),
             }),
             reported,
         }
@@ -178,7 +213,7 @@ impl Sender {
             at: Mutex::new(at),
             unreported: Arc::clone(&reported.unreported),
         });
-        let resolved = self.resolved(point.unwrap_or(end));
+        let resolved = self.core.resolved(point.unwrap_or(end));
         async move {
             resolved.await;
             let tally = lock(&reported.unreported).report(&mut lock(&reported.at), start..end);
@@ -190,19 +225,12 @@ impl Sender {
     /// The number of records without a result, and the topic of one of them. It does not need the
     /// actor to run.
     pub fn pending(&self) -> (u64, Arc<str>) {
-        self.core.with(|intake| intake.machine.writer.pending())
+        self.core.pending()
     }
 
     /// Completes when the actor has stopped. It does not keep the producer open.
     pub fn stopped(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.resolved(Shared::STOPPED)
-    }
-
-    /// Completes when all sets before `end` have their results.
-    fn resolved(&self, end: CallId) -> impl Future<Output = ()> + Send + use<> {
-        let mut resolved = self.core.shared.resolved.subscribe();
-        // The channel closes only after the actor has stopped.
-        async move { drop(resolved.wait_for(|resolved| *resolved >= end).await) }
+        self.core.resolved(Shared::STOPPED)
     }
 
     /// Requests the producer's state. The receiver fails if the actor has stopped.
